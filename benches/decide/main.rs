@@ -61,8 +61,9 @@ fn nanoseconds(world: &World) -> u64 {
         }
         count *= 2;
     }
-    let samples: Vec<_> =
-        (0..SAMPLES).map(|_| sample(world, now, count).as_nanos() as u64 / u64::from(count)).collect();
+    let samples: Vec<_> = (0..SAMPLES)
+        .map(|_| sample(world, now, count).as_nanos() as u64 / u64::from(count))
+        .collect();
     quantile(&samples, 0.5)
 }
 

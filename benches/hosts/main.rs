@@ -150,9 +150,17 @@ fn footprint(report: &mut Report, hosts: &Hosts) {
     up.run();
     up.wait_ready(3);
     let engine = hosts.engine();
-    let name = |host| if host == engine { "the leading agent" } else { "another agent" };
-    let all: Vec<_> =
-        (1..=3).map(|host| (name(host), agent(hosts, host))).chain([("`quorate up`", up.pid())]).collect();
+    let name = |host| {
+        if host == engine {
+            "the leading agent"
+        } else {
+            "another agent"
+        }
+    };
+    let all: Vec<_> = (1..=3)
+        .map(|host| (name(host), agent(hosts, host)))
+        .chain([("`quorate up`", up.pid())])
+        .collect();
     // Move the admin directory aside, so that nothing polls the agents for their status.
     let aside = hosts.dir().with_extension("aside");
     fs::rename(hosts.dir(), &aside).unwrap();
@@ -175,8 +183,9 @@ fn footprint(report: &mut Report, hosts: &Hosts) {
 /// Returns the PID of a host's agent, in this machine's PID namespace.
 fn agent(hosts: &Hosts, host: usize) -> u32 {
     let namespace = hosts.sh(host, "readlink /proc/self/ns/pid");
-    let mut pids =
-        fs::read_dir("/proc").unwrap().filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
+    let mut pids = fs::read_dir("/proc")
+        .unwrap()
+        .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
     let is_agent = |pid: &u32| {
         fs::read_link(format!("/proc/{pid}/ns/pid"))
             .is_ok_and(|own_namespace| own_namespace.as_os_str() == &*namespace)

@@ -36,7 +36,9 @@ pub fn measure(report: &mut Report) {
 }
 
 fn start_debian_units(hosts: &Hosts) {
-    let members = ALL.map(|host| format!("host{host}=http://{}:2380", hosts.address(host))).join(",");
+    let members = ALL
+        .map(|host| format!("host{host}=http://{}:2380", hosts.address(host)))
+        .join(",");
     for host in ALL {
         let (address, version) = (hosts.address(host), hosts.binary.version);
         hosts.sh(
@@ -56,7 +58,8 @@ fn start_debian_units(hosts: &Hosts) {
 }
 
 fn gap(hosts: &Hosts) -> Duration {
-    ALL.iter().for_each(|host| hosts.wait_on(*host, "curl -fs 127.0.0.1:2381/readyz"));
+    ALL.iter()
+        .for_each(|host| hosts.wait_on(*host, "curl -fs 127.0.0.1:2381/readyz"));
     sleep(SECONDS(5));
     let is_leader = "curl -fs 127.0.0.1:2381/metrics | sed -n 's/^etcd_server_is_leader //p'";
     let leader = ALL.into_iter().find(|host| hosts.sh(*host, is_leader) == "1").unwrap();

@@ -79,12 +79,21 @@ fn until_ready(namespace: &TestNamespace, count: usize, change: impl FnOnce()) -
     let start = Instant::now();
     change();
     namespace.wait_for(async {
-        let mut pods = watcher(namespace.api::<Pod>(), watcher::Config::default()).applied_objects().boxed();
+        let mut pods = watcher(namespace.api::<Pod>(), watcher::Config::default())
+            .applied_objects()
+            .boxed();
         let mut ready = BTreeSet::new();
         while ready.len() < count {
-            let pod = tokio::time::timeout(HANG_TIMEOUT, pods.try_next()).await.unwrap().unwrap().unwrap();
+            let pod = tokio::time::timeout(HANG_TIMEOUT, pods.try_next())
+                .await
+                .unwrap()
+                .unwrap()
+                .unwrap();
             let conditions = pod.status.and_then(|status| status.conditions).unwrap_or_default();
-            if conditions.iter().any(|condition| condition.type_ == "Ready" && condition.status == "True") {
+            if conditions
+                .iter()
+                .any(|condition| condition.type_ == "Ready" && condition.status == "True")
+            {
                 ready.insert(pod.metadata.name);
             }
         }
@@ -145,10 +154,14 @@ pub fn start(report: &mut Report) {
 /// replacement is ready, the longest write gap and the slowest put.
 fn delete_pod(namespace: &TestNamespace, leader: bool) -> [Duration; 3] {
     let mut pods = namespace.pods();
-    let chosen =
-        pods.iter().position(|name| (metric(namespace, name, "etcd_server_is_leader") == 1.0) == leader);
+    let chosen = pods
+        .iter()
+        .position(|name| (metric(namespace, name, "etcd_server_is_leader") == 1.0) == leader);
     let name = pods.remove(chosen.unwrap());
-    let urls: Vec<_> = pods.iter().map(|other| format!("http://{}:2379", namespace.address(other))).collect();
+    let urls: Vec<_> = pods
+        .iter()
+        .map(|other| format!("http://{}:2379", namespace.address(other)))
+        .collect();
     let (load, before) = (Load::at(Arc::new(move || urls.clone()), 200), namespace.pod_uid(&name));
     sleep(SECONDS(2));
     let elapsed = until_ready(namespace, 3, || {
@@ -168,8 +181,9 @@ pub fn deleted_pods(report: &mut Report) {
     create_stateful_set(&plain);
     let mut rows = Vec::new();
     for (role, leader) in [("a follower", false), ("the leader", true)] {
-        let runs: Vec<_> =
-            (0..RUNS).map(|_| [&managed, &plain].map(|namespace| delete_pod(namespace, leader))).collect();
+        let runs: Vec<_> = (0..RUNS)
+            .map(|_| [&managed, &plain].map(|namespace| delete_pod(namespace, leader)))
+            .collect();
         eprintln!("{role}: {runs:.3?}");
 
         for (index, figure) in ["until it is ready", "write gap", "slowest put"].into_iter().enumerate() {

@@ -55,7 +55,9 @@ pub fn moves(report: &mut Report) {
     let replace = || _ = namespace.quorate(&["replace", &namespace.leader(), "--wait"]);
     let drain = || {
         let node = leading_node(&namespace);
-        namespace.kubectl.must(&["drain", &node, "--ignore-daemonsets", "--delete-emptydir-data"], "");
+        namespace
+            .kubectl
+            .must(&["drain", &node, "--ignore-daemonsets", "--delete-emptydir-data"], "");
         namespace.kubectl.must(&["uncordon", &node], "");
         namespace.wait_ready("demo", 3);
     };
@@ -71,9 +73,14 @@ pub fn moves(report: &mut Report) {
 fn named(report: &mut Report, namespace: &TestNamespace) {
     let node = leading_node(namespace);
     nodes(&["off", &node]);
-    namespace.kubectl.must(&["wait", "node", &node, "--for=condition=Ready=Unknown", "--timeout=180s"], "");
+    namespace
+        .kubectl
+        .must(&["wait", "node", &node, "--for=condition=Ready=Unknown", "--timeout=180s"], "");
     let message = |status: &ClusterStatus| {
-        status.condition("Degraded").map(|condition| condition.message.clone()).unwrap_or_default()
+        status
+            .condition("Degraded")
+            .map(|condition| condition.message.clone())
+            .unwrap_or_default()
     };
     let elapsed = namespace.wait("demo", "the node is named", |status| message(status).contains("silent"));
     let message = message(&namespace.status("demo"));
@@ -110,8 +117,9 @@ fn planned(report: &mut Report, namespace: &TestNamespace) {
             .must(&["drain", &node, "--ignore-daemonsets", "--delete-emptydir-data", "--force"], "");
         namespace.kubectl.must(&["uncordon", &node], "");
     };
-    let mut rows: Vec<_> =
-        (0..3).map(|_| change("drain the leader's node (target: 250 ms)", 3, &drain)).collect();
+    let mut rows: Vec<_> = (0..3)
+        .map(|_| change("drain the leader's node (target: 250 ms)", 3, &drain))
+        .collect();
     rows.push(change("3 → 5", 5, &|| namespace.scale(5)));
     rows.push(change("5 → 3", 3, &|| namespace.scale(3)));
     report.table(
@@ -129,7 +137,10 @@ fn planned(report: &mut Report, namespace: &TestNamespace) {
 
 /// Returns the longest write gap after a node loses power, for a client that knows the addresses of all `pods`.
 fn power_loss(namespace: &TestNamespace, pods: &[String], node: &str) -> Duration {
-    let urls: Vec<_> = pods.iter().map(|pod| format!("http://{}:2379", namespace.address(pod))).collect();
+    let urls: Vec<_> = pods
+        .iter()
+        .map(|pod| format!("http://{}:2379", namespace.address(pod)))
+        .collect();
     let load = Load::at(Arc::new(move || urls.clone()), RATE);
     sleep(SECONDS(2));
     nodes(&["off", node]);
@@ -155,7 +166,9 @@ fn bare() -> Vec<Duration> {
     let pods = ["plain-0", "plain-1", "plain-2"].map(str::to_owned);
     let run = |_| {
         let ready = "--for=jsonpath={.status.readyReplicas}=3";
-        namespace.kubectl.must(&["wait", ready, "--timeout=180s", "statefulset/plain"], "");
+        namespace
+            .kubectl
+            .must(&["wait", ready, "--timeout=180s", "statefulset/plain"], "");
         let leads = |pod: &&String| {
             let url = format!("http://{}:2379", namespace.address(pod));
             let status = namespace.wait_for(async { connect(&url).await?.status().await.ok() });
@@ -164,7 +177,9 @@ fn bare() -> Vec<Duration> {
             })
         };
         let leader = pods.iter().find(leads).expect("a leader");
-        let node = namespace.kubectl.must(&["get", "pod", leader, "--output=jsonpath={.spec.nodeName}"], "");
+        let node = namespace
+            .kubectl
+            .must(&["get", "pod", leader, "--output=jsonpath={.spec.nodeName}"], "");
         power_loss(&namespace, &pods, &node)
     };
     (0..RUNS).map(run).collect()

@@ -7,8 +7,11 @@ use quorate_test::kubectl::kubectl_path;
 /// Restarts all replicas, which resets their peak memory.
 pub fn restart() {
     let kubectl = |args: &[&str]| {
-        let output =
-            Command::new(kubectl_path()).args(["--namespace", "quorate-system"]).args(args).output().unwrap();
+        let output = Command::new(kubectl_path())
+            .args(["--namespace", "quorate-system"])
+            .args(args)
+            .output()
+            .unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     };
     kubectl(&["rollout", "restart", "deployment/quorate"]);
@@ -30,7 +33,8 @@ pub struct ResourceUsage {
 pub fn used() -> ResourceUsage {
     let processes = fs::read_dir("/proc").unwrap().filter_map(|entry| Some(entry.ok()?.path()));
     let all = processes.filter_map(|process| of(&process));
-    all.max_by_key(|used| used.ticks).expect("no operator process is running on this machine")
+    all.max_by_key(|used| used.ticks)
+        .expect("no operator process is running on this machine")
 }
 
 fn of(process: &Path) -> Option<ResourceUsage> {

@@ -47,15 +47,18 @@ struct Usage {
 /// Adds a sample of every process in a Pod to the usage of its cgroup.
 fn sample(containers: &mut BTreeMap<String, Usage>, is_first: bool) {
     let mut resident = BTreeMap::<String, u64>::new();
-    let pids =
-        fs::read_dir("/proc").unwrap().filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
+    let pids = fs::read_dir("/proc")
+        .unwrap()
+        .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
     for pid in pids {
         let read = |file: &str| fs::read_to_string(format!("/proc/{pid}/{file}")).unwrap_or_default();
         let cgroup = read("cgroup");
         if !cgroup.contains("kubepods") {
             continue;
         }
-        let (Some(cpu), Some(kib)) = (try_cpu(pid), try_resident_kib(pid)) else { continue };
+        let (Some(cpu), Some(kib)) = (try_cpu(pid), try_resident_kib(pid)) else {
+            continue;
+        };
         *resident.entry(cgroup.clone()).or_default() += kib;
         let (usage, command) = (containers.entry(cgroup).or_default(), read("cmdline"));
         let kind = KINDS.iter().find(|(_, arguments)| command.contains(arguments));
@@ -63,7 +66,9 @@ fn sample(containers: &mut BTreeMap<String, Usage>, is_first: bool) {
         usage.cpu.entry(pid).or_insert((if is_first { cpu } else { 0.0 }, cpu)).1 = cpu;
     }
     for (cgroup, kib) in resident {
-        containers.entry(cgroup).and_modify(|usage| usage.peak_kib = usage.peak_kib.max(kib));
+        containers
+            .entry(cgroup)
+            .and_modify(|usage| usage.peak_kib = usage.peak_kib.max(kib));
     }
 }
 
@@ -128,8 +133,10 @@ pub fn measure(report: &mut Report) {
     rows.push(usage_during("backup of 100 MB", backup));
     let _neighbors = BusyPods::start();
     rows.push(usage_during("busy node, backup of 100 MB", backup));
-    let head: Vec<_> =
-        ["CPU and peak memory", "duration"].into_iter().chain(KINDS.map(|(kind, _)| kind)).collect();
+    let head: Vec<_> = ["CPU and peak memory", "duration"]
+        .into_iter()
+        .chain(KINDS.map(|(kind, _)| kind))
+        .collect();
     report.table(&head, &rows);
     report.paragraph(&format!(
         "The status reflects a change of the spec after {}, and after {} on the busy node. The load: {outcome}.",

@@ -33,7 +33,10 @@ pub async fn take_all(client: &Client, watches: &Watches, clusters: &[String]) -
     let change = json!({ "spec": { "backup": policy(SignedDuration::from_mins(1)) } });
     let edits = stream::iter(clusters).map(|name| merge(&api, name, change.clone()));
     edits.buffer_unordered(CONCURRENT_EDITS).try_collect::<()>().await.unwrap();
-    let complete = watches.until("EtcdBackup", "Complete", expected).await.expect("backups are missing");
+    let complete = watches
+        .until("EtcdBackup", "Complete", expected)
+        .await
+        .expect("backups are missing");
     complete.saturating_duration_since(due)
 }
 

@@ -70,7 +70,9 @@ impl Edits<'_> {
             // The stride is coprime to the number of Pods. Deleting consecutive Pods of one cluster would
             // cost it its quorum.
             let name = &pods[count * 7 % pods.len()];
-            let Some(old) = self.watches.get("Pod", name) else { continue };
+            let Some(old) = self.watches.get("Pod", name) else {
+                continue;
+            };
             let now = DeleteParams { grace_period_seconds: Some(0), ..DeleteParams::default() };
             let edit = async { api.delete(name, &now).await.map(drop) };
             let seen = self.watches.after(edit, |seen| {

@@ -56,8 +56,10 @@ impl Etcd {
 
     /// Starts a member that was already added, sets its name, and returns its ID.
     pub fn join(&mut self, name: &str, peer_url: &str) -> u64 {
-        if let Some(member) =
-            self.members.iter_mut().find(|member| member.peer_urls.iter().any(|url| url == peer_url))
+        if let Some(member) = self
+            .members
+            .iter_mut()
+            .find(|member| member.peer_urls.iter().any(|url| url == peer_url))
         {
             member.name = name.to_owned();
         }
@@ -65,7 +67,9 @@ impl Etcd {
     }
 
     fn start(&mut self, filter: impl Fn(&Member) -> bool) -> u64 {
-        let Some(member) = self.members.iter_mut().find(|member| filter(member)) else { return 0 };
+        let Some(member) = self.members.iter_mut().find(|member| filter(member)) else {
+            return 0;
+        };
         member.client_urls = vec!["http://acted:2379".into()];
         let id = member.id;
         self.running.insert(id);
@@ -194,8 +198,11 @@ impl Etcd {
             }
             "/etcdserverpb.Cluster/MemberUpdate" => {
                 let Target { id, peer_urls } = target(request)?;
-                self.members.iter_mut().find(|member| member.id == id).ok_or(NOT_FOUND)?.peer_urls =
-                    peer_urls;
+                self.members
+                    .iter_mut()
+                    .find(|member| member.id == id)
+                    .ok_or(NOT_FOUND)?
+                    .peer_urls = peer_urls;
             }
             _ => return Err(UNKNOWN),
         }

@@ -64,12 +64,17 @@ fn operator(all: &[Measured]) -> Vec<Vec<String>> {
 }
 
 fn edits(all: &[Measured]) -> Vec<Vec<String>> {
-    let Some(first) = all.first() else { return Vec::new() };
+    let Some(first) = all.first() else {
+        return Vec::new();
+    };
     let cell = |times: &[Duration]| {
         format!("{} / {} ({})", ms(quantile(times, 0.5)), ms(quantile(times, 0.99)), times.len())
     };
     let row = |(at, (name, _)): (usize, &(&'static str, Vec<Duration>))| {
-        [(*name).to_owned()].into_iter().chain(all.iter().map(|result| cell(&result.edits[at].1))).collect()
+        [(*name).to_owned()]
+            .into_iter()
+            .chain(all.iter().map(|result| cell(&result.edits[at].1)))
+            .collect()
     };
     first.edits.iter().enumerate().map(row).collect()
 }

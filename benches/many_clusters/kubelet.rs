@@ -108,7 +108,11 @@ where
 
 /// Returns a Pod's cluster name and the guard's assignment.
 fn assignment(seen: &WatchEvent) -> (String, Assignment) {
-    let environment = seen.field("/spec/containers/0/env").and_then(Value::as_array).into_iter().flatten();
+    let environment = seen
+        .field("/spec/containers/0/env")
+        .and_then(Value::as_array)
+        .into_iter()
+        .flatten();
     let reported = environment
         .filter(|variable| variable["name"] == ASSIGNMENT)
         .find_map(|variable| variable["value"].as_str());
@@ -122,7 +126,10 @@ async fn run_pod(client: Client, simulated: Arc<Pods>, name: String, address: Ip
     let pods = api::<Pod>(&client);
     let serving = serve::pod(&simulated, address, &tls::secret(&api(&client), &name).await).await;
     let binding = json!({ "metadata": { "name": name }, "target": { "name": NODE } });
-    match pods.create_subresource::<_, Value>("binding", &name, &PostParams::default(), &binding).await {
+    match pods
+        .create_subresource::<_, Value>("binding", &name, &PostParams::default(), &binding)
+        .await
+    {
         Ok(_) => status(pods, name, running_status(address)).await,
         Err(error) => eprintln!("cannot bind {name}: {error}"),
     }

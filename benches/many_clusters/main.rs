@@ -66,7 +66,11 @@ fn main() {
          guards, the backup Pods and the three members of each cluster are simulated. Before: {}.",
         busy()
     ));
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build()
+        .unwrap();
     let mut measured = Vec::new();
     for count in scales {
         eprintln!("{count} cluster(s) …");

@@ -92,7 +92,9 @@ impl Pods {
 
     /// Handles the guard's `POST /start`. Returns whether etcd was started.
     pub fn start(&self, address: Ipv4Addr, body: &[u8]) -> bool {
-        let Ok(Start { admission }) = serde_json::from_slice(body) else { return false };
+        let Ok(Start { admission }) = serde_json::from_slice(body) else {
+            return false;
+        };
         let mut state = self.lock();
         let waiting = state.pods.get(&address).is_some_and(|pod| pod.since.is_none());
         if waiting {
@@ -131,13 +133,18 @@ impl Pods {
 impl State {
     /// Starts etcd in a Pod. The first start has an admission, and a restart has none.
     fn run(&mut self, address: Ipv4Addr, admission: Option<Admission>) {
-        let Some(pod) = self.pods.get_mut(&address) else { return };
+        let Some(pod) = self.pods.get_mut(&address) else {
+            return;
+        };
         let count = u64::try_from(self.etcds.len()).unwrap() + 1;
         let etcd = self.etcds.entry(pod.cluster.clone()).or_default();
         let Assignment { name, peer_url, .. } = &pod.assignment;
         pod.id = match &admission {
             Some(admission) if admission.state == ClusterState::New => {
-                let list = admission.initial_cluster.iter().map(|peer| (peer.name.clone(), peer.url.clone()));
+                let list = admission
+                    .initial_cluster
+                    .iter()
+                    .map(|peer| (peer.name.clone(), peer.url.clone()));
                 etcd.bootstrap(count << 32, &name.0, list)
             }
             _ => etcd.join(&name.0, peer_url),

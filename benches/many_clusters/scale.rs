@@ -70,7 +70,9 @@ pub async fn measure(binaries: &ServerBinaries, count: usize) -> Measured {
 
     let (before, server_before) = (operator.reading().await, server.cpu());
     let start = Instant::now();
-    let applied = stream::iter(&names).map(|name| apply(&client, name)).buffer_unordered(CONCURRENT_APPLIES);
+    let applied = stream::iter(&names)
+        .map(|name| apply(&client, name))
+        .buffer_unordered(CONCURRENT_APPLIES);
     applied.collect::<Vec<_>>().await;
     let until = async |condition| match watches.until("EtcdCluster", condition, count).await {
         Some(at) => at.saturating_duration_since(start),
@@ -139,7 +141,10 @@ async fn prepare(client: &Client) {
         crd_api.create(&PostParams::default(), &crd).await.unwrap();
     }
     let namespace: Namespace = serde_json::from_value(json!({ "metadata": { "name": NAMESPACE } })).unwrap();
-    Api::all(client.clone()).create(&PostParams::default(), &namespace).await.unwrap();
+    Api::all(client.clone())
+        .create(&PostParams::default(), &namespace)
+        .await
+        .unwrap();
     // The API server takes a moment to start serving a new CRD.
     let params = Default::default();
     let (clusters, members) =
@@ -161,5 +166,8 @@ async fn apply(client: &Client, name: &str) {
         },
     }))
     .unwrap();
-    Api::namespaced(client.clone(), NAMESPACE).create(&PostParams::default(), &cluster).await.unwrap();
+    Api::namespaced(client.clone(), NAMESPACE)
+        .create(&PostParams::default(), &cluster)
+        .await
+        .unwrap();
 }

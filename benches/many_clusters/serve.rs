@@ -51,7 +51,9 @@ pub async fn pod(pods: &Arc<Pods>, address: Ipv4Addr, secret: &Secret) -> JoinSe
 async fn accept(listener: TcpListener, tls: Option<TlsAcceptor>, pods: Arc<Pods>, address: Ipv4Addr) {
     let mut connections = JoinSet::new();
     loop {
-        let Ok((stream, _)) = listener.accept().await else { continue };
+        let Ok((stream, _)) = listener.accept().await else {
+            continue;
+        };
         while connections.try_join_next().is_some() {}
         let _ = stream.set_nodelay(true);
         connections.spawn(connection(stream, tls.clone(), Arc::clone(&pods), address));
@@ -65,7 +67,9 @@ async fn connection(stream: TcpStream, tls: Option<TlsAcceptor>, pods: Arc<Pods>
     let _ = match tls {
         None => server.serve_connection(TokioIo::new(stream), service).await,
         Some(tls) => {
-            let Ok(stream) = tls.accept(stream).await else { return };
+            let Ok(stream) = tls.accept(stream).await else {
+                return;
+            };
             server.serve_connection(TokioIo::new(stream), service).await
         }
     };
@@ -117,5 +121,8 @@ fn grpc(message: Option<&[u8]>, code: u32, text: &'static str) -> Reply {
         framed.extend(message);
     }
     let body = Full::new(Bytes::from(framed)).with_trailers(async move { Some(Ok(trailers)) });
-    Response::builder().header("content-type", "application/grpc").body(body.boxed()).unwrap()
+    Response::builder()
+        .header("content-type", "application/grpc")
+        .body(body.boxed())
+        .unwrap()
 }

@@ -36,7 +36,11 @@ impl ServerBinaries {
             .unwrap_or_default();
         let binary = |name: &str| {
             let path = cache.join("quorate/bin").join(name);
-            if path.is_file() { Ok(path) } else { Err(format!("{} does not exist", path.display())) }
+            if path.is_file() {
+                Ok(path)
+            } else {
+                Err(format!("{} does not exist", path.display()))
+            }
         };
         if Command::new("openssl").arg("version").stdout(Stdio::null()).status().is_err() {
             return Err("openssl is not installed".into());
@@ -128,8 +132,9 @@ impl Server {
     /// Creates a new client.
     pub async fn client(&self) -> Client {
         let kubeconfig = Kubeconfig::read_from(self.kubeconfig()).unwrap();
-        let mut config =
-            Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await.unwrap();
+        let mut config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default())
+            .await
+            .unwrap();
         config.proxy_url = None;
         config.read_timeout = None;
         Client::try_from(config).unwrap()
@@ -159,7 +164,11 @@ impl Server {
 /// Starts a process in a directory, with its output in `NAME.log` in that directory.
 pub fn spawn(command: &mut Command, dir: &Path, name: &str) -> Running {
     let log = File::create(dir.join(format!("{name}.log"))).unwrap();
-    command.current_dir(dir).stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
+    command
+        .current_dir(dir)
+        .stdin(Stdio::null())
+        .stdout(log.try_clone().unwrap())
+        .stderr(log);
     Running(command.spawn().unwrap_or_else(|error| panic!("cannot start {name}: {error}")))
 }
 

@@ -56,7 +56,10 @@ impl WatchEvent {
 
 fn has_condition(object: &DynamicObject, condition: &str) -> bool {
     let conditions = object.data.pointer("/status/conditions").and_then(|list| list.as_array());
-    conditions.into_iter().flatten().any(|item| item["type"] == condition && item["status"] == "True")
+    conditions
+        .into_iter()
+        .flatten()
+        .any(|item| item["type"] == condition && item["status"] == "True")
 }
 
 /// The watches, and the latest version of each object.
@@ -119,8 +122,11 @@ impl Watches {
     /// Returns the sorted names of all objects of a kind.
     pub fn names(&self, kind: &str) -> Vec<String> {
         let latest = self.latest.lock().unwrap();
-        let mut names: Vec<_> =
-            latest.keys().filter(|(one, _)| one == kind).map(|(_, name)| name.clone()).collect();
+        let mut names: Vec<_> = latest
+            .keys()
+            .filter(|(one, _)| one == kind)
+            .map(|(_, name)| name.clone())
+            .collect();
         names.sort_unstable();
         names
     }

@@ -48,7 +48,9 @@ const QUOTA: u64 = 8 << 30;
 const RECORDED: Duration = Duration::from_secs(30);
 
 pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
-    let Some(binary) = versions.last() else { return };
+    let Some(binary) = versions.last() else {
+        return;
+    };
     if std::env::var("QUORATE_BENCH_BACKUPS").as_deref() != Ok("encrypted") {
         plain(report, binary);
     }
@@ -223,7 +225,12 @@ fn upload(cloud: &Cloud, file: &Path) {
     let mut curl = Command::new("curl");
     curl.args(["--fail", "--silent", "--aws-sigv4", "aws:amz:us-east-1:s3", "--user", "test:testtest"]);
     curl.args(["--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD", "--upload-file", &text(file)]);
-    assert!(curl.arg(format!("{}/backups/store/copy.db", cloud.url)).status().unwrap().success());
+    assert!(
+        curl.arg(format!("{}/backups/store/copy.db", cloud.url))
+            .status()
+            .unwrap()
+            .success()
+    );
 }
 
 /// Takes a manual backup: saves a snapshot to a local file, then copies it to the store.

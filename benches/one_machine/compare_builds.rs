@@ -39,8 +39,9 @@ const FIGURES: [&str; 8] = [
 ];
 
 pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
-    let Some(other) =
-        env::var_os("QUORATE_BENCH_BESIDE").filter(|value| !value.is_empty()).map(PathBuf::from)
+    let Some(other) = env::var_os("QUORATE_BENCH_BESIDE")
+        .filter(|value| !value.is_empty())
+        .map(PathBuf::from)
     else {
         return;
     };

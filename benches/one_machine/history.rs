@@ -33,13 +33,17 @@ const ETCD: &str =
     "{quotaBackendBytes: 8589934592, snapshotCount: 50, extraArgs: {snapshot-catchup-entries: '100'}}";
 
 pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
-    let Some(binary) = versions.last() else { return };
+    let Some(binary) = versions.last() else {
+        return;
+    };
     report.paragraph("### Memory with a long history");
     report.paragraph(&format!("etcd {}. Before: {}.", binary.version, busy::busy()));
 
     let sizes = env::var("QUORATE_BENCH_HISTORY_MB").unwrap_or("280,2800".into());
-    let rows: Vec<_> =
-        sizes.split(',').flat_map(|size| rows(binary, size.parse().expect("sizes in MB"))).collect();
+    let rows: Vec<_> = sizes
+        .split(',')
+        .flat_map(|size| rows(binary, size.parse().expect("sizes in MB")))
+        .collect();
     report.table(&["history", "reader", "duration", "VmHWM", "largest growth of a member"], &rows);
 }
 
@@ -61,7 +65,9 @@ fn rows(binary: &Binary, megabytes: usize) -> [Vec<String>; 2] {
 
     // The members keep running.
     let members: Vec<_> = up.names().iter().map(|name| up.member_pid(name).unwrap()).collect();
-    let log = continuous.path().join(format!("_/demo/{}/log", up.status().cluster_id.unwrap()));
+    let log = continuous
+        .path()
+        .join(format!("_/demo/{}/log", up.status().cluster_id.unwrap()));
     up.kill();
     let revision = runtime().block_on(write(&up, megabytes * 1_000_000));
 
@@ -75,7 +81,10 @@ fn rows(binary: &Binary, megabytes: usize) -> [Vec<String>; 2] {
 
     [("a later backup", later), ("`quorate up`, whose recorder catches up", recorder)].map(
         |(reader, figures)| {
-            [format!("{megabytes} MB"), reader.to_owned()].into_iter().chain(figures).collect()
+            [format!("{megabytes} MB"), reader.to_owned()]
+                .into_iter()
+                .chain(figures)
+                .collect()
         },
     )
 }
@@ -100,7 +109,9 @@ async fn write(up: &Up, bytes: usize) -> i64 {
 
 fn is_recorded(log: &Path, revision: i64) -> bool {
     let paths = fs::read_dir(log).unwrap().map(|entry| entry.unwrap().path());
-    paths.filter_map(|path| SegmentName::of(path.to_str()?)).any(|segment| segment.last >= revision)
+    paths
+        .filter_map(|path| SegmentName::of(path.to_str()?))
+        .any(|segment| segment.last >= revision)
 }
 
 /// Returns the time until `is_done`, the peak memory of the process `reader`, and the largest growth of a member.

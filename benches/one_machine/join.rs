@@ -26,7 +26,9 @@ const LIMIT: Duration = Duration::from_secs(1800);
 const FLAGS: [&str; 2] = ["--unsafe-no-fsync=false", "--quota-backend-bytes=17179869184"];
 
 pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
-    let Some(binary) = versions.last() else { return };
+    let Some(binary) = versions.last() else {
+        return;
+    };
     let size = std::env::var("QUORATE_BENCH_JOIN_MIB").map_or(1024, |text| text.parse().unwrap());
     // With etcd's defaults, each member would keep thousands of these large entries in memory and on disk.
     let old = Cluster::start(
@@ -38,7 +40,9 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
     let (old, urls) = with_defaults(old);
     let leads = async |member: &Etcd| {
         let status = connect(&member.client_url).await?.status().await.ok()?;
-        member.pid().filter(|_| status.header().is_some_and(|header| header.member_id() == status.leader()))
+        member
+            .pid()
+            .filter(|_| status.header().is_some_and(|header| header.member_id() == status.leader()))
     };
     let leader = old.members.iter().find_map(|member| runtime().block_on(leads(member))).unwrap();
     let endpoints = urls.clone();
@@ -100,7 +104,11 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
     up.run();
     let voters = |count| {
         _ = up.wait("another voter", LIMIT, |status| {
-            status.members.iter().filter(|member| member.name.starts_with("demo") && member.ready).count()
+            status
+                .members
+                .iter()
+                .filter(|member| member.name.starts_with("demo") && member.ready)
+                .count()
                 >= count
         })
     };
@@ -122,9 +130,13 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
 /// Restarts the members without the flags used for filling them, and returns their client URLs.
 fn with_defaults(mut old: Cluster) -> (Cluster, Vec<String>) {
     let peers = Vec::from_iter(old.members.iter().map(Etcd::peer));
-    old.members.iter_mut().for_each(|member| member.start("existing", &peers, &FLAGS));
+    old.members
+        .iter_mut()
+        .for_each(|member| member.start("existing", &peers, &FLAGS));
     wait_until("all members are healthy", || {
-        old.members.iter().all(|member| http_status(&format!("{}/health", member.client_url)) == Some(200))
+        old.members
+            .iter()
+            .all(|member| http_status(&format!("{}/health", member.client_url)) == Some(200))
     });
     let urls = old.members.iter().map(|member| member.client_url.clone()).collect();
     (old, urls)

@@ -65,7 +65,10 @@ fn synced() -> String {
 fn field(path: &str, key: &str) -> String {
     let text = read(path);
     let mut lines = text.lines().filter_map(|line| line.split_once(':'));
-    lines.find(|(name, _)| name.trim() == key).map(|(_, value)| value.trim().to_owned()).unwrap_or_default()
+    lines
+        .find(|(name, _)| name.trim() == key)
+        .map(|(_, value)| value.trim().to_owned())
+        .unwrap_or_default()
 }
 
 fn read(path: &str) -> String {

@@ -31,7 +31,9 @@ const USERS: usize = 1000;
 
 /// Measures defragmentation of a 1 GiB database that is half in use.
 pub fn defragment(report: &mut Report, versions: &[Binary], _: &mut Budget) {
-    let Some(binary) = versions.last() else { return };
+    let Some(binary) = versions.last() else {
+        return;
+    };
     let mut up = Up::prepare(binary, 3);
     let apply = |up: &Up, mode| {
         up.apply(&format!("tls: {{client: {{mode: Disabled}}}}, maintenance: {{defragment: {mode}}}"), "")
@@ -66,7 +68,9 @@ pub fn defragment(report: &mut Report, versions: &[Binary], _: &mut Budget) {
 
 /// Measures the creation of users, compared with four etcdctl calls per user, which issue no certificate.
 pub fn users(report: &mut Report, versions: &[Binary], _: &mut Budget) {
-    let Some(binary) = versions.last() else { return };
+    let Some(binary) = versions.last() else {
+        return;
+    };
     let start = || {
         let mut up = Up::prepare(binary, 3);
         up.apply("auth: {mode: Enabled}", "");
@@ -101,7 +105,12 @@ pub fn users(report: &mut Report, versions: &[Binary], _: &mut Budget) {
                 &url,
             ]);
             assert!(
-                etcdctl.args(call.replace('N', &n.to_string()).split(' ')).output().unwrap().status.success()
+                etcdctl
+                    .args(call.replace('N', &n.to_string()).split(' '))
+                    .output()
+                    .unwrap()
+                    .status
+                    .success()
             );
         }
     }

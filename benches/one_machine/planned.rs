@@ -96,7 +96,9 @@ pub fn moves(report: &mut Report, versions: &[Binary], _: &mut Budget) {
 
 /// Measures the upgrade from each etcd version to the next.
 pub fn upgrade(report: &mut Report, versions: &[Binary], budget: &mut Budget) {
-    let [first, later @ ..] = versions else { return };
+    let [first, later @ ..] = versions else {
+        return;
+    };
     if later.is_empty() {
         return;
     }
@@ -122,7 +124,10 @@ fn to_version(up: &Up, to: &Binary) {
     let expected = to.version.to_string();
     up.write_manifest(&format!("{{size: 3, version: {expected}}}"));
     up.wait("the upgrade", SECONDS(180), |status| {
-        let all = status.members.iter().all(|member| member.version.as_deref() == Some(expected.as_str()));
+        let all = status
+            .members
+            .iter()
+            .all(|member| member.version.as_deref() == Some(expected.as_str()));
         all && status.updated_members == 3 && status.is("Ready")
     });
 }

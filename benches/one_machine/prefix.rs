@@ -31,7 +31,9 @@ const PREFIX: &str = "/app/";
 const TARGET_RATIO: f64 = 2.0;
 
 pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
-    let Some(binary) = versions.last() else { return };
+    let Some(binary) = versions.last() else {
+        return;
+    };
     report.paragraph("### Restoring a prefix");
     report.paragraph(&format!(
         "etcd {}, three members, {KEYS} deleted keys. The baseline writes them from memory, in one transaction of \
@@ -40,7 +42,10 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
         binary.version,
         busy::busy()
     ));
-    let rows: Vec<_> = VALUE_BYTES.iter().flat_map(|size| (0..runs()).map(|_| run(binary, *size))).collect();
+    let rows: Vec<_> = VALUE_BYTES
+        .iter()
+        .flat_map(|size| (0..runs()).map(|_| run(binary, *size)))
+        .collect();
     let head =
         ["value", "transactions", "restore from the history", "from a backup", "peak memory of `quorate`"];
     report.table(&head, &rows);
@@ -60,7 +65,9 @@ fn run(binary: &Binary, size: usize) -> Vec<String> {
     runtime.block_on(delete(&mut client));
     let (history, history_kib) = restore(&up, &["--at", &revision]);
     let deleted = runtime.block_on(delete(&mut client));
-    runtime.block_on(client.compact(deleted, Some(CompactionOptions::new().with_physical()))).unwrap();
+    runtime
+        .block_on(client.compact(deleted, Some(CompactionOptions::new().with_physical())))
+        .unwrap();
     let (backup, backup_kib) = restore(&up, &["--at", &revision, "--from", store]);
     runtime.block_on(delete(&mut client));
     let with_ratio = |time: Duration| format!("{} ({:.2}×)", s(time), time.div_duration_f64(baseline));
@@ -79,23 +86,44 @@ async fn write(client: &mut Client, size: usize) -> i64 {
     for first in (0..KEYS).step_by(BATCH) {
         let put = |number| TxnOp::put(format!("{PREFIX}{number:06}"), vec![b'x'; size], None);
         let puts: Vec<_> = (first..KEYS.min(first + BATCH)).map(put).collect();
-        revision = client.txn(Txn::new().and_then(puts)).await.unwrap().header().unwrap().revision();
+        revision = client
+            .txn(Txn::new().and_then(puts))
+            .await
+            .unwrap()
+            .header()
+            .unwrap()
+            .revision();
     }
     revision
 }
 
 /// Checks that all keys exist, deletes them, and returns the revision once the member has applied that.
 async fn delete(client: &mut Client) -> i64 {
-    let deleted = client.delete(PREFIX, Some(DeleteOptions::new().with_prefix())).await.unwrap().deleted();
+    let deleted = client
+        .delete(PREFIX, Some(DeleteOptions::new().with_prefix()))
+        .await
+        .unwrap()
+        .deleted();
     assert_eq!(deleted, KEYS as i64);
-    client.get(PREFIX, Some(GetOptions::new().with_count_only())).await.unwrap().header().unwrap().revision()
+    client
+        .get(PREFIX, Some(GetOptions::new().with_count_only()))
+        .await
+        .unwrap()
+        .header()
+        .unwrap()
+        .revision()
 }
 
 /// Returns the duration of a restore and the peak memory of its process in KiB.
 fn restore(up: &Up, flags: &[&str]) -> (Duration, u64) {
     let mut command = up.prepared(&["restore", "--prefix", PREFIX, "--yes"]);
     let (start, mut peak) = (Instant::now(), 0);
-    let mut child = command.args(flags).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut child = command
+        .args(flags)
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
     while child.try_wait().unwrap().is_none() {
         peak = try_peak_kib(child.id()).unwrap_or(peak);
         sleep(MILLIS(10));

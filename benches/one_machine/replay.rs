@@ -28,13 +28,17 @@ const KEYS: usize = 10_000;
 const SEGMENT: usize = 2_000;
 
 pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
-    let Some(binary) = versions.last() else { return };
+    let Some(binary) = versions.last() else {
+        return;
+    };
     let size =
         env::var("QUORATE_BENCH_VALUE_BYTES").map_or(256, |text| text.parse().expect("a number of bytes"));
     report.paragraph("### Replaying the change log");
     report.paragraph(&format!("etcd {}, values of {size} bytes. Before: {}.", binary.version, busy::busy()));
-    let programs: Vec<_> =
-        [quorate_path()].into_iter().chain(env::var_os("QUORATE_BENCH_BESIDE").map(PathBuf::from)).collect();
+    let programs: Vec<_> = [quorate_path()]
+        .into_iter()
+        .chain(env::var_os("QUORATE_BENCH_BESIDE").map(PathBuf::from))
+        .collect();
     let mut rows = Vec::new();
     for writes in env::var("QUORATE_BENCH_WRITES").unwrap_or("0,100000,1000000".into()).split(',') {
         let mut history = History::begin(binary.version.minor(), &[], vec![put("first", 0)]);

@@ -91,5 +91,8 @@ fn once(binary: &Binary) -> Start {
 /// Returns the timestamp of an etcd log line.
 fn time(line: &str) -> Timestamp {
     let line: serde_json::Value = serde_json::from_str(line).expect("the log line is not JSON");
-    line["ts"].as_str().and_then(|ts| ts.parse().ok()).expect("the log line has no timestamp")
+    line["ts"]
+        .as_str()
+        .and_then(|ts| ts.parse().ok())
+        .expect("the log line has no timestamp")
 }

@@ -193,8 +193,9 @@ async fn bursts(report: &mut Report) {
             }
         }
         let start = Instant::now();
-        let expected: Vec<String> =
-            (rounds - 20..rounds).map(|number| format!("/registrator/web/host1:c{number}:80")).collect();
+        let expected: Vec<String> = (rounds - 20..rounds)
+            .map(|number| format!("/registrator/web/host1:c{number}:80"))
+            .collect();
         let mut figures;
         loop {
             let keys = bench.registry.keys(PREFIX).await;

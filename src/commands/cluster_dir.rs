@@ -71,7 +71,9 @@ async fn check(
 
 /// Refuses to create data as root in the cluster of an ordinary user.
 pub(super) fn check_owner(dir: &ClusterDir) -> Result<(), CommandError> {
-    let Some(user) = owner::other_than_root(dir)? else { return Ok(()) };
+    let Some(user) = owner::other_than_root(dir)? else {
+        return Ok(());
+    };
     Err(CommandError::refused(&[format!(
         "the cluster in {} belongs to the user with ID {user}, who could not open data that root creates; run the \
          command as that user, for example with `sudo -u '#{user}'`",
@@ -88,13 +90,18 @@ pub(super) fn read_manifest(
     if let Some(file) = file {
         return manifest::read(file);
     }
-    let Some(record) = formed_record(dir) else { return read_own_manifest(dir) };
+    let Some(record) = formed_record(dir) else {
+        return read_own_manifest(dir);
+    };
     let checked = read_own_manifest(dir).and_then(|(text, desired)| match follow(&record, &desired) {
         Ok(_) => Ok((text, desired)),
         Err(problems) => Err(manifest::refused(&text, &dir.manifest(), &problems)),
     });
     Ok(checked.unwrap_or_else(|error| {
-        error.to_string().lines().for_each(|line| exit::note(&format!("warning: {line}")));
+        error
+            .to_string()
+            .lines()
+            .for_each(|line| exit::note(&format!("warning: {line}")));
         exit::note("continuing with the last accepted spec");
         let RecordFile { name, spec, users, .. } = record;
         let text =
@@ -112,7 +119,9 @@ pub(super) fn formed_record(dir: &ClusterDir) -> Option<RecordFile> {
 
 /// Returns whether the directory certainly has nothing that `quorate up` could start.
 pub(super) fn is_unused(dir: &ClusterDir) -> bool {
-    [dir.manifest(), dir.record()].iter().all(|path| matches!(files::exists(path), Ok(false)))
+    [dir.manifest(), dir.record()]
+        .iter()
+        .all(|path| matches!(files::exists(path), Ok(false)))
 }
 
 /// Reads the manifest in the cluster directory.
@@ -175,7 +184,11 @@ fn accept(
 
 /// Fails if a local mode directory holds no cluster.
 pub(super) fn existing(dir: &ClusterDir) -> Result<&ClusterDir, CommandError> {
-    if files::exists(&dir.record())? { Ok(dir) } else { Err(CommandError::no_cluster(dir)) }
+    if files::exists(&dir.record())? {
+        Ok(dir)
+    } else {
+        Err(CommandError::no_cluster(dir))
+    }
 }
 
 #[cfg(test)]

@@ -39,7 +39,9 @@ pub async fn main(build: Build) -> process::ExitCode {
         Ok(()) => Box::pin(run(Cli::of(args_os()).unwrap_or_else(|error| error.exit()), build)).await,
         Err(error) => Err(error),
     };
-    let Err(error) = result else { return process::ExitCode::SUCCESS };
+    let Err(error) = result else {
+        return process::ExitCode::SUCCESS;
+    };
     error.to_string().lines().for_each(exit::note);
     process::ExitCode::from(error.code as u8)
 }
@@ -88,7 +90,11 @@ pub(crate) async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
             requests::run(&target, None, Request::Replace(MemberName(name)), &wait).await
         }
         Command::Restart(RestartArgs { target, name, all, wait }) => {
-            let (cluster, member) = if all { (name, None) } else { (None, name.map(MemberName)) };
+            let (cluster, member) = if all {
+                (name, None)
+            } else {
+                (None, name.map(MemberName))
+            };
             requests::run(&target, cluster.as_deref(), Request::Restart(member), &wait).await
         }
         Command::RotateCertificates { which: cluster_args, wait } => {
@@ -158,7 +164,12 @@ pub(crate) async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
 }
 
 async fn status_of(cluster_args: &ClusterArgs) -> Result<ClusterStatus, CommandError> {
-    cluster_args.target.client(cluster_args.cluster.as_deref()).await?.status().await
+    cluster_args
+        .target
+        .client(cluster_args.cluster.as_deref())
+        .await?
+        .status()
+        .await
 }
 
 async fn request(cluster_args: &ClusterArgs, request: Request, wait: &WaitArgs) -> Result<(), CommandError> {

@@ -46,7 +46,10 @@ fn find_etcdctl() -> Option<PathBuf> {
 fn command(binary: &Path, args: &[OsString]) -> Command {
     let mut command = Command::new(binary);
     command.args(args);
-    let flags = args.iter().take_while(|arg| *arg != "--").filter_map(|arg| arg.to_str()?.strip_prefix("--"));
+    let flags = args
+        .iter()
+        .take_while(|arg| *arg != "--")
+        .filter_map(|arg| arg.to_str()?.strip_prefix("--"));
     for flag in flags {
         let name = flag.split('=').next().unwrap_or_default();
         command.env_remove(format!("ETCDCTL_{}", name.to_uppercase().replace('-', "_")));

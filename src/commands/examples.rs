@@ -348,10 +348,14 @@ Examples:
 pub(super) fn for_plugin(command: Command) -> Command {
     let command = command.mut_subcommands(for_plugin);
     let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
-    let Some(body) = help.strip_prefix(HEADING) else { return command };
+    let Some(body) = help.strip_prefix(HEADING) else {
+        return command;
+    };
     let on_kubernetes = |text: &str| text.split_whitespace().any(|word| word == "-n" || word == "-A");
-    let retained: Vec<_> =
-        body.split("\n\n").filter(|example| on_kubernetes(example) || !on_kubernetes(body)).collect();
+    let retained: Vec<_> = body
+        .split("\n\n")
+        .filter(|example| on_kubernetes(example) || !on_kubernetes(body))
+        .collect();
     command.after_help(format!(
         "{HEADING}{}",
         retained.join("\n\n").replace("\n  quorate ", "\n  kubectl quorate ")
@@ -380,7 +384,9 @@ mod tests {
 
     /// Returns the command line of each example, after checking the layout of the section.
     fn examples(command: &Command) -> Vec<String> {
-        let Some(help) = command.get_after_help().map(ToString::to_string) else { return Vec::new() };
+        let Some(help) = command.get_after_help().map(ToString::to_string) else {
+            return Vec::new();
+        };
         let line = |example: &str| {
             let (comment, line) = example.split_once('\n').unwrap();
             assert!(comment.starts_with("  # ") && !line.contains('\n'), "{example}");

@@ -74,8 +74,11 @@ fn is_held(status: &Status) -> bool {
 
 /// Reconstructs the result of the last data comparison from the status that the reconciler published.
 fn compared(reported: &Status) -> Divergence {
-    let outcome =
-        if plan::compat::data_diverged(reported) { Outcome::Differ(Vec::new()) } else { Outcome::Agree };
+    let outcome = if plan::compat::data_diverged(reported) {
+        Outcome::Differ(Vec::new())
+    } else {
+        Outcome::Agree
+    };
     Divergence { at: Timestamp::now(), took: Duration::ZERO, voters: BTreeSet::new(), outcome }
 }
 

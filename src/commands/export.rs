@@ -60,8 +60,12 @@ impl Export {
                  progress; check `quorate status`",
             ));
         }
-        let endpoints =
-            status.members.iter().map(|member| member.client_url.as_str()).collect::<Vec<_>>().join(",");
+        let endpoints = status
+            .members
+            .iter()
+            .map(|member| member.client_url.as_str())
+            .collect::<Vec<_>>()
+            .join(",");
         let mut files = BTreeMap::from([("endpoints".to_owned(), endpoints.clone())]);
         if authorities.client.issuer().is_some() {
             files = authorities.client.user_files(
@@ -108,9 +112,14 @@ impl Export {
 
     /// Creates the directory `to` and writes the files into it, readable only by the owner.
     pub fn write(mut self, to: &Path) -> Result<(), CommandError> {
-        fs::DirBuilder::new().mode(0o700).create(to).map_err(|error| FileError::io("creating", to, error))?;
+        fs::DirBuilder::new()
+            .mode(0o700)
+            .create(to)
+            .map_err(|error| FileError::io("creating", to, error))?;
         self.files.insert("steps.sh".into(), self.steps);
-        self.files.iter().try_for_each(|(name, text)| files::write_private(&to.join(name), text))?;
+        self.files
+            .iter()
+            .try_for_each(|(name, text)| files::write_private(&to.join(name), text))?;
         exit::print(&format!(
             "exported the cluster without changing it; to take it over, follow the steps in {}\n\
              keep that directory secret: it can contain private keys and passwords\n",
@@ -149,7 +158,12 @@ async fn build(
     let (observed, status) = cluster.observed_and_shown().await?;
     // On hosts an admin password always exists, even if no etcd user has it.
     let is_used = logs_in || !observed.desired.knows_clients() || observed.record.join.is_some();
-    let password = observed.credentials.login.as_ref().filter(|_| is_used).map(|login| login.password());
+    let password = observed
+        .credentials
+        .login
+        .as_ref()
+        .filter(|_| is_used)
+        .map(|login| login.password());
     let mut export = Export::new(&status.unwrap_or_default(), &authorities, password)?;
     match hosts.is_empty() {
         true => export.step(
@@ -163,7 +177,11 @@ async fn build(
     }
     for name in export.order.clone() {
         let changed = || CommandError::failed(format!("member {name} changed during the export; try again"));
-        let member = observed.incarnations.iter().find(|member| member.name.0 == name).ok_or_else(changed)?;
+        let member = observed
+            .incarnations
+            .iter()
+            .find(|member| member.name.0 == name)
+            .ok_or_else(changed)?;
         let metrics = observed
             .endpoints
             .get(&member.name)
@@ -204,7 +222,10 @@ async fn build(
 
 fn start_script(member: &Incarnation, home: &str, binary: &Path, flags: &[String]) -> String {
     let variables = member.options.extra_env.iter().map(|(name, value)| format!("{name}={value}"));
-    let words: Vec<_> =
-        variables.chain([binary.display().to_string()]).chain(flags.iter().cloned()).map(quoted).collect();
+    let words: Vec<_> = variables
+        .chain([binary.display().to_string()])
+        .chain(flags.iter().cloned())
+        .map(quoted)
+        .collect();
     format!("#!/bin/sh\ncd {home} && exec env {}\n", words.join(" \\\n  "))
 }

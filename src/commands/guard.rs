@@ -113,7 +113,9 @@ mod tests {
     fn setup(further: &[&str]) -> Setup {
         let flags = ["quorate", "member", "run", "--assignment", ASSIGNMENT];
         let cli = Cli::try_parse_from(flags.iter().chain(further)).unwrap();
-        let Command::Member(MemberCommand::Run(args)) = cli.command else { panic!("{cli:?}") };
+        let Command::Member(MemberCommand::Run(args)) = cli.command else {
+            panic!("{cli:?}")
+        };
         args.setup()
     }
 

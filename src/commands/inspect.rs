@@ -80,8 +80,14 @@ impl InspectArgs {
             );
         }
         // Accept USER:PASSWORD, as etcdctl does.
-        let configured = self.user.splitn(2, ':').map(str::to_owned).chain(std::env::var("ETCDCTL_PASSWORD"));
-        access.0.extend(["username".into(), "password".into()].into_iter().zip(configured));
+        let configured = self
+            .user
+            .splitn(2, ':')
+            .map(str::to_owned)
+            .chain(std::env::var("ETCDCTL_PASSWORD"));
+        access
+            .0
+            .extend(["username".into(), "password".into()].into_iter().zip(configured));
         Ok(access)
     }
 }
@@ -89,7 +95,11 @@ impl InspectArgs {
 pub(super) async fn run(args: &InspectArgs) -> Result<(), CommandError> {
     let scheme = if args.cacert.is_some() { "https" } else { "http" };
     let full_url = |url: &String| {
-        if url.contains("://") { url.trim_end_matches('/').into() } else { format!("{scheme}://{url}") }
+        if url.contains("://") {
+            url.trim_end_matches('/').into()
+        } else {
+            format!("{scheme}://{url}")
+        }
     };
     let endpoints: Vec<_> = args.endpoints.iter().map(full_url).collect();
     if !endpoints.iter().all(|url| is_client_url(url)) {
@@ -103,8 +113,11 @@ pub(super) async fn run(args: &InspectArgs) -> Result<(), CommandError> {
         Format::Table => exit::print(&description.text())?,
     }
     if !description.obstacles.is_empty() {
-        let lines: Vec<_> =
-            description.obstacles.iter().map(|reason| format!("cannot migrate: {reason}")).collect();
+        let lines: Vec<_> = description
+            .obstacles
+            .iter()
+            .map(|reason| format!("cannot migrate: {reason}"))
+            .collect();
         return Err(CommandError::refused(&lines));
     }
     if args.output == Format::Json {
@@ -216,8 +229,10 @@ impl Description {
         let compacted = old.client.compacted().await;
         let clients = old.members.iter().filter_map(|member| member.answer.as_ref());
         let serves_v2 = join_all(clients.map(|(client, _)| client.serves_v2())).await;
-        let claimed =
-            old.claim.iter().map(|claim| format!("Quorate is already migrating this cluster ({claim:?})"));
+        let claimed = old
+            .claim
+            .iter()
+            .map(|claim| format!("Quorate is already migrating this cluster ({claim:?})"));
         Ok(Self {
             cluster_id: old.cluster_id.to_string(),
             revision: old.reports().map(|report| report.revision).max().unwrap_or_default(),
@@ -256,12 +271,22 @@ impl Description {
             "PEER URLS",
         ];
         let members = table::columns(&header, &Vec::from_iter(self.members.iter().map(Member::row)));
-        let facts: String = self.facts().iter().map(|(name, value)| format!("{name:<12}{value}\n")).collect();
+        let facts: String = self
+            .facts()
+            .iter()
+            .map(|(name, value)| format!("{name:<12}{value}\n"))
+            .collect();
         format!("{members}\n{facts}\n")
     }
 
     fn facts(&self) -> Vec<(&'static str, String)> {
-        let listed = |all: Vec<String>| if all.is_empty() { "none".to_owned() } else { all.join(", ") };
+        let listed = |all: Vec<String>| {
+            if all.is_empty() {
+                "none".to_owned()
+            } else {
+                all.join(", ")
+            }
+        };
         let compaction = match self.compacted_revision {
             Some(0) => "never".into(),
             Some(up_to) => {

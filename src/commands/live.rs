@@ -68,8 +68,9 @@ impl LiveView {
             None => {
                 self.work.disable_steady_tick();
                 set_template(&self.work, IDLE_TEMPLATE);
-                let calm =
-                    status.get(ConditionType::Progressing).map_or("", |member| member.message.as_str());
+                let calm = status
+                    .get(ConditionType::Progressing)
+                    .map_or("", |member| member.message.as_str());
                 self.work.set_message(calm.to_owned());
             }
         }

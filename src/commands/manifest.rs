@@ -74,7 +74,9 @@ fn check(file: &Path, warnings: &mut Vec<String>) -> Result<String, CommandError
 pub(super) fn read(file: &Path) -> Result<(String, Manifest), CommandError> {
     let text = text(file)?;
     let manifest = parse(&text, file)?;
-    manifest::warnings(&text, &manifest).iter().for_each(|warning| note(warning, file));
+    manifest::warnings(&text, &manifest)
+        .iter()
+        .for_each(|warning| note(warning, file));
     Ok((text, manifest))
 }
 
@@ -83,7 +85,10 @@ pub(super) fn text(file: &Path) -> Result<String, CommandError> {
     let path = file.display();
     let read = |source: &mut dyn Read| {
         let mut bytes = Vec::new();
-        source.take(manifest::MAX_SIZE as u64 + 1).read_to_end(&mut bytes).map(|_| bytes)
+        source
+            .take(manifest::MAX_SIZE as u64 + 1)
+            .read_to_end(&mut bytes)
+            .map(|_| bytes)
     };
     let bytes = match file == Path::new("-") {
         true => read(&mut std::io::stdin()),
@@ -127,7 +132,11 @@ pub(super) fn added_fields(text: &str, file: &Path) -> Result<added::Manifest, C
 /// Rejects settings that an existing cluster may keep but a new cluster may not use.
 pub(super) fn check_new(text: &str, manifest: &Manifest, file: &Path) -> Result<(), CommandError> {
     let problems = validate::check_update(&manifest.name, None, &manifest.name, &manifest.spec);
-    if problems.is_empty() { Ok(()) } else { Err(refused(text, file, &problems)) }
+    if problems.is_empty() {
+        Ok(())
+    } else {
+        Err(refused(text, file, &problems))
+    }
 }
 
 /// Returns an error that lists each validation problem with its position in the file.
@@ -148,7 +157,9 @@ pub(super) fn warn(name: &str, spec: &EtcdClusterSpec, file: &Path) {
 /// Describes the settings in a valid manifest that would prevent members from serving, or that the etcd version
 /// makes unsafe. These are not errors, because the manifest of an existing cluster must stay valid.
 pub(super) fn risks(name: &str, spec: &EtcdClusterSpec) -> Vec<String> {
-    let Ok(desired) = validate::check(name, spec) else { return Vec::new() };
+    let Ok(desired) = validate::check(name, spec) else {
+        return Vec::new();
+    };
     let mut risks = member::incompatibilities(&desired.options, desired.version);
     if let Some(reason) = server_only::refusal(desired.version).filter(|_| desired.server_only) {
         risks.push(format!(

@@ -12,10 +12,16 @@ pub(super) fn page(name: &str) -> Result<String, String> {
     let mut cli = Cli::command().disable_help_subcommand(true);
     // Building gives each subcommand its full name, which its parent's page refers to.
     cli.build();
-    let full_name = if name.starts_with("quorate") { name.to_owned() } else { format!("quorate-{name}") };
+    let full_name = if name.starts_with("quorate") {
+        name.to_owned()
+    } else {
+        format!("quorate-{name}")
+    };
     let command = find(&cli, &full_name).ok_or("unknown command")?;
     let mut page = Vec::new();
-    clap_mangen::Man::new(command.clone()).render(&mut page).map_err(|error| error.to_string())?;
+    clap_mangen::Man::new(command.clone())
+        .render(&mut page)
+        .map_err(|error| error.to_string())?;
     // clap_mangen puts `after_help` into a section called EXTRA.
     Ok(String::from_utf8_lossy(&page).replace(".SH EXTRA\nExamples:\n", ".SH EXAMPLES\n"))
 }

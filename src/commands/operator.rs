@@ -79,7 +79,9 @@ pub(super) async fn run(args: OperatorArgs, format: LogFormat) -> Result<(), Com
     let mut signals = StopSignals::listen()?;
     let metrics = Arc::new(Metrics::of_operator());
     let health = Arc::new(Health::default());
-    let addresses = args.http.map_or(http::wildcard_addresses(PORT).to_vec(), |address| vec![address]);
+    let addresses = args
+        .http
+        .map_or(http::wildcard_addresses(PORT).to_vec(), |address| vec![address]);
     let listener = TcpListener::bind(&*addresses).await.map_err(|error| {
         let requested = args.http.map_or(format!("port {PORT}"), |address| format!("--http {address}"));
         CommandError::failed(format!(
@@ -113,8 +115,12 @@ pub(super) async fn run(args: OperatorArgs, format: LogFormat) -> Result<(), Com
 }
 
 fn context(args: OperatorArgs, client: kube::Client, metrics: Arc<Metrics>, health: Arc<Health>) -> Context {
-    let mut namespaces: Vec<_> =
-        args.namespaces.iter().map(|name| name.trim().to_owned()).filter(|name| !name.is_empty()).collect();
+    let mut namespaces: Vec<_> = args
+        .namespaces
+        .iter()
+        .map(|name| name.trim().to_owned())
+        .filter(|name| !name.is_empty())
+        .collect();
     namespaces.sort_unstable();
     namespaces.dedup();
     Context {
@@ -122,7 +128,10 @@ fn context(args: OperatorArgs, client: kube::Client, metrics: Arc<Metrics>, heal
         namespaces,
         image: args.image,
         cluster_domain: args.cluster_domain.unwrap_or_else(environment::cluster_domain),
-        identity: args.identity.filter(|name| !name.is_empty()).unwrap_or_else(environment::identity),
+        identity: args
+            .identity
+            .filter(|name| !name.is_empty())
+            .unwrap_or_else(environment::identity),
         workers: args.workers,
         metrics,
         health,

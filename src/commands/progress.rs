@@ -104,7 +104,9 @@ pub(super) async fn stoppable_until<T>(
     let canceled =
         |_| Err(deadline.error("so the operation was canceled; the cluster's data was not changed"));
     stoppable(async {
-        tokio::time::timeout(deadline.remaining(), Box::pin(work)).await.unwrap_or_else(canceled)
+        tokio::time::timeout(deadline.remaining(), Box::pin(work))
+            .await
+            .unwrap_or_else(canceled)
     })
     .await
 }

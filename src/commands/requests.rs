@@ -48,7 +48,9 @@ pub(super) async fn run(
     for line in receipt.note.clone().into_iter().chain(warnings) {
         exit::print(&format!("{line}\n"))?;
     }
-    let Some(deadline) = args.deadline() else { return Ok(()) };
+    let Some(deadline) = args.deadline() else {
+        return Ok(());
+    };
     wait::until_done(client.as_mut(), &request, &receipt, deadline).await
 }
 
@@ -104,7 +106,11 @@ fn confirmation(request: &Request, receipt: &Receipt, waits: bool) -> String {
                 [(side, _)] => (format!("a rotation of the {side} CA only"), "CA"),
                 _ => ("a CA rotation".to_owned(), "CAs"),
             };
-            let advice = if waits { "" } else { "\nfollow the progress with `quorate status`" };
+            let advice = if waits {
+                ""
+            } else {
+                "\nfollow the progress with `quorate status`"
+            };
             format!(
                 "requested {description}: a rolling restart adds the new {cas}, certificates are reissued, and a second \
                  rolling restart removes the old {cas}{advice}"

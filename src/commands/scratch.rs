@@ -31,7 +31,12 @@ pub(super) fn temporary() -> Result<WorkDir, CommandError> {
 /// Deletes what this user's killed commands have left in `TMPDIR` and in the cluster directory.
 pub(super) fn clear(target: &Target) {
     let temporary = std::path::absolute(std::env::temp_dir()).and_then(fs::read_dir);
-    for entry in temporary.into_iter().flatten().flatten().filter(|entry| is_used_temporary(&entry.path())) {
+    for entry in temporary
+        .into_iter()
+        .flatten()
+        .flatten()
+        .filter(|entry| is_used_temporary(&entry.path()))
+    {
         WorkDir::clear_if_abandoned(entry.path());
     }
     match target.location() {

@@ -93,7 +93,11 @@ fn etcdctl_row(member: &MemberStatus) -> Vec<String> {
         if started { "started" } else { "unstarted" }.to_owned(),
         if started { member.name.clone() } else { String::new() },
         member.peer_url.clone(),
-        if started { member.client_url.clone() } else { String::new() },
+        if started {
+            member.client_url.clone()
+        } else {
+            String::new()
+        },
         (member.role() == Some(Role::Learner)).to_string(),
     ]
 }
@@ -192,8 +196,9 @@ fn status_table(status: &ClusterStatus, wide: bool) -> String {
     text.push_str(&table::columns(&header, &rows));
     if let Some(certificates) = &status.certificates {
         let sides = [("peer", &certificates.peer), ("client", &certificates.client)].into_iter();
-        let rows: Vec<_> =
-            sides.filter_map(|(name, side)| Some(certificates_row(name, side.as_ref()?))).collect();
+        let rows: Vec<_> = sides
+            .filter_map(|(name, side)| Some(certificates_row(name, side.as_ref()?)))
+            .collect();
         text.push('\n');
         let header = ["CERTIFICATES", "SOURCE", "EXPIRES", "CA", "CA EXPIRES", "ROTATION"];
         text.push_str(&table::columns(&header, &rows));
@@ -216,7 +221,11 @@ fn status_table(status: &ClusterStatus, wide: bool) -> String {
     text.push_str(&table::columns(&["CONDITION", "STATUS", "REASON", "MESSAGE"], &rows));
     if let Some(operation) = &status.operation {
         let member = operation.member.as_deref().unwrap_or("-");
-        let since = operation.since.as_deref().map(|since| format!(" since {since}")).unwrap_or_default();
+        let since = operation
+            .since
+            .as_deref()
+            .map(|since| format!(" since {since}"))
+            .unwrap_or_default();
         text.push_str(&format!("\noperation {} of {member}{since}: {}\n", operation.kind, operation.reason));
     }
     text
@@ -237,7 +246,8 @@ fn certificates_row(name: &str, side: &SideStatus) -> Vec<String> {
 fn row(member: &MemberStatus, wide: bool) -> Vec<String> {
     let dash = || "-".to_owned();
     let bytes = |size: Option<i64>| {
-        size.and_then(|size| u64::try_from(size).ok()).map_or_else(dash, |size| HumanBytes(size).to_string())
+        size.and_then(|size| u64::try_from(size).ok())
+            .map_or_else(dash, |size| HumanBytes(size).to_string())
     };
     let mut cells = vec![
         member.name.clone(),
@@ -249,11 +259,19 @@ fn row(member: &MemberStatus, wide: bool) -> Vec<String> {
         member.client_url.clone(),
         bytes(member.db_size),
         member.raft_index.map_or_else(dash, |index| index.to_string()),
-        if member.alarms.is_empty() { dash() } else { member.alarms.join(",") },
+        if member.alarms.is_empty() {
+            dash()
+        } else {
+            member.alarms.join(",")
+        },
     ];
     if wide {
         cells.push(bytes(member.db_size_in_use));
-        cells.push(if member.node.is_empty() { dash() } else { member.node.clone() });
+        cells.push(if member.node.is_empty() {
+            dash()
+        } else {
+            member.node.clone()
+        });
         cells.push(member.message.clone().unwrap_or_else(dash));
     }
     cells

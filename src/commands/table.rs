@@ -7,8 +7,11 @@ pub(super) fn columns(header: &[&str], rows: &[Vec<String>]) -> String {
     let header: Vec<String> = header.iter().map(|title| (*title).to_owned()).collect();
     let widths = widths(&header, rows);
     let line = |cells: &Vec<String>| {
-        let padded: Vec<_> =
-            cells.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}")).collect();
+        let padded: Vec<_> = cells
+            .iter()
+            .zip(&widths)
+            .map(|(cell, width)| format!("{cell:<width$}"))
+            .collect();
         format!("{}\n", padded.join("  ").trim_end())
     };
     std::iter::once(&header).chain(rows).map(line).collect()
@@ -25,11 +28,17 @@ pub(super) fn framed(header: &[&str], rows: &[Vec<String>]) -> String {
     let widths = widths(&header, rows);
     let rule: String = widths.iter().map(|width| format!("+{}", "-".repeat(width + 2))).collect();
     let rule = format!("{rule}+\n");
-    let titles: String =
-        header.iter().zip(&widths).map(|(title, width)| format!("| {title:^width$} ")).collect();
+    let titles: String = header
+        .iter()
+        .zip(&widths)
+        .map(|(title, width)| format!("| {title:^width$} "))
+        .collect();
     let line = |cells: &Vec<String>| {
-        let cells: String =
-            cells.iter().zip(&widths).map(|(cell, width)| format!("| {cell:>width$} ")).collect();
+        let cells: String = cells
+            .iter()
+            .zip(&widths)
+            .map(|(cell, width)| format!("| {cell:>width$} "))
+            .collect();
         format!("{cells}|\n")
     };
     let lines: String = rows.iter().map(line).collect();

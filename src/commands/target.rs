@@ -68,7 +68,11 @@ impl Dir {
 impl Target {
     /// Returns where the cluster is.
     pub(super) fn location(&self) -> Location {
-        if self.on_kubernetes { Location::Kubernetes } else { self.dir.location() }
+        if self.on_kubernetes {
+            Location::Kubernetes
+        } else {
+            self.dir.location()
+        }
     }
 
     /// Returns a client for the API server that the flags select. Makes no API call.
@@ -92,15 +96,21 @@ impl Cli {
         let words = with_target_flags_last(words.into_iter().collect());
         let binary = words.first().and_then(|binary| Path::new(binary).file_stem());
         let plugin = binary.is_some_and(|name| name == PLUGIN);
-        let definition = || if plugin { as_plugin(Self::command()) } else { Self::command() };
+        let definition = || {
+            if plugin {
+                as_plugin(Self::command())
+            } else {
+                Self::command()
+            }
+        };
         let mut command = definition();
         let matches =
-            command.try_get_matches_from_mut(&words).or_else(|error| match with_scale_name(definition())
-                .try_get_matches_from(&words)
-            {
-                Err(other) if other.kind() != ErrorKind::ValueValidation => Err(error),
-                named => named,
-            })?;
+            command
+                .try_get_matches_from_mut(&words)
+                .or_else(|error| match with_scale_name(definition()).try_get_matches_from(&words) {
+                    Err(other) if other.kind() != ErrorKind::ValueValidation => Err(error),
+                    named => named,
+                })?;
         let mut cli = Self::from_arg_matches(&matches).map_err(|error| error.format(&mut command))?;
         choose(&mut cli.command, plugin, &matches)
             .map_err(|error| command.error(ErrorKind::ArgumentConflict, error))?;
@@ -112,7 +122,9 @@ impl Cli {
 fn with_target_flags_last(mut words: Vec<OsString>) -> Vec<OsString> {
     const FLAGS: [&str; 4] = ["-n", "--namespace", "--context", "--kubeconfig"];
     let end = words.iter().position(|word| word == "--").unwrap_or(words.len());
-    let Some(arguments) = words.get_mut(1..end) else { return words };
+    let Some(arguments) = words.get_mut(1..end) else {
+        return words;
+    };
     let mut leading = 0;
     while let Some(word) = arguments.get(leading).and_then(|word| word.to_str()) {
         leading += match word.split_once('=') {
@@ -132,7 +144,13 @@ fn with_target_flags_last(mut words: Vec<OsString>) -> Vec<OsString> {
 /// flag for the size.
 fn with_scale_name(command: clap::Command) -> clap::Command {
     command.mut_subcommand("scale", |scale| {
-        let require = |arg: clap::Arg| if arg.get_id() == "cluster" { arg.required(true) } else { arg };
+        let require = |arg: clap::Arg| {
+            if arg.get_id() == "cluster" {
+                arg.required(true)
+            } else {
+                arg
+            }
+        };
         scale.allow_missing_positional(false).mut_args(require)
     })
 }

@@ -44,7 +44,9 @@ pub(super) fn duration(text: &str) -> Result<Duration, &'static str> {
         span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?.try_into().ok()
     };
     let seconds = text.parse().ok().map(Duration::from_secs);
-    seconds.or_else(with_units).ok_or("expected a duration such as 90s, 5m or 1h30m, or a number of seconds")
+    seconds
+        .or_else(with_units)
+        .ok_or("expected a duration such as 90s, 5m or 1h30m, or a number of seconds")
 }
 
 /// A timeout that has started.
@@ -62,12 +64,17 @@ impl Deadline {
 
     /// Returns this timeout, or starts `default` if there is none.
     pub fn or(self, default: Duration) -> Self {
-        if self.limit.is_some() { self } else { Self::after(default) }
+        if self.limit.is_some() {
+            self
+        } else {
+            Self::after(default)
+        }
     }
 
     /// Returns the time that is left.
     pub fn remaining(self) -> Duration {
-        self.limit.map_or(Duration::MAX, |limit| limit.saturating_sub(self.start.elapsed()))
+        self.limit
+            .map_or(Duration::MAX, |limit| limit.saturating_sub(self.start.elapsed()))
     }
 
     /// Returns the error for this timeout. `outcome` tells what became of the operation.

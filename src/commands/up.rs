@@ -65,7 +65,9 @@ pub(super) async fn run(
     }
 
     if record.record.cluster_id.is_none() {
-        try_spec(&dir, &binaries, &record).await.map_err(CommandError::from_first_trial)?;
+        try_spec(&dir, &binaries, &record)
+            .await
+            .map_err(CommandError::from_first_trial)?;
     }
 
     let from = record.spec.bootstrap.as_ref().and_then(|bootstrap| bootstrap.from.as_ref());
@@ -88,8 +90,9 @@ pub(super) async fn run(
     let platform = ProcessPlatform::new(dir, binaries, args.port);
     let telemetry = (metrics, Arc::new(Health::default()));
     let (failures, pages) = (platform.failures().clone(), telemetry.clone());
-    let pages =
-        args.http.map(|address| metrics_server::serve(async move || listen(address).await, pages, &failures));
+    let pages = args
+        .http
+        .map(|address| metrics_server::serve(async move || listen(address).await, pages, &failures));
     tokio::select! {
         result = Box::pin(daemon::run(platform, lock, telemetry, signals.received(), &mut show)) => result?,
         // Exiting this way deletes the temporary data of a scheduled backup.
@@ -136,7 +139,9 @@ async fn begin_join(
     let (joiner, old, access) = inspect_source(manifest, dir, true).await?;
     let binaries = Binaries::find(&args.etcd).await?;
     let join = joiner.check(&old, &access)?.join;
-    binaries.get(join.version).ok_or_else(|| CommandError::failed(binaries.missing(join.version)))?;
+    binaries
+        .get(join.version)
+        .ok_or_else(|| CommandError::failed(binaries.missing(join.version)))?;
     try_spec(dir, &binaries, &RecordFile::of_join(manifest, join))
         .await
         .map_err(CommandError::from_first_trial)?;

@@ -22,6 +22,8 @@ pub fn backup_pod_with_status(
     context: &RenderContext,
 ) -> Option<Result<Pod, RenderError>> {
     let restored = status.and_then(|status| status.get(ConditionType::Restored));
-    let lineage = restored.map(|restored| lineage_in_message(&restored.message)).unwrap_or_default();
+    let lineage = restored
+        .map(|restored| lineage_in_message(&restored.message))
+        .unwrap_or_default();
     backup_pod_with_lineage(backup, status, lineage.into(), policy, members, context)
 }

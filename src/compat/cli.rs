@@ -316,7 +316,9 @@ mod tests {
     #[tokio::test]
     async fn a_released_command_runs() {
         let command = Command::Validate { file: "no-such-manifest.yaml".into() };
-        let error = run(Cli { log_format: LogFormat::Text, command }, Build::default()).await.unwrap_err();
+        let error = run(Cli { log_format: LogFormat::Text, command }, Build::default())
+            .await
+            .unwrap_err();
         assert_eq!(error.code, current::ExitCode::NotFound);
     }
 }

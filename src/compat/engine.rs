@@ -58,7 +58,12 @@ impl<P: Platform> Engine<P> {
         loop {
             let start = Instant::now();
             let turn = driver.begin(self).await;
-            if self.0.iterate(&mut DriverAdapter(driver), turn, start, &mut retries).await.is_break() {
+            if self
+                .0
+                .iterate(&mut DriverAdapter(driver), turn, start, &mut retries)
+                .await
+                .is_break()
+            {
                 return;
             }
         }
@@ -167,6 +172,7 @@ impl<P: Platform, D: Driver<P>> engine::Driver<Adapter<P>> for DriverAdapter<'_,
         platform: &Adapter<P>,
         result: Result<&engine::Pass, &ClusterStatus>,
     ) -> ControlFlow<()> {
-        self.0.end(&platform.0, result.map(Pass::from).as_ref().map_err(|status| *status))
+        self.0
+            .end(&platform.0, result.map(Pass::from).as_ref().map_err(|status| *status))
     }
 }

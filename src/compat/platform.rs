@@ -182,12 +182,16 @@ impl<P: Platform> engine::Platform for Adapter<P> {
     }
 
     async fn confirm(&self, step: &quorate_plan::Step) -> Result<(), Self::Error> {
-        let Some(step) = compat::step(step) else { return Ok(()) };
+        let Some(step) = compat::step(step) else {
+            return Ok(());
+        };
         self.0.confirm(&step).await
     }
 
     async fn withdraw_restore(&self, withdrawal: &Withdrawal) -> Result<(), Self::Error> {
-        let Withdrawal::Recovery(refusal) = withdrawal else { return Ok(()) };
+        let Withdrawal::Recovery(refusal) = withdrawal else {
+            return Ok(());
+        };
         self.0.refuse_restore(refusal).await
     }
 

@@ -48,7 +48,11 @@ pub fn store(commit: &str) -> TempDir {
 
 /// Returns the paths of all backup manifests in a store.
 fn manifests(store: &Path) -> BTreeSet<String> {
-    let found = Command::new("find").arg(store).args(["-name", "manifest.json"]).output().unwrap();
+    let found = Command::new("find")
+        .arg(store)
+        .args(["-name", "manifest.json"])
+        .output()
+        .unwrap();
     succeeded(found).lines().map(str::to_owned).collect()
 }
 
@@ -165,7 +169,9 @@ pub fn continue_change_log(commit: &str) -> (Up, TempDir) {
     up.succeed(&["down"]);
 
     // With a new backup, the restore would need no old segment.
-    manifests(store.path()).difference(&old).for_each(|new| fs::remove_file(new).unwrap());
+    manifests(store.path())
+        .difference(&old)
+        .for_each(|new| fs::remove_file(new).unwrap());
     assert_eq!(restored(store.path(), &["--timeline", &target(commit, "restored").0]), expected);
     (up, store)
 }

@@ -33,7 +33,9 @@ use serde::Deserialize;
 
 /// Returns the directory with the binaries of 38b947e.
 fn released() -> PathBuf {
-    env::var_os("QUORATE_RELEASED").expect("set QUORATE_RELEASED to the output of scripts/released").into()
+    env::var_os("QUORATE_RELEASED")
+        .expect("set QUORATE_RELEASED to the output of scripts/released")
+        .into()
 }
 
 fn fixture(name: &str) -> PathBuf {
@@ -42,7 +44,12 @@ fn fixture(name: &str) -> PathBuf {
 
 fn unpack(archive: &str, into: &Path) {
     fs::create_dir_all(into).unwrap();
-    let tar = Command::new("tar").arg("xzf").arg(fixture(archive)).arg("-C").arg(into).status();
+    let tar = Command::new("tar")
+        .arg("xzf")
+        .arg(fixture(archive))
+        .arg("-C")
+        .arg(into)
+        .status();
     assert!(tar.unwrap().success());
 }
 
@@ -70,5 +77,9 @@ fn members(file: PathBuf) -> BTreeMap<String, Option<String>> {
         id: u64,
     }
     let response: MemberListResponse = serde_json::from_str(&fs::read_to_string(file).unwrap()).unwrap();
-    response.members.into_iter().map(|member| (member.name, Some(format!("{:x}", member.id)))).collect()
+    response
+        .members
+        .into_iter()
+        .map(|member| (member.name, Some(format!("{:x}", member.id))))
+        .collect()
 }

@@ -54,8 +54,9 @@ impl Host {
     /// Returns all keys and values, without the random suffix of the signature.
     pub async fn keys(&self) -> BTreeMap<String, String> {
         let mut all = self.registry.all("").await;
-        for (_, value) in
-            all.range_mut(SIGNATURES.to_owned()..).take_while(|(key, _)| key.starts_with(SIGNATURES))
+        for (_, value) in all
+            .range_mut(SIGNATURES.to_owned()..)
+            .take_while(|(key, _)| key.starts_with(SIGNATURES))
         {
             value.truncate(value.find(' ').unwrap_or(value.len()));
         }
@@ -67,8 +68,11 @@ impl Host {
 pub fn fixture(commit: &str) -> (i64, BTreeMap<String, String>) {
     let text = fs::read_to_string(path(commit)).unwrap();
     let (lease, keys) = text.split_once('\n').unwrap();
-    let pair =
-        |line: &str| line.split_once(" = ").map(|(key, value)| (key.to_owned(), value.to_owned())).unwrap();
+    let pair = |line: &str| {
+        line.split_once(" = ")
+            .map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .unwrap()
+    };
     (lease.strip_prefix("lease ").unwrap().parse().unwrap(), keys.lines().map(pair).collect())
 }
 
@@ -91,7 +95,12 @@ async fn assert_keys_are_taken_over(host: Host, commit: &str) {
     host.registry.client.lease_client().grant(TTL, Some(granted)).await.unwrap();
     for (key, value) in &written {
         let options = PutOptions::new().with_lease(lease);
-        host.registry.client.kv_client().put(key.as_str(), value.as_str(), Some(options)).await.unwrap();
+        host.registry
+            .client
+            .kv_client()
+            .put(key.as_str(), value.as_str(), Some(options))
+            .await
+            .unwrap();
     }
     let watcher = host.registry.watch("").await;
 
@@ -99,8 +108,11 @@ async fn assert_keys_are_taken_over(host: Host, commit: &str) {
     // Wait long enough for the keys to expire unless the lease is renewed.
     tokio::time::sleep(SECONDS(TTL as u64 * 2)).await;
     assert_eq!(host.keys().await, written);
-    let touched: Vec<_> =
-        watcher.changes().into_iter().filter(|change| !change.key.starts_with(SIGNATURES)).collect();
+    let touched: Vec<_> = watcher
+        .changes()
+        .into_iter()
+        .filter(|change| !change.key.starts_with(SIGNATURES))
+        .collect();
     assert!(touched.is_empty(), "watchers must see no changes: {touched:?}");
 
     host.engine.stop_container(&id_of("plain"));

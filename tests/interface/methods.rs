@@ -52,10 +52,13 @@ impl Declarations {
                 }
                 Item::Use(import) => self.import(module, "self", &import.tree),
                 Item::Type(alias) => {
-                    self.aliases.extend(path(&alias.ty).map(|to| (format!("{module}::{}", alias.ident), to)));
+                    self.aliases
+                        .extend(path(&alias.ty).map(|to| (format!("{module}::{}", alias.ident), to)));
                 }
                 Item::Impl(block) if !is_test(&block.attrs) => {
-                    let Some(owner) = path(&block.self_ty) else { continue };
+                    let Some(owner) = path(&block.self_ty) else {
+                        continue;
+                    };
                     let names = block.items.iter().filter_map(public_name);
                     self.members.extend(names.map(|name| (module.into(), owner.clone(), name)));
                 }
@@ -99,8 +102,10 @@ impl Declarations {
 
     /// Returns the public members that a list in the format of `methods.txt` lacks.
     fn beyond(&self, list: &str) -> Vec<String> {
-        let lines =
-            list.lines().filter(|line| !line.starts_with('#')).map(|line| Vec::from_iter(line.split(' ')));
+        let lines = list
+            .lines()
+            .filter(|line| !line.starts_with('#'))
+            .map(|line| Vec::from_iter(line.split(' ')));
         let listed = BTreeMap::from_iter(lines.map(|words| (self.resolve("quorate", words[0]), words)));
         let added = self.members.iter().filter_map(|(module, owner, name)| {
             let (path, known) = listed.get(&self.resolve(module, owner))?.split_first()?;
@@ -120,7 +125,9 @@ fn is_test(attributes: &[Attribute]) -> bool {
 }
 
 fn path(of: &Type) -> Option<String> {
-    let Type::Path(named) = of else { return None };
+    let Type::Path(named) = of else {
+        return None;
+    };
     Some(Vec::from_iter(named.path.segments.iter().map(|segment| segment.ident.to_string())).join("::"))
 }
 

@@ -57,7 +57,12 @@ fn a_released_program_runs_a_cluster() {
 
         let mut clients = Clients::new(Arc::default());
         let mut world = look(folder.observed().await.unwrap(), &mut clients, Policy::default(), None).await;
-        assert!(world.incarnations.iter().all(|member| world.presence(member) == Presence::Running));
+        assert!(
+            world
+                .incarnations
+                .iter()
+                .all(|member| world.presence(member) == Presence::Running)
+        );
         // The planner sees an edit of the released fields.
         world.desired.size = plan::ClusterSize::new(5).unwrap();
         assert!(matches!(plan::decide(&world, Timestamp::now()).steps(), [Step::Reserve { serial: 4, .. }]));

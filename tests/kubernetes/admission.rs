@@ -44,7 +44,9 @@ impl Policy {
     }
 
     pub fn delete(self, namespace: &TestNamespace) {
-        namespace.kubectl.must(&["delete", &format!("{0}Binding,{0}", self.0), namespace.kubectl.name()], "");
+        namespace
+            .kubectl
+            .must(&["delete", &format!("{0}Binding,{0}", self.0), namespace.kubectl.name()], "");
         self.wait(namespace, "a: unchanged");
     }
 
@@ -56,10 +58,12 @@ impl Policy {
             "resourceRules": [rule(resource, &[]), rule("configmaps", &["probe"])],
         });
         binding["policyName"] = json!(name);
-        let uid =
-            namespace.kubectl.must(&["get", "namespace", name, "--output=jsonpath={.metadata.uid}"], "");
-        let kinds =
-            namespace.kubectl.must(&["api-resources", "--api-group=admissionregistration.k8s.io"], "");
+        let uid = namespace
+            .kubectl
+            .must(&["get", "namespace", name, "--output=jsonpath={.metadata.uid}"], "");
+        let kinds = namespace
+            .kubectl
+            .must(&["api-resources", "--api-group=admissionregistration.k8s.io"], "");
         let served = kinds.lines().find(|line| line.ends_with(self.0)).expect(self.0);
         let version = served.split_whitespace().nth_back(2);
         let owner = json!({ "apiVersion": "v1", "kind": "Namespace", "name": name, "uid": uid });

@@ -66,7 +66,9 @@ fn a_recreated_cluster_adopts_its_data_only_on_request() {
 
     namespace.apply("demo", DISABLED);
     namespace.wait("demo", "VolumesLeft", |status| {
-        status.condition("SpecApplied").is_some_and(|condition| condition.reason == "VolumesLeft")
+        status
+            .condition("SpecApplied")
+            .is_some_and(|condition| condition.reason == "VolumesLeft")
     });
     std::thread::sleep(SECONDS(3));
     assert!(namespace.members().is_empty(), "no member may be created while old volumes exist");
@@ -98,10 +100,14 @@ fn manual_edits_are_reverted() {
     let namespace = TestNamespace::with_cluster("quorate-edited", 3);
     let pods = namespace.pod_uids();
     let patch = |kind: &str, name: &str, change: &str| {
-        namespace.kubectl.must(&["patch", kind, name, "--type=merge", &format!("--patch={change}")], "");
+        namespace
+            .kubectl
+            .must(&["patch", kind, name, "--type=merge", &format!("--patch={change}")], "");
     };
     let field = |kind: &str, name: &str, path: &str| {
-        namespace.kubectl.must(&["get", kind, name, &format!("--output=jsonpath={{.{path}}}")], "")
+        namespace
+            .kubectl
+            .must(&["get", kind, name, &format!("--output=jsonpath={{.{path}}}")], "")
     };
     let wait_reverted = |kind: &str, name: &str, path: &str, value: &str| {
         let description = format!("{kind} {name}: {path} was reverted to {value}");

@@ -47,7 +47,11 @@ fn a_backup_is_verified_and_bootstraps_another_cluster() {
     let output = namespace.quorate(&["backup", "demo"]);
     let location = format!("/backups/{}/demo/", kubectl.name());
     assert!(output.contains("verified  yes") && output.contains(&location), "{output}");
-    let log = || kubectl.run(&["logs", "--selector=quorate.dev/records=demo", "--container=backup"], "").out;
+    let log = || {
+        kubectl
+            .run(&["logs", "--selector=quorate.dev/records=demo", "--container=backup"], "")
+            .out
+    };
     until("changes are recorded", log, |log| log.contains("recording changes, the change log is up to date"));
     assert_eq!(etcdctl(&namespace, &["put", "before", "between"]), "OK");
     let found = etcdctl(&namespace, &["get", "before", "--write-out=json"]);
@@ -107,11 +111,16 @@ fn a_backup_is_verified_and_bootstraps_another_cluster() {
     let left = ["get", "pvc", "--selector=quorate.dev/former-data-of=demo", "--output=name"];
     assert_eq!(kubectl.must(&left, "").lines().count(), 3, "the previous volumes must be kept");
 
-    let all =
-        || namespace.wait_for(namespace.api::<EtcdBackup>().list(&ListParams::default())).unwrap().items;
+    let all = || {
+        namespace
+            .wait_for(namespace.api::<EtcdBackup>().list(&ListParams::default()))
+            .unwrap()
+            .items
+    };
     let verified = |all: &Vec<EtcdBackup>| {
         let verified = |one: &EtcdBackup| one.status.as_ref().is_some_and(|status| status.verified);
-        all.iter().any(|object| object.labels().contains_key("quorate.dev/scheduled") && verified(object))
+        all.iter()
+            .any(|object| object.labels().contains_key("quorate.dev/scheduled") && verified(object))
     };
     until("a scheduled backup was verified", all, verified);
     assert!(all().iter().filter(|object| object.name_any().starts_with("unfit")).count() <= 3);

@@ -59,8 +59,11 @@ fn the_commands_show_a_cluster_and_refuse_bad_requests() {
 
     let rule =
         || serde_json::from_str::<Value>(&stdout(&own(&["explain", "-o", "json"]))).unwrap()["rule"].clone();
-    let annotations =
-        || namespace.kubectl.must(&["get", "etcd", "demo", "--output=jsonpath={.metadata.annotations}"], "");
+    let annotations = || {
+        namespace
+            .kubectl
+            .must(&["get", "etcd", "demo", "--output=jsonpath={.metadata.annotations}"], "")
+    };
     until("an idle cluster has no decision", annotations, |all| !all.contains(labels::DECISION));
     namespace.apply_spec("demo", "size: 3\npaused: true");
     until("explain names the rule", rule, |rule| rule["name"] == "paused");
@@ -90,8 +93,10 @@ fn check_read_commands(
     assert!(same, "the JSON output must match the resource's status");
 
     let all = stdout(&run(Path::new(QUORATE), &["status", "-A"]));
-    let line =
-        all.lines().find(|line| line.starts_with(namespace.kubectl.name())).expect("a row for the cluster");
+    let line = all
+        .lines()
+        .find(|line| line.starts_with(namespace.kubectl.name()))
+        .expect("a row for the cluster");
     assert!(line.contains("demo") && line.contains("3/3"), "{all}");
 
     let list = stdout(&as_plugin(&["member", "list", "demo"]));
@@ -111,11 +116,16 @@ fn check_read_commands(
         let log = namespace.kubectl.must(&["logs", name, "--container=etcd"], "");
         let mut lines = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
         let running = lines.rfind(|line| line["msg"] == "Running: ").expect("etcd's startup log line");
-        let member =
-            explained["members"].as_array().unwrap().iter().find(|member| member["name"] == name.as_str());
+        let member = explained["members"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .find(|member| member["name"] == name.as_str());
         let flags = member.expect("the member")["flags"].as_array().expect("its flags");
         // `explain` shows the flags for the next start, when the cluster already exists.
-        let running = running["args"].to_string().replace("cluster-state=new", "cluster-state=existing");
+        let running = running["args"]
+            .to_string()
+            .replace("cluster-state=new", "cluster-state=existing");
         let running: Vec<Value> = serde_json::from_str(&running).unwrap();
         assert_eq!(running[1..], flags[..], "{name}");
     }

@@ -17,8 +17,11 @@ async fn fingerprint(client: &mut Client, revision: i64) -> Result<(u64, u32, i6
 /// Asserts that the members of the plain-text cluster `demo` have the same cluster ID and the same data at
 /// the current revision.
 pub fn assert_one_state(namespace: &TestNamespace, description: &str) {
-    let urls: Vec<_> =
-        namespace.names().iter().map(|name| format!("http://{}:2379", namespace.address(name))).collect();
+    let urls: Vec<_> = namespace
+        .names()
+        .iter()
+        .map(|name| format!("http://{}:2379", namespace.address(name)))
+        .collect();
     let start = Instant::now();
     let (revision, all) = loop {
         let response = namespace.wait_for(async {
@@ -37,7 +40,9 @@ pub fn assert_one_state(namespace: &TestNamespace, description: &str) {
         }
         std::thread::sleep(Duration::from_millis(200));
     };
-    let [cluster, others @ ..] = all.as_slice() else { panic!("{description}: no members") };
+    let [cluster, others @ ..] = all.as_slice() else {
+        panic!("{description}: no members")
+    };
     assert!(
         others.iter().all(|other| other == cluster),
         "{description}: members differ at revision {revision}: {all:x?}"

@@ -41,8 +41,13 @@ fn the_getting_started_guide_runs() {
 
 /// Returns the manifests in a directory of examples.
 fn manifests(dir: &str) -> Vec<PathBuf> {
-    let files = std::fs::read_dir(Path::new(ROOT).join(dir)).unwrap().flatten().map(|entry| entry.path());
-    files.filter(|path| path.extension().is_some_and(|item| item == "yaml")).collect()
+    let files = std::fs::read_dir(Path::new(ROOT).join(dir))
+        .unwrap()
+        .flatten()
+        .map(|entry| entry.path());
+    files
+        .filter(|path| path.extension().is_some_and(|item| item == "yaml"))
+        .collect()
 }
 
 #[test]

@@ -44,12 +44,16 @@ fn leaf_since(namespace: &TestNamespace, authority: &Authority, side: &str, sinc
         format!("{shared}.{namespace}.svc.cluster.local"),
         "127.0.0.1".to_owned(),
     ];
-    authority.issue(&Request { common_name: side.to_owned(), names }, since, YEAR).unwrap()
+    authority
+        .issue(&Request { common_name: side.to_owned(), names }, since, YEAR)
+        .unwrap()
 }
 
 /// Issues a server certificate that lacks the clientAuth extended key usage.
 fn server_only(namespace: &TestNamespace, authority: &Authority) -> Issued {
-    let names = Certificate::read(&leaf(namespace, authority, "client").certificate).unwrap().names;
+    let names = Certificate::read(&leaf(namespace, authority, "client").certificate)
+        .unwrap()
+        .names;
     let key = rcgen::KeyPair::from_pem(authority.key().reveal()).unwrap();
     let issuer = rcgen::Issuer::from_ca_cert_pem(authority.certificate(), key).unwrap();
     let mut params = rcgen::CertificateParams::new(names).unwrap();
@@ -72,7 +76,11 @@ pub fn apply_secret(namespace: &TestNamespace, name: &str, authorities: &str, is
 }
 
 pub fn reported(namespace: &TestNamespace, expected: &str) -> bool {
-    namespace.status("demo").conditions.iter().any(|condition| condition.message.contains(expected))
+    namespace
+        .status("demo")
+        .conditions
+        .iter()
+        .any(|condition| condition.message.contains(expected))
 }
 
 pub fn usable(namespace: &TestNamespace) -> bool {
@@ -82,7 +90,10 @@ pub fn usable(namespace: &TestNamespace) -> bool {
 /// Returns the content of `file` in each member's TLS Secret.
 pub fn member_files(namespace: &TestNamespace, file: &str) -> Vec<String> {
     let names = namespace.names();
-    names.iter().map(|name| secret(namespace, &format!("{name}-tls")).unwrap()[file].clone()).collect()
+    names
+        .iter()
+        .map(|name| secret(namespace, &format!("{name}-tls")).unwrap()[file].clone())
+        .collect()
 }
 
 #[test]
@@ -110,7 +121,9 @@ fn certificates_in_secrets_are_validated_used_and_rotated() {
             && reported(&namespace, "Secret my-server: tls.crt lacks the extended key usage clientAuth")
     });
     eventually("the certificate is still used", || {
-        member_files(&namespace, "server.crt").iter().all(|file| *file == short.certificate)
+        member_files(&namespace, "server.crt")
+            .iter()
+            .all(|file| *file == short.certificate)
     });
     namespace.wait_ready("demo", 3);
     let status = namespace.status("demo");
@@ -144,7 +157,9 @@ fn certificates_in_secrets_are_validated_used_and_rotated() {
     apply_secret(&namespace, "my-peer", old.certificate(), &renewed);
     eventually("the condition clears after the Secrets are fixed", || usable(&namespace));
     eventually("the renewed certificate reaches all members", || {
-        member_files(&namespace, "peer.crt").iter().all(|file| *file == renewed.certificate)
+        member_files(&namespace, "peer.crt")
+            .iter()
+            .all(|file| *file == renewed.certificate)
     });
     assert_eq!(restarts(&namespace), before, "no member may be restarted");
 

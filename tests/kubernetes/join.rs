@@ -56,7 +56,9 @@ spec:
   template: {{metadata: {{labels: {{app: old}}}}, spec: {pod}}}"
     );
     namespace.kubectl.must(&APPLY, &objects);
-    namespace.kubectl.must(&["rollout", "status", "statefulset/old", TIMEOUT_FLAG], "");
+    namespace
+        .kubectl
+        .must(&["rollout", "status", "statefulset/old", TIMEOUT_FLAG], "");
 }
 
 pub fn etcdctl(namespace: &TestNamespace, pod: &str, expected: &str) -> String {
@@ -87,7 +89,9 @@ fn a_tls_cluster_is_migrated_with_its_ca() {
     etcdctl(&namespace, "old-0", &format!("{files} --endpoints=https://demo:2379 put old client"));
     finish(&namespace);
     let rotates = |status: &quorate_plan::status::ClusterStatus| {
-        status.condition("CertificatesReady").is_some_and(|condition| condition.reason == "Rotating")
+        status
+            .condition("CertificatesReady")
+            .is_some_and(|condition| condition.reason == "Rotating")
     };
     namespace.wait_up_to("demo", "the rotation to a separate peer CA starts", LIMIT, rotates);
 }

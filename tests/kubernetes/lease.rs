@@ -61,12 +61,18 @@ async fn transfer_lease(namespace: &str) {
     // The server rejects a write based on a resourceVersion from before the takeover, as the fake one does.
     let version = lease.metadata.resource_version;
     let old = json!({ "metadata": { "resourceVersion": version }, "spec": { "holderIdentity": "a" } });
-    let error = leases.patch("quorate", &PatchParams::default(), &Patch::Merge(old)).await.unwrap_err();
+    let error = leases
+        .patch("quorate", &PatchParams::default(), &Patch::Merge(old))
+        .await
+        .unwrap_err();
     assert!(matches!(&error, kube::Error::Api(status) if status.code == 409), "{error}");
 
     // The leader steps down when the holder is changed manually.
     let patch = json!({ "spec": { "holderIdentity": "somebody" } });
-    leases.patch("quorate", &PatchParams::default(), &Patch::Merge(patch)).await.unwrap();
+    leases
+        .patch("quorate", &PatchParams::default(), &Patch::Merge(patch))
+        .await
+        .unwrap();
     let lost = timeout(HANG_TIMEOUT, second.hold()).await.unwrap();
     assert!(matches!(&lost, LeadershipLost::Taken { by, .. } if by == "somebody"), "{lost}");
 
@@ -117,7 +123,9 @@ impl Operator {
     }
 
     fn get(&self, path: &str) -> String {
-        let Ok(mut stream) = TcpStream::connect(&self.address) else { return String::new() };
+        let Ok(mut stream) = TcpStream::connect(&self.address) else {
+            return String::new();
+        };
         let host = &self.address;
         write!(stream, "GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n").unwrap();
         let mut text = String::new();
@@ -180,7 +188,10 @@ async fn take_over(namespace: &str) {
     assert_released(&leases, &lease).await;
 
     let patch = json!({ "spec": { "holderIdentity": "somebody" } });
-    leases.patch("quorate", &PatchParams::default(), &Patch::Merge(patch)).await.unwrap();
+    leases
+        .patch("quorate", &PatchParams::default(), &Patch::Merge(patch))
+        .await
+        .unwrap();
     let (status, error) = second.wait_for_exit().await;
     assert_eq!(status.code(), Some(1), "{error}");
     assert!(error.contains("is no longer held by this replica (current holder: \"somebody\")"), "{error}");

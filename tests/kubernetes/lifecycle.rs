@@ -33,7 +33,9 @@ fn a_cluster_is_created_scaled_and_deleted() {
     served.assert_only_voters(7);
     let fewest = served.min_ready();
     assert!(fewest >= 2, "the client Service had only {fewest} addresses");
-    namespace.kubectl.must(&["delete", "etcd", "demo", "--cascade=foreground", TIMEOUT_FLAG], "");
+    namespace
+        .kubectl
+        .must(&["delete", "etcd", "demo", "--cascade=foreground", TIMEOUT_FLAG], "");
     let left = namespace.kubectl.must(&["get", "pods", "--output=name"], "");
     assert_eq!(left, "", "kubectl returned before the Pods were deleted");
     assert_eq!(namespace.pvcs().len(), 3, "the PVCs must be kept");

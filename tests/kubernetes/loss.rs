@@ -19,7 +19,11 @@ pub fn all_ready(name: &str, present: bool) -> impl Fn(&ClusterStatus) -> bool {
 fn a_deleted_pod_is_recreated_with_its_data() {
     let namespace = TestNamespace::with_cluster("quorate-pod", 3);
     for role in ["follower", "leader"] {
-        let name = if role == "leader" { namespace.leader() } else { namespace.follower() };
+        let name = if role == "leader" {
+            namespace.leader()
+        } else {
+            namespace.follower()
+        };
         let before = namespace.pod_uid(&name);
         let load = namespace.load(RATE);
         namespace.delete_pod(&name);
@@ -35,7 +39,11 @@ fn a_deleted_pod_is_recreated_with_its_data() {
 fn a_member_whose_volume_is_lost_is_replaced() {
     let namespace = TestNamespace::with_cluster("quorate-volume", 3);
     for role in ["follower", "leader"] {
-        let name = if role == "leader" { namespace.leader() } else { namespace.follower() };
+        let name = if role == "leader" {
+            namespace.leader()
+        } else {
+            namespace.follower()
+        };
         let load = namespace.load(RATE);
         namespace.delete_with_data(&name);
         let elapsed = namespace.wait("demo", "a new member", all_ready(&name, false));
@@ -68,8 +76,10 @@ fn the_loss_of_a_majority_of_volumes_is_reported_and_needs_manual_recovery() {
     }
     assert!(!status.is("Available") && !status.is("Ready"), "{status:?}");
     // kubectl deletes the PVCs before the Pods, so the operator may have reserved a successor for a rescue.
-    let (admitted, reserved): (Vec<_>, Vec<_>) =
-        namespace.members().into_iter().partition(|member| member.spec.admission.is_some());
+    let (admitted, reserved): (Vec<_>, Vec<_>) = namespace
+        .members()
+        .into_iter()
+        .partition(|member| member.spec.admission.is_some());
     assert!(reserved.len() <= 1, "{reserved:?}");
     let mut pvcs = namespace.pvcs();
     pvcs.retain(|pvc| reserved.iter().all(|member| member.name_any() != *pvc));

@@ -26,12 +26,22 @@ fn apply(namespace: &TestNamespace, arguments: &str) {
 /// Returns the private keys and passwords in the namespace's Secrets, and the bearer tokens of the guards.
 fn generated(namespace: &TestNamespace) -> Secrets {
     let mut secrets = Secrets::new();
-    let all = namespace.wait_for(namespace.api::<Secret>().list(&ListParams::default())).unwrap().items;
+    let all = namespace
+        .wait_for(namespace.api::<Secret>().list(&ListParams::default()))
+        .unwrap()
+        .items;
     let entries = all.into_iter().flat_map(|secret| secret.data.unwrap_or_default());
-    let private: Vec<_> = entries.filter(|(name, _)| name.ends_with(".key") || name == "password").collect();
+    let private: Vec<_> = entries
+        .filter(|(name, _)| name.ends_with(".key") || name == "password")
+        .collect();
     assert!(private.len() >= 9, "two CAs, two keys of each member, and clients");
-    private.iter().for_each(|(_, bytes)| secrets.add(str::from_utf8(&bytes.0).unwrap()));
-    namespace.members().iter().for_each(|member| secrets.add(&member.uid().unwrap()));
+    private
+        .iter()
+        .for_each(|(_, bytes)| secrets.add(str::from_utf8(&bytes.0).unwrap()));
+    namespace
+        .members()
+        .iter()
+        .for_each(|member| secrets.add(&member.uid().unwrap()));
     secrets
 }
 
@@ -57,7 +67,9 @@ fn a_report_has_no_secrets_and_survives_failures() {
         status.is("Ready") && status.is("AuthReady")
     });
     eventually("the Secrets exist", || {
-        ["demo-client", "billing-etcd"].iter().all(|item| secret(&namespace, item).is_some())
+        ["demo-client", "billing-etcd"]
+            .iter()
+            .all(|item| secret(&namespace, item).is_some())
     });
     let mut secrets = generated(&namespace);
 
@@ -96,7 +108,9 @@ fn a_report_has_no_secrets_and_survives_failures() {
     // etcd rejects an edit, and the status quotes its last line.
     apply(&namespace, &format!("{ALWAYS_SLOW}, {INVALID}"));
     namespace.wait("demo", "the edit is rejected", |status| {
-        status.condition("SpecApplied").is_some_and(|condition| condition.message.contains("invalid value"))
+        status
+            .condition("SpecApplied")
+            .is_some_and(|condition| condition.message.contains("invalid value"))
     });
     take(&[]).assert_has("status.yaml", "[redacted]");
 
@@ -136,7 +150,9 @@ fn a_report_has_the_log_of_a_crash_without_secrets() {
     let logs =
         ["etcd.log", "etcd.previous.log"].map(|file| report.files.get(&format!("members/{crashed}/{file}")));
     assert!(
-        logs.iter().flatten().any(|log| log.contains(r#"invalid value "[redacted]" for flag"#)),
+        logs.iter()
+            .flatten()
+            .any(|log| log.contains(r#"invalid value "[redacted]" for flag"#)),
         "{logs:?}"
     );
 }

@@ -28,8 +28,13 @@ podTemplate:
 /// back by itself.
 fn stops_at_one(namespace: &TestNamespace, description: &str, spec: &str, expected: &[&str], returns: bool) {
     let previous = namespace.pod_uids();
-    let untouched =
-        || namespace.pod_uids().iter().filter(|uid| uid.is_some() && previous.contains(uid)).count();
+    let untouched = || {
+        namespace
+            .pod_uids()
+            .iter()
+            .filter(|uid| uid.is_some() && previous.contains(uid))
+            .count()
+    };
     namespace.apply("demo", spec);
     // Keep the matching status, because a crash-looping container runs briefly at each restart.
     let seen = std::cell::RefCell::default();
@@ -39,8 +44,9 @@ fn stops_at_one(namespace: &TestNamespace, description: &str, spec: &str, expect
         ROLLOUT_TIMEOUT,
         |status| {
             seen.replace(status.clone());
-            let stopped =
-                status.condition("Progressing").filter(|condition| condition.reason == "RolloutStopped");
+            let stopped = status
+                .condition("Progressing")
+                .filter(|condition| condition.reason == "RolloutStopped");
             stopped
                 .is_some_and(|condition| expected.iter().all(|fragment| condition.message.contains(fragment)))
         },
@@ -50,7 +56,13 @@ fn stops_at_one(namespace: &TestNamespace, description: &str, spec: &str, expect
     assert!(status.is("Available") && status.ready_members >= 2, "{description}: {status:?}");
     assert_eq!(untouched(), 2, "{description}: two members must be unchanged");
     let uids = namespace.pod_uids();
-    let at = namespace.names().into_iter().zip(&uids).find(|(_, uid)| !previous.contains(uid)).unwrap().0;
+    let at = namespace
+        .names()
+        .into_iter()
+        .zip(&uids)
+        .find(|(_, uid)| !previous.contains(uid))
+        .unwrap()
+        .0;
     for word in expected.iter().copied().chain([at.as_str()]) {
         assert!(output.contains(word), "{description}: {word:?} is not in {output:?}");
     }
@@ -123,7 +135,9 @@ fn members_restart_one_at_a_time_and_a_bad_update_stops_at_one_member() {
     for (options, error) in WRONG_OPTIONS.last_chunk::<2>().unwrap() {
         namespace.apply_spec("demo", &format!("size: 3\n{IN_PLAIN_TEXT}\netcd: {{{options}}}"));
         namespace.wait("demo", error, |status| {
-            status.condition("SpecApplied").is_some_and(|condition| condition.message.contains(error))
+            status
+                .condition("SpecApplied")
+                .is_some_and(|condition| condition.message.contains(error))
         });
         assert_eq!(namespace.pod_uids(), previous, "{options}");
     }

@@ -28,7 +28,11 @@ fn the_api_server_agrees_with_every_validation_case() {
             .into_iter()
             .enumerate()
             .map(|(number, case)| check_case(&client, &namespace, number, case));
-        stream::iter(judged).buffer_unordered(4).filter_map(async |verdict| verdict.err()).collect().await
+        stream::iter(judged)
+            .buffer_unordered(4)
+            .filter_map(async |verdict| verdict.err())
+            .collect()
+            .await
     });
     assert!(wrong.is_empty(), "{} wrong verdicts:\n{}", wrong.len(), wrong.join("\n"));
 }
@@ -67,7 +71,9 @@ async fn check_case(
         _ => false,
     };
     let Case { before, after, verdict, .. } = case;
-    right.then_some(()).ok_or_else(|| format!("{before:?} -> {after}\n  {verdict:?}\n  {response:?}"))
+    right
+        .then_some(())
+        .ok_or_else(|| format!("{before:?} -> {after}\n  {verdict:?}\n  {response:?}"))
 }
 
 /// Applies a spec like `kubectl apply --server-side`, without starting a process for each of hundreds of

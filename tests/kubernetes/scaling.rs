@@ -7,8 +7,9 @@ use crate::storage::{Volumes, spec};
 
 /// Returns the requested size and the capacity of each PVC.
 pub fn sizes(namespace: &TestNamespace) -> Vec<(String, String)> {
-    let pvcs =
-        namespace.wait_for(namespace.api::<PersistentVolumeClaim>().list(&Default::default())).unwrap();
+    let pvcs = namespace
+        .wait_for(namespace.api::<PersistentVolumeClaim>().list(&Default::default()))
+        .unwrap();
     let sizes = pvcs.items.into_iter().map(|pvc| {
         let requested = pvc.spec.unwrap().resources.unwrap().requests.unwrap();
         let offered = pvc.status.unwrap().capacity.unwrap_or_default();
@@ -62,9 +63,13 @@ fn pvcs_are_expanded_in_place_if_the_storage_class_allows_it() {
     for number in 0..3 {
         let (volume, pvc) = (format!("{}-{number}", namespace.kubectl.name()), volumes.holder(number));
         let capacity = r#"{"capacity":{"storage":"2Gi"}}"#;
-        namespace.kubectl.must(&["patch", "pv", &volume, "--patch", &format!("{{\"spec\":{capacity}}}")], "");
+        namespace
+            .kubectl
+            .must(&["patch", "pv", &volume, "--patch", &format!("{{\"spec\":{capacity}}}")], "");
         let status = format!("{{\"status\":{capacity}}}");
-        namespace.kubectl.must(&["patch", "pvc", &pvc, "--subresource=status", "--patch", &status], "");
+        namespace
+            .kubectl
+            .must(&["patch", "pvc", &pvc, "--subresource=status", "--patch", &status], "");
     }
     namespace.wait("demo", "all volumes are expanded", |status| {
         status.is("Ready") && status.is("SpecApplied") && status.updated_members == 3

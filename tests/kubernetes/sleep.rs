@@ -28,7 +28,9 @@ fn a_cluster_wakes_up_with_its_data_and_the_current_dns_names_and_labels() {
     apply(true, "blue");
     eventually("no Pod is left", || namespace.pods().is_empty() && namespace.status("demo").is("Asleep"));
     let address = r#"{"status":{"loadBalancer":{"ingress":[{"hostname":"balancer.example.org"}]}}}"#;
-    namespace.kubectl.must(&["patch", "service", "demo", "--subresource=status", "--patch", address], "");
+    namespace
+        .kubectl
+        .must(&["patch", "service", "demo", "--subresource=status", "--patch", address], "");
     apply(false, "blue");
     namespace.wait_ready("demo", 3);
     assert_eq!(
@@ -36,7 +38,11 @@ fn a_cluster_wakes_up_with_its_data_and_the_current_dns_names_and_labels() {
         (names.clone(), "yes")
     );
     assert_eq!(
-        namespace.kubectl.must(&["get", "pvc", "--selector=team=blue", "--output=name"], "").lines().count(),
+        namespace
+            .kubectl
+            .must(&["get", "pvc", "--selector=team=blue", "--output=name"], "")
+            .lines()
+            .count(),
         3
     );
     let data = secret(&namespace, &format!("{}-tls", names[0])).unwrap();

@@ -74,9 +74,13 @@ impl<N: Deref<Target = TestNamespace>> Drop for Volumes<N> {
         for number in 0..9 {
             let _ = Command::new("umount").arg(self.dir.join(number.to_string())).output();
             let volume = format!("{class}-{number}");
-            self.namespace.kubectl.run(&["delete", "pv", &volume, "--ignore-not-found", "--wait=false"], "");
+            self.namespace
+                .kubectl
+                .run(&["delete", "pv", &volume, "--ignore-not-found", "--wait=false"], "");
         }
-        self.namespace.kubectl.run(&["delete", "storageclass", class, "--wait=false"], "");
+        self.namespace
+            .kubectl
+            .run(&["delete", "storageclass", class, "--wait=false"], "");
         let _ = fs::remove_dir_all(&self.dir);
     }
 }
@@ -90,7 +94,11 @@ pub fn spec(class: &str, size: &str) -> String {
 
 /// Returns the directory on this machine that backs a member's volume.
 pub fn volume_dir(namespace: &TestNamespace, member: &str) -> PathBuf {
-    let volume = namespace.kubectl.must(&["get", "pvc", member, "--output=jsonpath={.spec.volumeName}"], "");
-    let path = namespace.kubectl.must(&["get", "pv", &volume, "--output=jsonpath={.spec.hostPath.path}"], "");
+    let volume = namespace
+        .kubectl
+        .must(&["get", "pvc", member, "--output=jsonpath={.spec.volumeName}"], "");
+    let path = namespace
+        .kubectl
+        .must(&["get", "pv", &volume, "--output=jsonpath={.spec.hostPath.path}"], "");
     PathBuf::from(path)
 }

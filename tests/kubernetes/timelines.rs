@@ -18,16 +18,22 @@ pub const RARELY: &str = "schedule: '0 3 29 2 *'";
 /// Deletes the cluster `demo` and its volumes.
 pub fn lose(namespace: &TestNamespace) {
     namespace.kubectl.must(&["delete", "etcd", "demo", "--cascade=foreground"], "");
-    namespace.kubectl.must(&["delete", "pvc", "--selector=quorate.dev/cluster=demo"], "");
+    namespace
+        .kubectl
+        .must(&["delete", "pvc", "--selector=quorate.dev/cluster=demo"], "");
 }
 
 pub fn request_check(namespace: &TestNamespace, value: &str) {
     let annotation = format!("quorate.dev/check-backups={value}");
-    namespace.kubectl.must(&["annotate", "etcd", "demo", "--overwrite", &annotation], "");
+    namespace
+        .kubectl
+        .must(&["annotate", "etcd", "demo", "--overwrite", &annotation], "");
 }
 
 pub fn recorders(namespace: &TestNamespace) -> String {
-    namespace.kubectl.must(&["get", "pods", "--selector=quorate.dev/records=demo", "--output=name"], "")
+    namespace
+        .kubectl
+        .must(&["get", "pods", "--selector=quorate.dev/records=demo", "--output=name"], "")
 }
 
 /// Waits until the recorder has its base backup, and a check has found that backup.

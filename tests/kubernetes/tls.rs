@@ -80,7 +80,9 @@ fn handshake(
 }
 
 fn connect(namespace: &TestNamespace, member: &str, port: Port) -> Result<TcpStream, String> {
-    let pod = namespace.wait_for(namespace.api::<Pod>().get_opt(member)).expect("the request succeeds");
+    let pod = namespace
+        .wait_for(namespace.api::<Pod>().get_opt(member))
+        .expect("the request succeeds");
     let address = pod.and_then(|pod| pod.status?.pod_ip).ok_or("the Pod has no IP address")?;
     let address = SocketAddr::new(address.parse().unwrap(), port.number());
     let stream = TcpStream::connect_timeout(&address, Duration::from_secs(2));
@@ -225,7 +227,9 @@ fn a_cluster_uses_tls_by_default_and_member_secrets_are_repaired() {
         let change = serde_json::json!({ "stringData": {
             "server.crt": "garbage", "peer.crt": peer.certificate, "peer.key": peer.key.reveal(),
         }});
-        namespace.kubectl.must(&["patch", "secret", own, "--type=merge", "--patch", &change.to_string()], "");
+        namespace
+            .kubectl
+            .must(&["patch", "secret", own, "--type=merge", "--patch", &change.to_string()], "");
         (own, description, peer.certificate)
     });
     eventually("the deleted member Secret is recreated", || there(&own[0], "peer.crt"));

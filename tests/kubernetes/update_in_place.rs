@@ -23,8 +23,13 @@ pub fn pods(namespace: &TestNamespace) -> Vec<Pod> {
 
 /// Returns the memory limit that the kubelet has applied, which lags behind the Pod's spec.
 pub fn memory(pod: &Pod) -> Option<String> {
-    let status =
-        pod.status.as_ref()?.container_statuses.as_ref()?.iter().find(|status| status.name == "etcd")?;
+    let status = pod
+        .status
+        .as_ref()?
+        .container_statuses
+        .as_ref()?
+        .iter()
+        .find(|status| status.name == "etcd")?;
     Some(status.resources.as_ref()?.limits.as_ref()?.get("memory")?.0.clone())
 }
 
@@ -41,14 +46,20 @@ fn labels_and_resources_change_in_place_and_an_invalid_label_stops_at_one_member
         let all = pods(&namespace);
         status.is("Ready")
             && status.is("SpecApplied")
-            && all.iter().all(|pod| pod.labels().get("team").is_some_and(|team| team == "blue"))
-            && all.iter().all(|pod| pod.annotations().get("note").is_some_and(|note| note == "768Mi"))
+            && all
+                .iter()
+                .all(|pod| pod.labels().get("team").is_some_and(|team| team == "blue"))
+            && all
+                .iter()
+                .all(|pod| pod.annotations().get("note").is_some_and(|note| note == "768Mi"))
             && all.iter().all(|pod| memory(pod).as_deref() == Some("768Mi"))
     });
     planned("labels and resources", &load.finish());
     let after = pods(&namespace);
     assert_eq!(uids(&after), before, "no Pod may be recreated");
-    let restarts = after.iter().flat_map(|pod| pod.status.clone().unwrap().container_statuses.unwrap());
+    let restarts = after
+        .iter()
+        .flat_map(|pod| pod.status.clone().unwrap().container_statuses.unwrap());
     assert_eq!(
         restarts.map(|container| container.restart_count).sum::<i32>(),
         0,
@@ -59,13 +70,17 @@ fn labels_and_resources_change_in_place_and_an_invalid_label_stops_at_one_member
     // Kubernetes rejects this label value, so no Pod can be created with it.
     namespace.apply("demo", &template("'not a label'", "768Mi"));
     namespace.wait("demo", "the rolling update stops", |status| {
-        status.condition("Progressing").is_some_and(|condition| condition.reason == "RolloutStopped")
+        status
+            .condition("Progressing")
+            .is_some_and(|condition| condition.reason == "RolloutStopped")
     });
     assert_eq!(uids(&pods(&namespace)), before, "no Pod may be deleted");
     namespace.apply("demo", &template("green", "768Mi"));
     namespace.wait("demo", "recovered", |status| {
         status.is("Ready")
             && status.is("SpecApplied")
-            && pods(&namespace).iter().all(|pod| pod.labels().get("team").is_some_and(|team| team == "green"))
+            && pods(&namespace)
+                .iter()
+                .all(|pod| pod.labels().get("team").is_some_and(|team| team == "green"))
     });
 }

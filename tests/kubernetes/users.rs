@@ -37,7 +37,8 @@ fn client<'n>(home: &'n TestNamespace, of: &TestNamespace) -> impl Fn(&str) -> b
         let url = format!("https://{}:{port}", home.address(&home.leader()));
         let put =
             home.wait_for(async { connect_with(&url, dir.path()).await.unwrap().put(key, "1", None).await });
-        put.map_err(|error| assert!(error.to_string().contains("permission denied"), "{error}")).is_ok()
+        put.map_err(|error| assert!(error.to_string().contains("permission denied"), "{error}"))
+            .is_ok()
     }
 }
 
@@ -48,7 +49,8 @@ fn user_access_is_granted_and_revoked_across_an_upgrade() {
         let output = home.kubectl.run(&APPLY, &text);
         assert!(!output.ok && output.err.contains(words), "{text}{}", output.err);
     }
-    home.kubectl.must(&APPLY, &user("billing", "{prefix: /billing/, may: ReadWrite}"));
+    home.kubectl
+        .must(&APPLY, &user("billing", "{prefix: /billing/, may: ReadWrite}"));
     let elsewhere = format!("cluster: demo, clusterNamespace: {}", home.kubectl.name());
     other.kubectl.must(
         &APPLY,
@@ -77,7 +79,8 @@ fn user_access_is_granted_and_revoked_across_an_upgrade() {
     apply("3.6.18", other.kubectl.name());
     assert_eq!([own("/billing/a"), guest("/guest/a")], [true, false]);
     eventually("the deleted user's Secret is deleted", || secret(&other, "billing-etcd").is_none());
-    let member =
-        home.kubectl.run(&["exec", &home.leader(), "--container=etcd", "--", "etcdctl", "get", "a"], "");
+    let member = home
+        .kubectl
+        .run(&["exec", &home.leader(), "--container=etcd", "--", "etcdctl", "get", "a"], "");
     assert!(member.err.contains("permission denied"), "a member must not have a role: {}", member.err);
 }

@@ -93,7 +93,14 @@ fn a_deleted_directory_leaves_no_orphans(up: &mut Up) {
     let _other = Lock::take(&next).unwrap();
     // A copy at the same path has older data, on which no member may be restarted.
     let copy = up.dir().with_file_name("copy");
-    assert!(Command::new("cp").arg("-a").args([up.dir(), copy.clone()]).status().unwrap().success());
+    assert!(
+        Command::new("cp")
+            .arg("-a")
+            .args([up.dir(), copy.clone()])
+            .status()
+            .unwrap()
+            .success()
+    );
     // Rename instead of deleting: a rename is atomic, and concurrent writes cannot make it fail.
     fs::rename(up.dir(), up.dir().with_file_name("gone")).unwrap();
     fs::rename(&copy, up.dir()).unwrap();
@@ -136,7 +143,14 @@ fn down_stops_members_whether_or_not_up_runs_and_wipes_on_request() {
 /// The PID files in a copied directory refer to the running processes of the original.
 fn a_copied_directory_does_not_affect_the_members(up: &Up) {
     let copy = up.dir().with_file_name("copy");
-    assert!(Command::new("cp").arg("-a").args([up.dir(), copy.clone()]).status().unwrap().success());
+    assert!(
+        Command::new("cp")
+            .arg("-a")
+            .args([up.dir(), copy.clone()])
+            .status()
+            .unwrap()
+            .success()
+    );
     let output = command(&["up"], Some(&copy));
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{stderr}");

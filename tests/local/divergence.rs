@@ -54,7 +54,9 @@ fn divergence_is_reported_and_repaired_only_if_the_spec_allows_it() {
     let names = up.names();
     let victim = tamper(&mut up);
     let elapsed = up.wait("the divergence to be reported", Duration::from_secs(60), |status| {
-        status.condition("Degraded").is_some_and(|condition| condition.reason == "DataDiverged")
+        status
+            .condition("Degraded")
+            .is_some_and(|condition| condition.reason == "DataDiverged")
     });
     println!("reported after {elapsed:.1?}");
     let message = up.status().condition("Degraded").unwrap().message.clone();
@@ -81,7 +83,10 @@ fn a_member_for_which_an_alarm_is_raised_can_be_replaced() {
         let mut options = AlarmOptions::new();
         options.with_member(id);
         let mut client = connect(&endpoints(&up.dir())[0]).await.unwrap();
-        client.alarm(AlarmAction::Activate, AlarmType::Corrupt, Some(options)).await.unwrap();
+        client
+            .alarm(AlarmAction::Activate, AlarmType::Corrupt, Some(options))
+            .await
+            .unwrap();
     });
     up.wait("the alarm to be reported", Duration::from_secs(30), |status| {
         let available = status.condition("Available").unwrap();

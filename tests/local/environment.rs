@@ -44,7 +44,11 @@ fn etcd_gets_a_clean_environment_and_its_crash_is_logged() {
     let crashed = up.member_pid(&name);
     up.signal_member(&name, Signal::ABORT);
     wait_until("etcd is restarted", || up.member_pid(&name) != crashed);
-    assert!(fs::read_to_string(up.member_dir(&name).join("crash.log")).unwrap().contains("SIGABRT"));
+    assert!(
+        fs::read_to_string(up.member_dir(&name).join("crash.log"))
+            .unwrap()
+            .contains("SIGABRT")
+    );
     assert_eq!(up.interrupt(), Some(0));
     let log = up.log();
     let exits: Vec<_> = log.lines().filter(|line| line.contains("etcd exited unexpectedly")).collect();

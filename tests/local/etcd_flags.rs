@@ -54,7 +54,12 @@ fn starts_with_everything(minor: Minor, extra: &[(&str, &str)]) {
 
     // A log that has reached its size limit is rotated at the next write.
     etcd.kill();
-    std::fs::File::options().write(true).open(&log).unwrap().set_len(16 << 20).unwrap();
+    std::fs::File::options()
+        .write(true)
+        .open(&log)
+        .unwrap()
+        .set_len(16 << 20)
+        .unwrap();
     etcd.restart();
     etcd.wait_ready();
     println!("etcd {}: rotated into {:?}", binary.version, files(&etcd));
@@ -82,8 +87,10 @@ fn every_option(end: Bound) -> EtcdOptions {
         AllowedValues::Text => "1h".into(),
         AllowedValues::Switch(absent) => absent.into(),
     };
-    let spec: serde_json::Map<_, _> =
-        OPTIONS.iter().map(|option| (option.field.to_owned(), value(option.takes))).collect();
+    let spec: serde_json::Map<_, _> = OPTIONS
+        .iter()
+        .map(|option| (option.field.to_owned(), value(option.takes)))
+        .collect();
     serde_json::from_value::<EtcdSpec>(spec.into()).unwrap().0
 }
 
@@ -93,7 +100,9 @@ fn reads_every_option(minor: Minor) {
     for end in [Bound::Lowest, Bound::Highest] {
         let options = every_option(end);
         for option in OPTIONS {
-            let Some(flag) = option.flag_of(minor) else { continue };
+            let Some(flag) = option.flag_of(minor) else {
+                continue;
+            };
             let flag = format!("--{flag}={}", (option.value)(&options).unwrap());
             // `--version` makes etcd exit after it has parsed all flags.
             let output = Command::new(&binary.path).args([&flag, "--version"]).output().unwrap();
@@ -199,7 +208,11 @@ fn put(etcd: &Etcd, size: usize) -> Result<(), String> {
         let mut client = etcd_client::Client::connect([&etcd.client_url], None)
             .await
             .map_err(|error| error.to_string())?;
-        client.put("key", vec![b'x'; size], None).await.map(|_| ()).map_err(|error| error.to_string())
+        client
+            .put("key", vec![b'x'; size], None)
+            .await
+            .map(|_| ())
+            .map_err(|error| error.to_string())
     })
 }
 
@@ -224,7 +237,9 @@ fn skips_a_disabled_initial_check(minor: Minor) {
 /// Returns the names of the log file and its rotated copies.
 fn files(etcd: &Etcd) -> Vec<String> {
     let all = std::fs::read_dir(&etcd.dir).unwrap().flatten();
-    all.map(|item| item.file_name().display().to_string()).filter(|name| name.starts_with("log")).collect()
+    all.map(|item| item.file_name().display().to_string())
+        .filter(|name| name.starts_with("log"))
+        .collect()
 }
 
 /// `unknown_flag` reports exactly the flags that the etcd binary rejects.
@@ -232,7 +247,10 @@ fn accepts_the_expected_flag_names(minor: Minor) {
     let binary = binary(minor);
     for flag in checked_flags() {
         // `--version` makes etcd exit after it has parsed all flags.
-        let output = Command::new(&binary.path).args([&format!("--{flag}=1"), "--version"]).output().unwrap();
+        let output = Command::new(&binary.path)
+            .args([&format!("--{flag}=1"), "--version"])
+            .output()
+            .unwrap();
         let refused = String::from_utf8_lossy(&output.stderr).contains("flag provided but not defined");
         assert_eq!(unknown_flag(flag, binary.version).is_some(), refused, "--{flag} on {}", binary.version);
     }

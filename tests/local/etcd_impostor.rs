@@ -56,8 +56,9 @@ async fn a_server_that_never_responds_times_out() {
 #[tokio::test]
 async fn a_server_that_speaks_another_protocol() {
     let client = impostor(|mut stream| async move {
-        let _ =
-            stream.write_all(b"220 mail.example ready, and a good evening to you, whoever you are\r\n").await;
+        let _ = stream
+            .write_all(b"220 mail.example ready, and a good evening to you, whoever you are\r\n")
+            .await;
         sleep(SECONDS(1)).await;
     })
     .await;

@@ -352,7 +352,9 @@ fn invalid_and_late_requests_are_rejected() {
 
     // The guard waits for names that do not resolve yet, and a new start request replaces the first.
     let mut early = alone.clone();
-    early.initial_cluster.push(quorate_plan::Peer { name: "b".into(), url: "http://b.invalid:2380".into() });
+    early
+        .initial_cluster
+        .push(quorate_plan::Peer { name: "b".into(), url: "http://b.invalid:2380".into() });
     assert_eq!(guard.request_start(&early).0, 200);
     guard.wait_phase(Phase::Resolving);
     assert_eq!(guard.request_start(&alone).0, 200);
@@ -401,7 +403,11 @@ fn the_volume_of_another_member_is_refused() {
 fn a_failed_first_start_can_be_retried() {
     let dir = temp_dir();
     let mut guards = vec![Guard::prepare(&binary(Minor::V3_6), "a", dir.path())];
-    guards[0].assignment.options.extra_args.insert("no-such-flag".into(), "1".into());
+    guards[0]
+        .assignment
+        .options
+        .extra_args
+        .insert("no-such-flag".into(), "1".into());
     guards[0].start();
     assert_eq!(guards[0].request_start(&admission(ClusterState::New, &guards)).0, 200);
     assert_eq!(guards[0].wait_exit().code(), Some(2), "{}", guards[0].log());
@@ -447,7 +453,11 @@ fn the_last_volume_becomes_a_single_member_cluster() {
 fn install_copies_the_binary() {
     let (dir, binary) = (temp_dir(), env!("CARGO_BIN_EXE_quorate"));
     let install = |to: &std::path::Path| {
-        Command::new(binary).args(["member", "install", "--to"]).arg(to).output().unwrap()
+        Command::new(binary)
+            .args(["member", "install", "--to"])
+            .arg(to)
+            .output()
+            .unwrap()
     };
     let copy = dir.path().join("quorate");
     for _ in 0..2 {
@@ -456,8 +466,10 @@ fn install_copies_the_binary() {
         assert_eq!(fs::metadata(&copy).unwrap().permissions().mode() & 0o777, 0o755);
         assert_eq!(fs::metadata(&copy).unwrap().len(), fs::metadata(binary).unwrap().len());
     }
-    let mut names: Vec<_> =
-        fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
+    let mut names: Vec<_> = fs::read_dir(dir.path())
+        .unwrap()
+        .map(|entry| entry.unwrap().file_name())
+        .collect();
     names.sort();
     assert_eq!(names, ["etcdctl", "quorate"], "no temporary file is left");
     assert!(Command::new(&copy).arg("--version").output().unwrap().status.success());

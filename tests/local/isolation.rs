@@ -25,9 +25,18 @@ pub fn local() -> Up {
 /// Returns the size of all files below a directory.
 fn bytes_in(dir: &Path) -> u64 {
     let size = |path: &Path| {
-        if path.is_dir() { bytes_in(path) } else { path.metadata().map_or(0, |file| file.len()) }
+        if path.is_dir() {
+            bytes_in(path)
+        } else {
+            path.metadata().map_or(0, |file| file.len())
+        }
     };
-    fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| size(&entry.path())).sum()
+    fs::read_dir(dir)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| size(&entry.path()))
+        .sum()
 }
 
 #[test]
@@ -49,7 +58,9 @@ fn a_mistyped_recipient_stops_backups_instead_of_writing_plain_text() {
     let key = store.with_file_name("key.txt");
     fs::write(&key, UNUSED_KEY).unwrap();
     let (key, etcd) = (key.to_str().unwrap(), cluster.platform.binary.path.to_str().unwrap());
-    let verified = cluster.platform.command(&["backup", "verify", "--identity", key, "--etcd", etcd]);
+    let verified = cluster
+        .platform
+        .command(&["backup", "verify", "--identity", key, "--etcd", etcd]);
     assert_contains_all(&assert_exit_code(&verified, 3), &["no checked backup is encrypted"]);
     assert_contains_all(&cluster.platform.succeed(&["backup", "list"]), &["ENCODING", "plain"]);
 }

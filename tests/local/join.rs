@@ -64,7 +64,8 @@ fn clients_write_watch_and_hold_leases_all_the_time(minor: Minor) {
     let reported = String::from_utf8(command(&["inspect", &urls(&old)[0]], None).stdout).unwrap();
     let sum = |column| {
         let rows = reported.lines().filter(|line| line.starts_with('m'));
-        rows.map(|row| row.split_whitespace().nth(column).unwrap().parse::<u32>().unwrap()).sum::<u32>()
+        rows.map(|row| row.split_whitespace().nth(column).unwrap().parse::<u32>().unwrap())
+            .sum::<u32>()
     };
     let facts =
         ["alarms      none", "compacted   never", "peers       plain text", "leases      1", "\"load/\""];
@@ -126,7 +127,10 @@ fn an_unsuitable_source_cluster_is_rejected_and_unchanged() {
         let mut client = connect(&all[0]).await.unwrap();
         let mut options = AlarmOptions::new();
         options.with_member(client.status().await.unwrap().header().unwrap().member_id());
-        client.alarm(AlarmAction::Activate, AlarmType::Nospace, Some(options)).await.unwrap();
+        client
+            .alarm(AlarmAction::Activate, AlarmType::Nospace, Some(options))
+            .await
+            .unwrap();
     });
     refused(&joiner(&old, &all, ""), "has an active NOSPACE alarm");
     etcdctl.run("alarm disarm");
@@ -134,7 +138,11 @@ fn an_unsuitable_source_cluster_is_rejected_and_unchanged() {
     old.members[2].kill();
     old.members[0].wait_ready();
     refused(&joiner(&old, &all[..1], ""), "member \"m2\" is unreachable");
-    assert!(Etcdctl::at(&old.binary, &all[..1], "").run("get none -w json").contains("\"revision\":1,"));
+    assert!(
+        Etcdctl::at(&old.binary, &all[..1], "")
+            .run("get none -w json")
+            .contains("\"revision\":1,")
+    );
     old.members[1].kill();
     refused(&joiner(&old, &all[..1], ""), "the source cluster has no quorum");
 }
@@ -188,7 +196,11 @@ fn the_source_ca_signs_until_it_is_rotated_and_the_cluster_is_exported() {
     let (out, pids) = (keys.path().join("it's out"), up.processes());
     up.succeed(&["export", "--to", out.to_str().unwrap()]);
     succeeded(
-        Command::new("timeout").current_dir(&out).args(["90", "sh", "-e", "steps.sh"]).output().unwrap(),
+        Command::new("timeout")
+            .current_dir(&out)
+            .args(["90", "sh", "-e", "steps.sh"])
+            .output()
+            .unwrap(),
     );
     assert_eq!(up.join(), None);
     assert_eq!(up.processes().iter().filter(|pid| !pids.contains(pid)).count(), 3);

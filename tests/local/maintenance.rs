@@ -45,7 +45,9 @@ pub fn fill(up: &Up, key: impl Fn(usize) -> String) -> i64 {
         client.get("none", None).await.unwrap().header().unwrap().revision()
     });
     up.wait("the alarm", LIMIT, |status| {
-        status.condition("Degraded").is_some_and(|condition| condition.reason == "AlarmActive")
+        status
+            .condition("Degraded")
+            .is_some_and(|condition| condition.reason == "AlarmActive")
     });
     revision
 }
@@ -64,7 +66,11 @@ fn a_database_full_of_history_recovers_automatically(minor: Minor) {
     let mut up = start(minor, &fields);
     let revision = fill(&up, |_| "same".into());
     up.wait("one member to be defragmented", LIMIT, |status| {
-        status.members.iter().filter_map(|member| member.db_size).any(|size| size < 8 << 20)
+        status
+            .members
+            .iter()
+            .filter_map(|member| member.db_size)
+            .any(|size| size < 8 << 20)
     });
     up.kill();
     up.run();
@@ -94,7 +100,9 @@ fn a_cluster_wakes_with_the_same_members_and_data(minor: Minor) {
     let presented = fs::read_to_string(up.member_dir(&names[0]).join("tls/client/tls.crt")).unwrap();
     let presented = Certificate::read(&presented).unwrap().names;
     assert!(
-        ["etcd.example.org", "fd00::1"].iter().all(|name| presented.iter().any(|san| san == name)),
+        ["etcd.example.org", "fd00::1"]
+            .iter()
+            .all(|name| presented.iter().any(|san| san == name)),
         "{presented:?}"
     );
 }

@@ -47,7 +47,9 @@ pub fn samples(text: &str) -> BTreeMap<String, f64> {
         let (name, value) = line.rsplit_once(' ').unwrap();
         let family = name.split('{').next().unwrap();
         assert!(family.starts_with("quorate_"), "{line}");
-        let known = described.iter().any(|(name, keywords)| family.starts_with(name) && keywords.len() == 2);
+        let known = described
+            .iter()
+            .any(|(name, keywords)| family.starts_with(name) && keywords.len() == 2);
         assert!(known, "no HELP and TYPE before {line}");
         assert!(samples.insert(name.to_owned(), value.parse().unwrap()).is_none(), "duplicate: {line}");
     }
@@ -126,7 +128,12 @@ fn a_cluster_serves_metrics_and_health_and_logs_json() {
     let log = up.log();
     let lines: Vec<Value> = log.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let steps: Vec<_> = lines.iter().filter(|line| line["step"].is_string()).collect();
-    assert!(steps.iter().any(|line| line["step"] == "Start" && line["member"] == leader.as_str()), "{log}");
+    assert!(
+        steps
+            .iter()
+            .any(|line| line["step"] == "Start" && line["member"] == leader.as_str()),
+        "{log}"
+    );
     for line in &steps {
         assert!(
             line["span"]["name"] == "reconcile" && line["reason"].is_string() && line["level"].is_string()

@@ -29,7 +29,14 @@ fn members_are_restarted_backed_up_and_stopped_without_newer_system_calls() {
     up.run();
     up.wait_ready(3);
     let run = |arguments: &[&str]| {
-        succeeded(Command::new(&wrapper).args(arguments).arg("--dir").arg(up.dir()).output().unwrap())
+        succeeded(
+            Command::new(&wrapper)
+                .args(arguments)
+                .arg("--dir")
+                .arg(up.dir())
+                .output()
+                .unwrap(),
+        )
     };
 
     let name = up.leader();
@@ -41,5 +48,10 @@ fn members_are_restarted_backed_up_and_stopped_without_newer_system_calls() {
     assert_eq!(up.join(), Some(0), "{}", up.log());
     assert!(up.processes().is_empty());
     let trace = fs::read_to_string(trace).unwrap();
-    assert!(trace.lines().any(|line| line.contains("pidfd_open") && line.contains("INJECTED")), "{trace}");
+    assert!(
+        trace
+            .lines()
+            .any(|line| line.contains("pidfd_open") && line.contains("INJECTED")),
+        "{trace}"
+    );
 }

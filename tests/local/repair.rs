@@ -145,7 +145,11 @@ fn two_of_three_killed_members_are_restarted() {
     let previous: Vec<_> = names.iter().take(2).map(|name| up.member_pid(name)).collect();
     up.wait("both members to restart", Duration::from_secs(30), |status| {
         status.is("Ready")
-            && names.iter().take(2).zip(&previous).all(|(name, previous)| up.member_pid(name) != *previous)
+            && names
+                .iter()
+                .take(2)
+                .zip(&previous)
+                .all(|(name, previous)| up.member_pid(name) != *previous)
     });
     let outcome = load.finish();
     assert_eq!(outcome.lost, 0);

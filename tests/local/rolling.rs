@@ -83,7 +83,10 @@ fn flags(up: &Up, name: &str) -> Vec<String> {
 }
 
 pub fn has_flag(up: &Up, flag: &str) -> usize {
-    up.names().iter().filter(|name| flags(up, name).iter().any(|arg| arg == flag)).count()
+    up.names()
+        .iter()
+        .filter(|name| flags(up, name).iter().any(|arg| arg == flag))
+        .count()
 }
 
 #[test]

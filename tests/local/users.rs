@@ -39,7 +39,9 @@ fn etcdctl(up: &Up, dir: &Path, expected: &str) -> Command {
 
 fn wait(up: &Up, generation: i64, reason: &str) {
     up.wait(reason, LIMIT, |status| {
-        let reported = status.condition("AuthReady").is_some_and(|condition| condition.reason == reason);
+        let reported = status
+            .condition("AuthReady")
+            .is_some_and(|condition| condition.reason == reason);
         reported && status.observed_generation == Some(generation) && status.is("Ready")
     });
 }

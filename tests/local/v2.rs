@@ -16,7 +16,9 @@ use quorate_test::{
 
 pub fn put_v2_key(client_url: &str) {
     let mut stream = TcpStream::connect(client_url.trim_start_matches("http://")).unwrap();
-    stream.write_all(b"PUT /v2/keys/old?value=1 HTTP/1.0\r\nContent-Length: 0\r\n\r\n").unwrap();
+    stream
+        .write_all(b"PUT /v2/keys/old?value=1 HTTP/1.0\r\nContent-Length: 0\r\n\r\n")
+        .unwrap();
     let mut response = String::new();
     stream.read_to_string(&mut response).unwrap();
     assert!(response.contains("201 Created"), "{response}");

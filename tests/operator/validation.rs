@@ -48,7 +48,9 @@ fn a_cluster_cannot_be_renamed() {
     let problems = validate::check_update("one", Some(&spec), "two", &spec);
     assert_eq!(problems.len(), 1);
     assert!(
-        problems[0].to_string().starts_with("metadata.name: one cannot be renamed to two"),
+        problems[0]
+            .to_string()
+            .starts_with("metadata.name: one cannot be renamed to two"),
         "{}",
         problems[0]
     );
@@ -226,7 +228,11 @@ fn crd_verdict(crd: &Crd, case: &Case) -> Errors {
 fn collect_messages(schema: &Value, messages: &mut BTreeSet<String>) {
     match schema {
         Value::Object(fields) => {
-            for rule in fields.get("x-kubernetes-validations").and_then(Value::as_array).into_iter().flatten()
+            for rule in fields
+                .get("x-kubernetes-validations")
+                .and_then(Value::as_array)
+                .into_iter()
+                .flatten()
             {
                 messages.insert(rule["message"].as_str().unwrap().to_owned());
             }

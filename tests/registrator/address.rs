@@ -123,7 +123,9 @@ fn a_routed_address_is_used_if_no_host_port_works() {
     assert_eq!(registered(&labelled, &["-ip=2001:db8:1::1", "-useIpFromLabel=ip"]), "10.50.0.7 8080");
     // Without the networks' options, the routed one of two cannot be identified.
     let mut twice = dual_stack(&[("::", "")]);
-    twice.networks.insert("back".into(), Network { ip6: "fd00::2".into(), ..Network::default() });
+    twice
+        .networks
+        .insert("back".into(), Network { ip6: "fd00::2".into(), ..Network::default() });
     assert!(registered(&twice, &[]).ends_with("allow /networks/ID"));
 }
 
@@ -133,7 +135,9 @@ fn a_routed_or_unreachable_port_does_not_rename_the_other_service() {
     let rules = settings(&["-ip=10.9.17.201", "etcd://h/p"]).rules;
     for (host_port, names) in [("", ["web", "web-443"].as_slice()), ("8443", &["web-80"])] {
         let mut container = dual_stack(&[("0.0.0.0", "8080")]);
-        container.ports.insert(Port::parse("443"), vec![Binding { ip: "::".into(), port: host_port.into() }]);
+        container
+            .ports
+            .insert(Port::parse("443"), vec![Binding { ip: "::".into(), port: host_port.into() }]);
         let found = services(&container, Owner::None, &rules, &host).services;
         assert_eq!(found.iter().map(|service| &service.name).collect::<Vec<_>>(), names);
     }
@@ -239,7 +243,11 @@ fn a_lan_container_is_detected_by_its_network() {
         }
         let network = container.networks.get_mut("lan").unwrap();
         (network.id, network.in_lan) = ("4f0c9b1e".into(), in_lan);
-        let location = if is_reached { "192.168.7.40 80" } else { "port 80 not published on host" };
+        let location = if is_reached {
+            "192.168.7.40 80"
+        } else {
+            "port 80 not published on host"
+        };
         assert_eq!(registered(&container, &[]), location, "{mode} {is_listed} {in_lan:?}");
     }
 }

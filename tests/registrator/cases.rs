@@ -84,7 +84,11 @@ fn run(case: &Value, arguments: &[String]) -> Vec<(Service, String, String)> {
         let (key, value) = outputs[0].entry(&service).unwrap().unwrap();
         (service, key, value)
     };
-    services(&main, owner, &settings.rules, &host).services.into_iter().map(entry).collect()
+    services(&main, owner, &settings.rules, &host)
+        .services
+        .into_iter()
+        .map(entry)
+        .collect()
 }
 
 fn arguments(case: &Value) -> Vec<String> {

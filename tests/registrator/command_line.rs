@@ -11,8 +11,12 @@ use crate::cases;
 
 fn parse(arguments: &[&str], environment: &[(&str, &str)]) -> Result<Invocation, Refusal> {
     let arguments: Vec<String> = arguments.iter().map(|&argument| argument.to_owned()).collect();
-    let find =
-        |name: &str| environment.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).to_owned());
+    let find = |name: &str| {
+        environment
+            .iter()
+            .find(|(key, _)| *key == name)
+            .map(|(_, value)| (*value).to_owned())
+    };
     cli::parse(&arguments, &find)
 }
 
@@ -29,8 +33,12 @@ fn exit_codes_and_errors_match_the_original() {
     let all = file["cli"].as_array().unwrap();
     assert_eq!(all.len(), 17);
     for case in all {
-        let arguments: Vec<&str> =
-            case["args"].as_array().unwrap().iter().map(|arg| arg.as_str().unwrap()).collect();
+        let arguments: Vec<&str> = case["args"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|arg| arg.as_str().unwrap())
+            .collect();
         let parsed = parse(&arguments, &[]);
         if let [only] = arguments.as_slice()
             && *only == "--version"
@@ -193,8 +201,10 @@ fn unsupported_backends_suggest_an_alternative() {
         "etcd2",
         "etcd-legacy",
     ];
-    for (scheme, alternative) in
-        etcd.map(|scheme| (scheme, "etcd://")).iter().chain(&[("coredns", "skydns2://")])
+    for (scheme, alternative) in etcd
+        .map(|scheme| (scheme, "etcd://"))
+        .iter()
+        .chain(&[("coredns", "skydns2://")])
     {
         let refusal = parse(&[&format!("{scheme}://h:1/p")], &[]).unwrap_err();
         assert_eq!(refusal.code, 1);
@@ -222,7 +232,11 @@ fn each_output_needs_its_own_prefix() {
         &["-output", "skydns=/skydns/local/cluster", "-output=grpc=grpc", "etcd://h/registrator/"],
         &[],
     );
-    let shown: Vec<_> = found.outputs.iter().map(|(format, prefix)| (*format, prefix.as_str())).collect();
+    let shown: Vec<_> = found
+        .outputs
+        .iter()
+        .map(|(format, prefix)| (*format, prefix.as_str()))
+        .collect();
     assert_eq!(
         shown,
         [

@@ -18,8 +18,14 @@ pub fn wipe(member: &mut Etcd) {
 
 /// Waits for a container's key, also while etcd elects a leader.
 pub async fn wait_for_key(registry: &Registry, name: &str) {
-    let exists =
-        async || registry.client.kv_client().get(key(name), None).await.is_ok_and(|got| got.count() == 1);
+    let exists = async || {
+        registry
+            .client
+            .kv_client()
+            .get(key(name), None)
+            .await
+            .is_ok_and(|got| got.count() == 1)
+    };
     eventually(&key(name), exists).await;
 }
 
@@ -40,7 +46,10 @@ async fn a_wiped_etcd_is_repaired_long_before_the_next_renewal() {
     let mut stage = Fixture::new().await.serving(&["web"], &arguments).await;
     wipe(&mut stage.etcd.members[0]);
     wait_for_key(&stage.registry, "web").await;
-    stage.registry.put(&key("web"), "old:1", stage.registry.lease_of(&key("web")).await).await;
+    stage
+        .registry
+        .put(&key("web"), "old:1", stage.registry.lease_of(&key("web")).await)
+        .await;
     let is_right = async || stage.registry.value(&key("web")).await.unwrap() == "10.9.17.201:8080";
     eventually("the value is corrected", is_right).await;
 }

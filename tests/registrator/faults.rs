@@ -39,7 +39,9 @@ async fn broken_streams_recover_600_missed_events_without_a_reconnect_storm() {
         stage.engine.silent.store(true, Ordering::Relaxed);
         for number in 0..300 {
             stage.engine.die(&id_of(&format!("{}{number}", ["old", "new"][round])), 0);
-            stage.engine.run(&Run::new(&format!("{}{number}", ["new", "newer"][round]), 9000));
+            stage
+                .engine
+                .run(&Run::new(&format!("{}{number}", ["new", "newer"][round]), 9000));
         }
         stage.engine.silent.store(false, Ordering::Relaxed);
         if round == 0 {
@@ -160,7 +162,14 @@ async fn no_key_disappears_when_the_registrator_is_killed_and_restarted() {
     assert_eq!(changes.len(), 1, "{changes:?}");
     assert_eq!(watcher.deleted(), [key("c7")]);
     let lease = stage.registry.lease_of(&key("c8")).await;
-    let granted = stage.registry.client.lease_client().time_to_live(lease, None).await.unwrap().granted_ttl();
+    let granted = stage
+        .registry
+        .client
+        .lease_client()
+        .time_to_live(lease, None)
+        .await
+        .unwrap()
+        .granted_ttl();
     assert_eq!(granted, 8);
     // Without a restart, the keys expire with the lease.
     stage.registrator().kill();
@@ -208,7 +217,15 @@ async fn a_full_etcd_delays_new_keys_but_not_removals() {
     let etcd = Cluster::start(&binary(Minor::V3_6), 1, &["--quota-backend-bytes=200000"]);
     let stage = Fixture::with(etcd).await.serving(&["web"], &[]).await;
     let filler = "x".repeat(20_000);
-    let full = async || stage.registry.client.kv_client().put("filler", filler.as_str(), None).await.is_err();
+    let full = async || {
+        stage
+            .registry
+            .client
+            .kv_client()
+            .put("filler", filler.as_str(), None)
+            .await
+            .is_err()
+    };
     eventually("etcd is full", full).await;
     // A registrator of another engine cannot test whether the host name is free, so it does not start.
     let other = cloned_engine(&stage, "db").host();
@@ -223,7 +240,13 @@ async fn a_full_etcd_delays_new_keys_but_not_removals() {
     let revision = stage.registry.revision().await;
     // A compaction that is not physical returns before there is anything to defragment.
     let options = etcd_client::CompactionOptions::new().with_physical();
-    stage.registry.client.kv_client().compact(revision, Some(options)).await.unwrap();
+    stage
+        .registry
+        .client
+        .kv_client()
+        .compact(revision, Some(options))
+        .await
+        .unwrap();
     stage.registry.client.maintenance_client().defragment().await.unwrap();
     let alarm = etcd_client::AlarmType::Nospace;
     let status = stage.registry.client.maintenance_client().status().await.unwrap();
@@ -293,7 +316,9 @@ async fn probes_metrics_and_json_logs_report_the_state() {
     let mut stage = Fixture::new().await.serving(&["web"], &arguments).await;
     let status = async |path: &str| {
         let url = format!("http://{address}/{path}");
-        tokio::task::spawn_blocking(move || quorate_test::etcd::http_status(&url)).await.unwrap()
+        tokio::task::spawn_blocking(move || quorate_test::etcd::http_status(&url))
+            .await
+            .unwrap()
     };
     eventually("the registrator is ready", async || status("readyz").await == Some(200)).await;
     assert_eq!(status("healthz").await, Some(200));

@@ -148,7 +148,9 @@ async fn podman_states_and_lists_do_not_remove_keys() {
         member["State"]["Status"] = json!("reset");
         member["HostConfig"]["RestartPolicy"] = json!({"Name": "sometimes", "MaximumRetryCount": "many"});
     });
-    stage.engine.change(&id_of("paused"), |member| member["State"]["Paused"] = json!(true));
+    stage
+        .engine
+        .change(&id_of("paused"), |member| member["State"]["Paused"] = json!(true));
     let watcher = stage.registry.watch(PREFIX).await;
     let listed = stage.engine.requests()["list"];
     let again = async || stage.engine.requests()["list"] > listed + 2;
@@ -168,8 +170,12 @@ async fn tags_can_use_fields_that_only_older_engines_send() {
     let mut stage = Fixture::new().await;
     stage.engine.put(&Run::new("web", 8080));
     // Docker 29 removed this field, and so did bollard's model.
-    stage.engine.change(&id_of("web"), |member| member["NetworkSettings"]["IPAddress"] = json!("172.17.0.2"));
-    stage.start(&["-output", "json=/json", "-tags", "{{ .NetworkSettings.IPAddress }}"]).await;
+    stage
+        .engine
+        .change(&id_of("web"), |member| member["NetworkSettings"]["IPAddress"] = json!("172.17.0.2"));
+    stage
+        .start(&["-output", "json=/json", "-tags", "{{ .NetworkSettings.IPAddress }}"])
+        .await;
     stage.expect(&["web"]).await;
     let value = stage.registry.value("/json/web/host1:web:80").await.unwrap();
     assert!(value.contains(r#""tags":["172.17.0.2"]"#), "{value}");
@@ -182,7 +188,12 @@ fn keys_follow_the_address_of_the_host() {
     let mut known = TrackedContainers::new(Frame { host: at("10.9.17.201"), outputs, ..Frame::default() });
     known.put(container(&[("0.0.0.0", "8080")]), 0);
     let values = |known: &TrackedContainers| {
-        known.desired_keys().entries.values().map(|entry| entry.value.to_string()).collect::<Vec<_>>()
+        known
+            .desired_keys()
+            .entries
+            .values()
+            .map(|entry| entry.value.to_string())
+            .collect::<Vec<_>>()
     };
     assert_eq!(values(&known), ["10.9.17.201:8080"]);
     known.move_to(at("10.9.17.77"));

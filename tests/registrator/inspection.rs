@@ -22,7 +22,14 @@ async fn a_container_that_cannot_be_inspected_at_startup_keeps_its_key() {
     stage.engine.fail_inspect(&id_of("db"), Some(InspectFailure::Fails));
     stage.engine.put(&Run::new("new", 8082));
     stage.start(&[]).await;
-    let logged = async || stage.registrator.as_ref().unwrap().log().contains("cannot inspect the container");
+    let logged = async || {
+        stage
+            .registrator
+            .as_ref()
+            .unwrap()
+            .log()
+            .contains("cannot inspect the container")
+    };
     eventually("the inspection error is logged", logged).await;
     stage.engine.fail_inspect(&id_of("db"), None);
     stage.expect(&["db", "new", "web"]).await;
@@ -139,7 +146,10 @@ async fn a_hung_inspection_delays_other_containers_only_until_it_times_out() {
 #[tokio::test(flavor = "multi_thread")]
 async fn events_remove_the_keys_when_docker_no_longer_responds() {
     let listen = format!("127.0.0.1:{}", free_port());
-    let stage = Fixture::new().await.serving(&["dies", "reloads", "stops"], &["-listen", &listen]).await;
+    let stage = Fixture::new()
+        .await
+        .serving(&["dies", "reloads", "stops"], &["-listen", &listen])
+        .await;
     let is_ready = async |status| http_status(&format!("http://{listen}/readyz")) == Some(status);
     eventually("the registrator is ready", || is_ready(200)).await;
     for name in ["dies", "reloads"] {
@@ -162,7 +172,10 @@ async fn events_remove_the_keys_when_docker_no_longer_responds() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stop_signal_removes_the_keys_while_a_sync_hangs() {
-    let stage = Fixture::new().await.serving(&["web"], &["-deregister-on-stop", "-lease-ttl=3600"]).await;
+    let stage = Fixture::new()
+        .await
+        .serving(&["web"], &["-deregister-on-stop", "-lease-ttl=3600"])
+        .await;
     let watcher = stage.registry.watch(PREFIX).await;
     let inspected = stage.engine.requests()["inspect"];
     // One sync finds all these containers, and their inspections take minutes to time out.
@@ -185,7 +198,10 @@ async fn a_stop_signal_removes_the_keys_while_a_sync_hangs() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stop_signal_does_not_overtake_the_start_of_a_replacement() {
-    let stage = Fixture::new().await.serving(&["old"], &["-deregister-on-stop", "-lease-ttl=3600"]).await;
+    let stage = Fixture::new()
+        .await
+        .serving(&["old"], &["-deregister-on-stop", "-lease-ttl=3600"])
+        .await;
     eventually("the events are subscribed", async || stage.engine.streams() > 0).await;
     let (first, registrator) = (stage.registry.revision().await, stage.registrator.as_ref().unwrap());
     // The first event starts a sync, so that the other two are handled together.

@@ -252,7 +252,10 @@ async fn keys_follow_pause_health_name_and_network_changes() {
     }
     stage.start(&["-health", "-pause=remove", "-internal"]).await;
     stage.expect(&["wired", "web"]).await;
-    stage.registrator().wait_for_log("has not passed its first health check yet", 1).await;
+    stage
+        .registrator()
+        .wait_for_log("has not passed its first health check yet", 1)
+        .await;
     let pause = |paused: bool| move |one: &mut serde_json::Value| one["State"]["Paused"] = json!(paused);
     stage.engine.change(&id_of("web"), pause(true));
     stage.engine.emit("pause", &id_of("web"), &[]);
@@ -269,12 +272,16 @@ async fn keys_follow_pause_health_name_and_network_changes() {
     stage.expect(&["checked", "wired", "web"]).await;
     stage.engine.change(&id_of("checked"), health("unhealthy"));
     // Podman's form of the event.
-    stage.engine.emit("health_status", &id_of("checked"), &[("health_status", "unhealthy")]);
+    stage
+        .engine
+        .emit("health_status", &id_of("checked"), &[("health_status", "unhealthy")]);
     stage.expect(&["wired", "web"]).await;
     stage.engine.emit("kill", &id_of("web"), &[("signal", "1")]);
     let watcher = stage.registry.watch(PREFIX).await;
     stage.engine.change(&id_of("web"), |member| member["Name"] = json!("/web2"));
-    stage.engine.emit("rename", &id_of("web"), &[("oldName", "/web"), ("name", "web2")]);
+    stage
+        .engine
+        .emit("rename", &id_of("web"), &[("oldName", "/web"), ("name", "web2")]);
     stage.expect(&["wired", "web2"]).await;
     eventually("the watch reports both changes", async || watcher.changes().len() == 2).await;
     // Both changes are in one transaction, so clients always see one of the two keys.
@@ -282,7 +289,9 @@ async fn keys_follow_pause_health_name_and_network_changes() {
     stage.engine.change(&id_of("wired"), |member| {
         member["NetworkSettings"]["Networks"]["front"]["IPAddress"] = json!("172.20.0.9");
     });
-    stage.engine.event("network", "connect", "net", json!({"container": id_of("wired"), "name": "front"}));
+    stage
+        .engine
+        .event("network", "connect", "net", json!({"container": id_of("wired"), "name": "front"}));
     let moved = async || stage.registry.value(&key("wired")).await.as_deref() == Some("172.20.0.9:80");
     eventually("the key has the new address", moved).await;
 }
@@ -297,7 +306,9 @@ async fn pause_and_health_are_ignored_by_default() {
     stage.start(&[]).await;
     stage.expect(&["checked", "web"]).await;
     let watcher = stage.registry.watch(PREFIX).await;
-    stage.engine.change(&id_of("web"), |member| member["State"]["Paused"] = json!(true));
+    stage
+        .engine
+        .change(&id_of("web"), |member| member["State"]["Paused"] = json!(true));
     stage.engine.emit("pause", &id_of("web"), &[]);
     stage.engine.emit("kill", &id_of("web"), &[("signal", "1")]);
     flush_events(&stage, "marker").await;
@@ -312,7 +323,9 @@ async fn deregister_on_stop_removes_the_key_at_the_stop_signal() {
     let mut stage = Fixture::new().await;
     stage.engine.put(&Run::new("web", 8080));
     stage.engine.put(&Run::new("other", 8081));
-    stage.engine.change(&id_of("other"), |member| member["Config"]["StopTimeout"] = json!(1));
+    stage
+        .engine
+        .change(&id_of("other"), |member| member["Config"]["StopTimeout"] = json!(1));
     stage.start(&["-deregister-on-stop"]).await;
     stage.expect(&["other", "web"]).await;
     stage.engine.emit("kill", &id_of("web"), &[("signal", "1")]);
@@ -470,12 +483,18 @@ async fn hostile_labels_affect_only_their_own_service() {
     let names =
         ["../x", "../../x", "..", "a//b", "a/../b", "a\u{0}b", "a\nb", "{{ . }}", &"n".repeat(10_000)];
     for (number, name) in names.iter().enumerate() {
-        stage.engine.put(&Run::new(&format!("c{number}"), 8000).label("SERVICE_NAME", name));
+        stage
+            .engine
+            .put(&Run::new(&format!("c{number}"), 8000).label("SERVICE_NAME", name));
     }
+    stage.engine.put(
+        &Run::new("web", 8080)
+            .env("SERVICE_TAGS=a")
+            .label("SERVICE_ATTR", &"x".repeat(100_000)),
+    );
     stage
-        .engine
-        .put(&Run::new("web", 8080).env("SERVICE_TAGS=a").label("SERVICE_ATTR", &"x".repeat(100_000)));
-    stage.start(&["-output", "json=/json", "-tags", "{{ .Name }},{{ index .Config.Env 0 }}"]).await;
+        .start(&["-output", "json=/json", "-tags", "{{ .Name }},{{ index .Config.Env 0 }}"])
+        .await;
     eventually("the valid service is registered", async || stage.keys().await.contains(&key("web"))).await;
     let all = stage.registry.keys("").await;
     assert!(

@@ -13,12 +13,18 @@ fn names(env: &[(&str, &str)]) -> [Option<String>; 2] {
     let mut container = container(&[("0.0.0.0", "53")]);
     let binding = Binding { ip: "0.0.0.0".into(), port: "53".into() };
     container.exposed.clear();
-    container.ports = ["53/tcp", "53/udp"].map(|port| (Port::parse(port), vec![binding.clone()])).into();
+    container.ports = ["53/tcp", "53/udp"]
+        .map(|port| (Port::parse(port), vec![binding.clone()]))
+        .into();
     container.env = env.iter().map(|(key, value)| format!("{key}={value}")).collect();
     let host = Host { name: "host1".into(), ip4: Some("10.9.17.201".into()), ip6: None };
     let found = services(&container, Owner::None, &Rules::default(), &host).services;
-    let name =
-        |protocol: &str| found.iter().find(|item| item.protocol == protocol).map(|item| item.name.clone());
+    let name = |protocol: &str| {
+        found
+            .iter()
+            .find(|item| item.protocol == protocol)
+            .map(|item| item.name.clone())
+    };
     ["tcp", "udp"].map(name)
 }
 

@@ -92,7 +92,9 @@ fn whatever_other_writers_store_survives() {
         prop_assert_eq!(registry.all("/").await, stored);
         Ok(())
     };
-    TestRunner::new(config).run(&[life(), life()], |lives| runtime.block_on(check(lives))).unwrap();
+    TestRunner::new(config)
+        .run(&[life(), life()], |lives| runtime.block_on(check(lives)))
+        .unwrap();
 }
 
 #[test]
@@ -113,7 +115,9 @@ async fn a_sidecar_never_cleans_up_the_keys_of_another() {
     let stage = Fixture::new().await;
     let watcher = stage.registry.watch(PREFIX).await;
     let start = |name: &str| {
-        stage.engine.run(&Run::new(name, 8080).label("com.docker.compose.project", name));
+        stage
+            .engine
+            .run(&Run::new(name, 8080).label("com.docker.compose.project", name));
         stage.spawn(&["-compose-project", name, "-lease-ttl=0", "-cleanup"], &[])
     };
     let _blog = start("blog");
@@ -131,7 +135,9 @@ async fn the_sidecars_of_one_host_can_share_a_prefix() {
     assert_eq!(stage.spawn(&["-compose-project="], &[]).wait().code(), Some(1));
     let watcher = stage.registry.watch(PREFIX).await;
     let [mut shop, _blog] = ["shop", "blog"].map(|name| {
-        stage.engine.run(&Run::new(name, 8080).label("com.docker.compose.project", name));
+        stage
+            .engine
+            .run(&Run::new(name, 8080).label("com.docker.compose.project", name));
         stage.spawn(&["-compose-project", name], &[])
     });
     stage.expect(&["blog", "shop"]).await;

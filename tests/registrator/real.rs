@@ -111,7 +111,10 @@ async fn every_registered_address_accepts_connections() {
     ] {
         let preview = Preview::of("unix:///var/run/docker.sock", &[], arguments);
         // Other containers may run on this engine.
-        let ours = preview.keys.iter().filter_map(|(key, value)| Some((key.split_once(&prefix)?.1, value)));
+        let ours = preview
+            .keys
+            .iter()
+            .filter_map(|(key, value)| Some((key.split_once(&prefix)?.1, value)));
         let mut found = Vec::new();
         for (name, address) in ours {
             assert!(address.starts_with(start), "{arguments:?}: {}", preview.log);

@@ -115,7 +115,10 @@ async fn internal_registers_the_chosen_address_family() {
     let old = "nginx/host1:old:80 = 172.19.0.2:80";
     let [web4, web6] = ["nginx/host1:web:80 = 172.18.0.5:80", "nginx/host1:web:80 = [fd00::5]:80"];
     docker.preview(&["-internal", "-ip", "fd00::1"]).has(&[old, web6]);
-    docker.preview(&["-internal", "-ip-family=ipv6"]).has(&[web6]).logs("the container has no IPv6 address");
+    docker
+        .preview(&["-internal", "-ip-family=ipv6"])
+        .has(&[web6])
+        .logs("the container has no IPv6 address");
     for flag in ["-ip=10.9.17.201", "-ip-family=ipv4", "-ip="] {
         docker.preview(&["-internal", flag]).has(&[old, web4]);
     }
@@ -217,7 +220,9 @@ async fn in_a_namespace_only_addresses_that_other_hosts_reach_are_detected() {
     docker.engine.change(&id_of("web"), |member| {
         member["NetworkSettings"]["Ports"]["80/tcp"][0]["HostIp"] = json!("192.168.1.5");
     });
-    preview("eth0", "10.9.17.5", &["-ip=10.9.17.5"]).has(&[]).logs("published on 192.168.1.5");
+    preview("eth0", "10.9.17.5", &["-ip=10.9.17.5"])
+        .has(&[])
+        .logs("published on 192.168.1.5");
     preview("eth0", "10.9.17.5", &["-ip=203.0.113.5"]).has(&["web/localhost:web:80 = 203.0.113.5:8080"]);
 }
 
@@ -251,9 +256,14 @@ async fn the_host_network_of_rootless_docker_is_registered_only_if_it_is_the_rea
 async fn a_binding_on_all_ipv4_addresses_includes_ipv6_only_with_podman() {
     let docker = Docker::new();
     docker.engine.put(&Run::new("web", 8080));
-    docker.preview(&["-ip=2001:db8:1::1"]).has(&[]).logs("published on IPv4, but -ip selects IPv6");
+    docker
+        .preview(&["-ip=2001:db8:1::1"])
+        .has(&[])
+        .logs("published on IPv4, but -ip selects IPv6");
     docker.engine.set_kind("Podman Engine");
-    docker.preview(&["-ip=2001:db8:1::1"]).has(&["web/host1:web:80 = [2001:db8:1::1]:8080"]);
+    docker
+        .preview(&["-ip=2001:db8:1::1"])
+        .has(&["web/host1:web:80 = [2001:db8:1::1]:8080"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -279,11 +289,17 @@ async fn host_networking_without_expose_gets_a_hint_that_leads_to_the_key() {
     };
     let node = |ports: &[&str]| run("app-node-1", "node-exporter", ports);
     let named = |ports: &[&str]| node(ports).env("SERVICE_9100_NAME=node");
-    preview(node(&[])).has(&[]).logs("no published ports: with host networking, declare each port");
+    preview(node(&[]))
+        .has(&[])
+        .logs("no published ports: with host networking, declare each port");
     let hint = r#"port 9100 has a service name but is not exposed; add --expose 9100, or "expose: [9100]""#;
     preview(named(&[])).has(&[]).logs(hint);
-    preview(named(&["80/tcp"])).has(&["node-exporter/host1:app-node-1:80 = 10.9.17.201:80"]).logs(hint);
-    preview(node(&[]).label("SERVICE_53_udp_NAME", "dns")).has(&[]).logs("add --expose 53/udp");
+    preview(named(&["80/tcp"]))
+        .has(&["node-exporter/host1:app-node-1:80 = 10.9.17.201:80"])
+        .logs(hint);
+    preview(node(&[]).label("SERVICE_53_udp_NAME", "dns"))
+        .has(&[])
+        .logs("add --expose 53/udp");
     for quiet in
         [named(&[]).env("SERVICE_IGNORE=1"), node(&[]).env("SERVICE_DB_NAME=x"), named(&["9100/tcp"])]
     {
@@ -358,8 +374,12 @@ async fn labels_override_the_address_mode_and_the_network() {
     preview("", "front", &["-network=back"]).has(&both);
     preview("internal-published", "back", &[]).has(&["api/host1:a:80 = 10.2.0.2:80"]);
     preview("host", "", &["-internal"]).has(&["api/host1:a:80 = 10.9.17.201:8080"]);
-    preview("", "side", &[]).has(&[]).logs(r#""side", but the container is attached to ["back", "front"]"#);
-    preview("bridge", "", &[]).has(&[]).logs("must be host, internal or internal-published");
+    preview("", "side", &[])
+        .has(&[])
+        .logs(r#""side", but the container is attached to ["back", "front"]"#);
+    preview("bridge", "", &[])
+        .has(&[])
+        .logs("must be host, internal or internal-published");
     preview("host", "back", &[]).has(&[]).logs("cannot be combined");
     preview("", "", &["-published-only"]).logs("-published-only requires -internal");
 }

@@ -29,7 +29,12 @@ async fn the_same_name_is_refused_on_another_engine_and_taken_over_on_the_same_e
     stage.registrator().signal(Signal::STOP);
     let first = stage.spawn(&arguments, &[("DOCKER_HOST", &clone)]);
     let is_waiting = async || {
-        stage.registry.all("quorate/").await.values().any(|text| text.contains(r#""is_waiting":true"#))
+        stage
+            .registry
+            .all("quorate/")
+            .await
+            .values()
+            .any(|text| text.contains(r#""is_waiting":true"#))
     };
     eventually("the marker is overwritten", is_waiting).await;
     drop(first);

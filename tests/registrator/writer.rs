@@ -177,7 +177,9 @@ async fn two_registrators_with_the_same_service_id_do_not_keep_overwriting_each_
 async fn on_conflict_take_takes_a_key_back_from_a_client_that_is_no_registrator() {
     let (etcd, registry) = stage().await;
     let other_lease = registry.client.lease_client().grant(3600, None).await.unwrap().id();
-    registry.put("quorate/registrator/0000000000000007", "host2 10.9.17.202 Docker 1", 0).await;
+    registry
+        .put("quorate/registrator/0000000000000007", "host2 10.9.17.202 Docker 1", 0)
+        .await;
 
     for ttl in ["-lease-ttl=600", "-lease-ttl=0"] {
         let host = Running::start(&etcd, &["-on-conflict=take", ttl], QUICK).await;
@@ -254,8 +256,9 @@ async fn etcd_does_not_count_lease_renewals_as_failures() {
         let reply = Http::new().get(&url, HANG_TIMEOUT).await.unwrap();
         let series = format!("{code}\",grpc_method=\"LeaseKeepAlive\"");
         let text = String::from_utf8_lossy(&reply.body);
-        let lines =
-            text.lines().filter(|line| line.starts_with("grpc_server_handled") && line.contains(&series));
+        let lines = text
+            .lines()
+            .filter(|line| line.starts_with("grpc_server_handled") && line.contains(&series));
         lines.map(|line| line.rsplit_once(' ').unwrap().1.parse::<u64>().unwrap()).sum()
     };
     let agent = MemberClient::new(Endpoint::at(&etcd.members[0].client_url), Http::new(), None);

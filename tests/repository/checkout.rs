@@ -13,7 +13,9 @@ impl Checkout {
         let checkout = Self(tempfile::tempdir().unwrap());
         for name in scripts {
             let script = tree::path("scripts").join(name);
-            checkout.sh(&format!("mkdir -p a/scripts a/tests; cp '{}' a/scripts", script.display())).unwrap();
+            checkout
+                .sh(&format!("mkdir -p a/scripts a/tests; cp '{}' a/scripts", script.display()))
+                .unwrap();
         }
         fs::write(checkout.0.path().join("a/tests/suites.txt"), table).unwrap();
         checkout
@@ -29,11 +31,16 @@ impl Checkout {
 
     /// Replaces a program in `PATH` with a shell script.
     pub fn stub(&self, name: &str, script: &str) {
-        self.sh(&format!("install -D /dev/stdin bin/{name} <<'END'\n#!/bin/bash\n{script}\nEND")).unwrap();
+        self.sh(&format!("install -D /dev/stdin bin/{name} <<'END'\n#!/bin/bash\n{script}\nEND"))
+            .unwrap();
     }
 
     /// Runs a script in the copy, and joins the lines of its output with commas.
     pub fn run(&self, script: &str) -> String {
-        self.sh(&format!("cd a; {script}")).unwrap().lines().collect::<Vec<_>>().join(", ")
+        self.sh(&format!("cd a; {script}"))
+            .unwrap()
+            .lines()
+            .collect::<Vec<_>>()
+            .join(", ")
     }
 }

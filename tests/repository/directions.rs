@@ -45,7 +45,9 @@ fn dependencies(root: &Path, dir: &str) -> BTreeMap<String, BTreeSet<String>> {
             continue;
         }
         module.retain(|part| part != "mod" && part != "lib");
-        let Some(from) = module.get(base.len()).cloned() else { continue };
+        let Some(from) = module.get(base.len()).cloned() else {
+            continue;
+        };
         let source = fs::read_to_string(&file).unwrap();
         let code = source.split("#[cfg(test)]\nmod tests {").next().unwrap();
         for path in paths(code, &module) {
@@ -67,7 +69,8 @@ fn the_modules_of_kubernetes_use_only_those_below_them() {
     let found = dependencies(&tree::path("crates/quorate-kubernetes/src"), "");
     assert!(found.contains_key("controllers"), "{found:?}");
     for (from, used) in &found {
-        used.iter().for_each(|to| assert!(layer(from) < layer(to), "{from} must not use {to}"));
+        used.iter()
+            .for_each(|to| assert!(layer(from) < layer(to), "{from} must not use {to}"));
     }
 }
 
@@ -89,8 +92,10 @@ fn no_modules_depend_on_each_other_in_a_cycle() {
     let mut cycles = BTreeMap::new();
     for root in crates.chain([tree::path("src")]) {
         let files = source::files(&root);
-        let dirs: BTreeSet<_> =
-            files.iter().filter_map(|file| file.parent()?.strip_prefix(&root).ok()?.to_str()).collect();
+        let dirs: BTreeSet<_> = files
+            .iter()
+            .filter_map(|file| file.parent()?.strip_prefix(&root).ok()?.to_str())
+            .collect();
         for dir in dirs {
             let mut left = dependencies(&root, dir);
             // A module that uses none of the remaining modules is in no cycle.

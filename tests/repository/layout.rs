@@ -14,7 +14,11 @@ fn every_test_file_is_in_a_test_binary() {
             assert!(manifest.contains(&format!("path = \"{relative}\"")), "{relative} is not in Cargo.toml");
             continue;
         }
-        let module = if file.ends_with("mod.rs") { file.parent().unwrap() } else { &file };
+        let module = if file.ends_with("mod.rs") {
+            file.parent().unwrap()
+        } else {
+            &file
+        };
         let (dir, name) = (module.parent().unwrap(), module.file_stem().unwrap().display());
         let parents = [dir.join("main.rs"), dir.join("mod.rs"), dir.with_extension("rs")];
         let parent: String = parents.iter().flat_map(fs::read_to_string).collect();

@@ -30,10 +30,17 @@ fn pure_modules_use_no_crate_with_side_effects() {
 
     // Clippy has another list of methods for the crates that observe members.
     let config = tree::read("crates/clippy.toml");
-    let impure: Vec<Vec<_>> =
-        config.split('"').skip(1).step_by(2).map(|name| name.split("::").collect()).collect();
+    let impure: Vec<Vec<_>> = config
+        .split('"')
+        .skip(1)
+        .step_by(2)
+        .map(|name| name.split("::").collect())
+        .collect();
     let mut found = Vec::new();
-    for file in files.iter().filter(|file| pure.iter().any(|dir| file.with_extension("").starts_with(dir))) {
+    for file in files
+        .iter()
+        .filter(|file| pure.iter().any(|dir| file.with_extension("").starts_with(dir)))
+    {
         let builds_objects = file.starts_with(tree::path("crates/quorate-kubernetes"));
         for path in source::paths(&fs::read_to_string(file).unwrap()) {
             let name = path[0].as_str();
@@ -106,7 +113,11 @@ fn assert_rejected(package: &str, attribute: &str, calls: &[(&str, &str)]) {
             "-Aclippy::style",
             "--out-dir",
         ]);
-        command.args([dir.path(), &file]).env("CLIPPY_CONF_DIR", tree::path(package)).output().unwrap()
+        command
+            .args([dir.path(), &file])
+            .env("CLIPPY_CONF_DIR", tree::path(package))
+            .output()
+            .unwrap()
     };
     let (other, denied) = (clippy(""), clippy(attribute));
     assert!(other.status.success(), "{other:?}");

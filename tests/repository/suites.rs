@@ -80,12 +80,19 @@ fn a_release_requires_every_long_suite() {
     let list =
         |group: &str| tree::output_text(&tree::run(&tree::path("scripts/suites"), &["list", group])).unwrap();
     let groups = jobs("long")["group"]["strategy"]["matrix"]["group"].take();
-    let suites: String =
-        groups.as_array().unwrap().iter().map(|group| list(group.as_str().unwrap())).collect();
+    let suites: String = groups
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|group| list(group.as_str().unwrap()))
+        .collect();
     assert_eq!(suites, list(""));
 
     let binaries = std::fs::read_dir(tree::path("tests")).unwrap();
-    for module in binaries.flat_map(|binary| binary.unwrap().path().join("long").read_dir()).flatten() {
+    for module in binaries
+        .flat_map(|binary| binary.unwrap().path().join("long").read_dir())
+        .flatten()
+    {
         let name = module.unwrap().path().file_stem().unwrap().to_str().unwrap().replace('_', "-");
         assert!(name == "mod" || suites.lines().any(|suite| suite == name), "no group has the suite {name}");
     }

@@ -6,7 +6,10 @@ use quorate_test::sweep::{Cell, Fault, Operation, covering};
 
 /// Returns the names of the operations and the faults.
 fn parts(cells: &[Cell]) -> BTreeSet<String> {
-    cells.iter().flat_map(|cell| [format!("{:?}", cell.operation), format!("{:?}", cell.fault)]).collect()
+    cells
+        .iter()
+        .flat_map(|cell| [format!("{:?}", cell.operation), format!("{:?}", cell.fault)])
+        .collect()
 }
 
 #[track_caller]
@@ -36,7 +39,9 @@ fn every_seed_covers_all_operations_and_faults_with_the_fewest_cells() {
 #[test]
 fn a_seed_repeats_its_cells_and_other_seeds_reach_every_cell() {
     assert_eq!(covering(1, |_| true), covering(1, |_| true));
-    let reached: BTreeSet<_> =
-        (0..300).flat_map(|seed| covering(seed, |_| true)).map(|cell| cell.to_string()).collect();
+    let reached: BTreeSet<_> = (0..300)
+        .flat_map(|seed| covering(seed, |_| true))
+        .map(|cell| cell.to_string())
+        .collect();
     assert_eq!(reached.len(), Cell::shuffled(0).len());
 }

@@ -14,8 +14,14 @@ const CALLERS: [&str; 3] =
 
 /// Returns the words of a command, with `*` for each argument that contains a variable.
 fn words(command: &str) -> Vec<String> {
-    let command = command.trim_end_matches(" >/dev/null").replace("$scripts/", "scripts/").replace('"', "");
-    command.split_whitespace().map(|word| if word.contains('$') { "*" } else { word }.to_owned()).collect()
+    let command = command
+        .trim_end_matches(" >/dev/null")
+        .replace("$scripts/", "scripts/")
+        .replace('"', "");
+    command
+        .split_whitespace()
+        .map(|word| if word.contains('$') { "*" } else { word }.to_owned())
+        .collect()
 }
 
 /// Returns the commands of all `run:` steps in a part of a workflow.
@@ -114,7 +120,11 @@ fn etcd_is_installed_from_the_release_archive_of_each_runner() {
         checkout.stub("uname", &format!("case $1 in -s) echo {os} ;; -m) echo {cpu} ;; esac"));
         checkout.stub("go", "exit 1");
         checkout.stub("placeholder", "echo 'etcd Version: 9.9.9'");
-        let pack = if os == "Darwin" { "python3 -m zipfile -c $dir.zip" } else { "tar -czf $dir.tar.gz" };
+        let pack = if os == "Darwin" {
+            "python3 -m zipfile -c $dir.zip"
+        } else {
+            "tar -czf $dir.tar.gz"
+        };
         let installed = checkout.run(&format!(
             "dir=etcd-v9.9.9-{platform}
             for name in etcd etcdctl etcdutl; do install -D ~/bin/placeholder v9.9.9/$dir/$name; done

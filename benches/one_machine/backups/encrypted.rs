@@ -52,7 +52,9 @@ pub fn measure(report: &mut Report, binary: &Binary) {
     up.wait_ready(3);
     let clear = || {
         quorate_util::files::create_empty_dir(&away.path().join("backups/store")).unwrap();
-        [&saved, &sealed].into_iter().for_each(|file| quorate_util::files::remove(file).unwrap());
+        [&saved, &sealed]
+            .into_iter()
+            .for_each(|file| quorate_util::files::remove(file).unwrap());
         rustix::fs::sync();
         sleep(PAUSE);
     };

@@ -121,7 +121,9 @@ impl BackupPolicy {
 
     /// Returns whether new backups carry the cluster's CAs and admin password.
     pub fn includes_credentials(&self) -> bool {
-        self.encryption.as_ref().is_some_and(|encryption| encryption.include_credentials)
+        self.encryption
+            .as_ref()
+            .is_some_and(|encryption| encryption.include_credentials)
     }
 }
 
@@ -300,7 +302,9 @@ pub struct EtcdBackupStatus {
 impl EtcdBackupStatus {
     /// Returns whether the condition of type `kind` is `True`.
     pub fn is(&self, kind: &str) -> bool {
-        self.conditions.iter().any(|condition| condition.kind == kind && condition.status == "True")
+        self.conditions
+            .iter()
+            .any(|condition| condition.kind == kind && condition.status == "True")
     }
 
     /// Returns whether the backup has completed or failed.

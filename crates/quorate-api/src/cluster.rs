@@ -249,7 +249,9 @@ pub struct Services {
 
 /// Returns whether etcd's initial corruption check has to run even after a clean stop.
 pub fn requires_initial_check(spec: &EtcdClusterSpec) -> bool {
-    spec.etcd.as_ref().is_some_and(|etcd| etcd.0.initial_corruption_check == Some(true))
+    spec.etcd
+        .as_ref()
+        .is_some_and(|etcd| etcd.0.initial_corruption_check == Some(true))
 }
 
 impl EtcdClusterSpec {
@@ -283,7 +285,10 @@ impl EtcdClusterSpec {
     /// Returns whether `spec.backup` writes to the store that `spec.bootstrap.from` restores.
     pub fn backs_up_to_source(&self) -> bool {
         let source = self.bootstrap.as_ref().and_then(|bootstrap| bootstrap.from.as_ref());
-        self.backup.as_ref().zip(source).is_some_and(|(policy, source)| policy.store.overlaps(&source.store))
+        self.backup
+            .as_ref()
+            .zip(source)
+            .is_some_and(|(policy, source)| policy.store.overlaps(&source.store))
     }
 
     /// Returns `spec.bootstrap.token`, if set.

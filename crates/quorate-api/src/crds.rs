@@ -24,7 +24,11 @@ pub fn render() -> Result<String, yaml::Error> {
 /// Renders the CRD with the given plural name, as checked in at `crds/quorate.dev_<plural>.yaml`. Returns
 /// `None` if there is no such kind.
 pub fn render_one(plural: &str) -> Result<Option<String>, yaml::Error> {
-    all_crds()?.iter().find(|crd| crd.spec.names.plural == plural).map(document).transpose()
+    all_crds()?
+        .iter()
+        .find(|crd| crd.spec.names.plural == plural)
+        .map(document)
+        .transpose()
 }
 
 fn document(crd: &CustomResourceDefinition) -> Result<String, yaml::Error> {
@@ -90,7 +94,13 @@ pub(super) fn fields(path: &str) -> Vec<String> {
         .flat_map(|crd| crd.spec.versions)
         .find_map(|version| version.schema.and_then(|schema| schema.open_api_v3_schema));
     let found = path.split('.').filter(|part| !part.is_empty()).fold(schema, |schema, part| {
-        schema.and_then(|schema| schema.properties).and_then(|mut properties| properties.remove(part))
+        schema
+            .and_then(|schema| schema.properties)
+            .and_then(|mut properties| properties.remove(part))
     });
-    found.and_then(|schema| schema.properties).unwrap_or_default().into_keys().collect()
+    found
+        .and_then(|schema| schema.properties)
+        .unwrap_or_default()
+        .into_keys()
+        .collect()
 }

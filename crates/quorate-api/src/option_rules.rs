@@ -15,8 +15,16 @@ use super::rules::{list, rule};
 pub(super) fn of_option(option: &EtcdOption) -> Option<Rule> {
     let expression = match option.takes {
         AllowedValues::Numbers(from, to, others) => {
-            let most = if to == i64::MAX { String::new() } else { format!(" && self <= {to}") };
-            let others = if others.is_empty() { String::new() } else { format!("self in {others:?} || ") };
+            let most = if to == i64::MAX {
+                String::new()
+            } else {
+                format!(" && self <= {to}")
+            };
+            let others = if others.is_empty() {
+                String::new()
+            } else {
+                format!("self in {others:?} || ")
+            };
             format!("{others}self >= {from}{most}")
         }
         AllowedValues::Words(words) => format!("self in {}", list(words)),
@@ -54,7 +62,10 @@ pub(super) fn options_of_version() -> Rule {
 /// Rejects an option that is set both by its field and by its flag in `extraArgs`.
 pub(super) fn set_once(option: &EtcdOption) -> Option<Rule> {
     let field = option.field;
-    let present = option.extra_names()?.map(|name| format!("'{name}' in self.extraArgs")).join(" || ");
+    let present = option
+        .extra_names()?
+        .map(|name| format!("'{name}' in self.extraArgs"))
+        .join(" || ");
     Some(rule(
         format!("!has(self.{field}) || !has(self.extraArgs) || !({present})"),
         format!("{field} is also set by its flag in extraArgs: remove the flag"),

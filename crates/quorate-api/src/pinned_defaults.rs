@@ -50,7 +50,10 @@ impl PinnedDefaults {
 
     /// Returns the values of members that were created with the given version and options.
     pub fn of_members(version: impl ToString, options: &EtcdOptions) -> Self {
-        let compaction = options.auto_compaction_mode.clone().zip(options.auto_compaction_retention.clone());
+        let compaction = options
+            .auto_compaction_mode
+            .clone()
+            .zip(options.auto_compaction_retention.clone());
         Self { version: version.to_string(), compaction }
     }
 }

@@ -64,7 +64,11 @@ impl Quantity {
         nanos = nanos.saturating_mul(1 << two);
         let shift = ten + 9 - i32::try_from(fraction.len()).ok()?;
         for _ in 0..shift.unsigned_abs().min(60) {
-            nanos = if shift > 0 { nanos.saturating_mul(10) } else { nanos.div_euclid(10) };
+            nanos = if shift > 0 {
+                nanos.saturating_mul(10)
+            } else {
+                nanos.div_euclid(10)
+            };
         }
         Some(Amount { nanos: nanos.saturating_mul(sign) })
     }
@@ -171,8 +175,9 @@ mod tests {
     #[test]
     fn amounts_compare_across_units() {
         let rising = ["-1", "0", "1n", "1u", "1m", "0.5", "1", "1k", "1Ki", "1M", "1Mi", "999M", "1G", "1Gi"];
-        let rising =
-            rising.into_iter().chain(["1.5Gi", "2Gi", "1T", "1Ti", "1P", "1Pi", "1E", "1Ei", "16Ei"]);
+        let rising = rising
+            .into_iter()
+            .chain(["1.5Gi", "2Gi", "1T", "1Ti", "1P", "1Pi", "1E", "1Ei", "16Ei"]);
         let rising: Vec<_> = rising.map(quantity).collect();
         for pair in rising.windows(2) {
             assert_eq!(pair[0].compare(&pair[1]), Some(Ordering::Less), "{} < {}", pair[0], pair[1]);

@@ -262,7 +262,10 @@ pub(super) fn window() -> Rule {
 /// Parses a duration that [`window`] accepts.
 pub(super) fn parse_window(text: &str) -> Option<Duration> {
     let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
-    let seconds = [("s", 1), ("m", 60), ("h", 3600)].into_iter().find(|(name, _)| *name == unit)?.1;
+    let seconds = [("s", 1), ("m", 60), ("h", 3600)]
+        .into_iter()
+        .find(|(name, _)| *name == unit)?
+        .1;
     let valid = digits.len() <= 3 && digits.starts_with(|first| matches!(first, '1'..='9'));
     Some(Duration::from_secs(digits.parse::<u64>().ok().filter(|_| valid)? * seconds))
 }

@@ -206,10 +206,15 @@ impl Tls {
     /// Returns `extraNames`, with IP addresses in the canonical form in which they are read from a
     /// certificate.
     pub fn extra_names(spec: Option<&Self>) -> Vec<String> {
-        let names =
-            spec.and_then(|tls| tls.client.as_ref()).into_iter().flat_map(|client| &client.extra_names);
+        let names = spec
+            .and_then(|tls| tls.client.as_ref())
+            .into_iter()
+            .flat_map(|client| &client.extra_names);
         names
-            .map(|name| name.parse::<IpAddr>().map_or_else(|_| name.clone(), |address| address.to_string()))
+            .map(|name| {
+                name.parse::<IpAddr>()
+                    .map_or_else(|_| name.clone(), |address| address.to_string())
+            })
             .collect()
     }
 
@@ -220,7 +225,8 @@ impl Tls {
 
     /// Returns whether members accept TLS clients without a certificate.
     pub fn server_only(spec: Option<&Self>) -> bool {
-        spec.and_then(|tls| tls.client.as_ref()).is_some_and(|client| client.server_only)
+        spec.and_then(|tls| tls.client.as_ref())
+            .is_some_and(|client| client.server_only)
     }
 
     /// Returns whether clients are served in plaintext in addition to TLS.

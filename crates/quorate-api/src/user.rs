@@ -183,8 +183,9 @@ impl Access {
         };
         let from = key(self.prefix.as_ref().or(self.from.as_ref()));
         let mut to = key(self.prefix.as_ref().or(self.to.as_ref()));
-        if let Some(last) =
-            to.last_mut().filter(|_| self.prefix.as_ref().is_some_and(|prefix| !prefix.is_empty()))
+        if let Some(last) = to
+            .last_mut()
+            .filter(|_| self.prefix.as_ref().is_some_and(|prefix| !prefix.is_empty()))
         {
             // This cannot overflow, because UTF-8 never contains the byte 255.
             *last += 1;

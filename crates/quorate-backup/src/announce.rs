@@ -24,7 +24,11 @@ pub async fn announce(
     provenance: Provenance,
 ) -> Result<(), StoreError> {
     if !provenance.is_successor()
-        || store.timelines_of(owner).await?.iter().any(|(id, _)| id.cluster_id == cluster_id)
+        || store
+            .timelines_of(owner)
+            .await?
+            .iter()
+            .any(|(id, _)| id.cluster_id == cluster_id)
     {
         return Ok(());
     }
@@ -32,10 +36,16 @@ pub async fn announce(
     // The first backup may just have begun.
     existing.retain(|timeline| timeline.id.cluster_id != cluster_id);
     let header = new_header(&existing, cluster_id.into(), provenance, Timestamp::now());
-    if header.declaration.as_ref().is_some_and(|declaration| declaration.intent == Intent::Independent) {
+    if header
+        .declaration
+        .as_ref()
+        .is_some_and(|declaration| declaration.intent == Intent::Independent)
+    {
         return Ok(());
     }
-    store.begin_timeline(&format!("{}/{cluster_id}", owner_directory(store.prefix(), owner)), &header).await
+    store
+        .begin_timeline(&format!("{}/{cluster_id}", owner_directory(store.prefix(), owner)), &header)
+        .await
 }
 
 /// Returns the warning for a restore that could not be announced.

@@ -45,7 +45,11 @@ pub enum Verdict {
 
 impl From<StoreError> for Verdict {
     fn from(error: StoreError) -> Self {
-        if error.needs_key() { Self::NeedsKey(error.to_string()) } else { Self::Fails(error.to_string()) }
+        if error.needs_key() {
+            Self::NeedsKey(error.to_string())
+        } else {
+            Self::Fails(error.to_string())
+        }
     }
 }
 
@@ -177,7 +181,11 @@ impl Audit<'_> {
                 Err(error) => (error.into(), None),
             };
             findings.push(of_backup(Some(manifest.revision), verdict));
-            if findings.iter().skip(reported).any(|finding| matches!(finding.verdict, Verdict::Fails(_))) {
+            if findings
+                .iter()
+                .skip(reported)
+                .any(|finding| matches!(finding.verdict, Verdict::Fails(_)))
+            {
                 // Retention deletes a backup before its change log.
                 if self.store.is_deleted(location).await {
                     findings.truncate(reported);
@@ -188,7 +196,9 @@ impl Audit<'_> {
             }
             objects.extend(checked.into_iter().filter(|(key, now)| *now != timeline.damaged.contains(key)));
             changed.extend(
-                is_damaged.filter(|now| *now != details.failed_audit).map(|now| (location.clone(), now)),
+                is_damaged
+                    .filter(|now| *now != details.failed_audit)
+                    .map(|now| (location.clone(), now)),
             );
             if self.latest {
                 break;
@@ -239,7 +249,9 @@ impl Audit<'_> {
         }
         let (file, work) = (self.scratch.join("snapshot.db"), self.scratch.join("replay"));
         let log = (self.store, &stretch.chain.segments[..], recent);
-        replay(log, stretch.end, self.programs, (&file, &work), on_progress).await.map(drop)
+        replay(log, stretch.end, self.programs, (&file, &work), on_progress)
+            .await
+            .map(drop)
     }
 }
 

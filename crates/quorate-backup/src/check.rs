@@ -24,7 +24,9 @@ const ADVICE: &str = "run `quorate backup` to take a new one";
 
 /// Returns the pause between two checks of a backup store. A large store is checked less often.
 pub fn check_interval(last_duration: Duration) -> Duration {
-    last_duration.saturating_mul(50).clamp(Duration::from_secs(20), Duration::from_secs(900))
+    last_duration
+        .saturating_mul(50)
+        .clamp(Duration::from_secs(20), Duration::from_secs(900))
 }
 
 /// Spaces the checks of a store by what they usually cost.
@@ -82,7 +84,9 @@ pub async fn announce_and_check(store: &Store, owner: &Owner, request: &CheckReq
         announce(store, owner, request.cluster_id, request.provenance).await?;
         Ok::<_, StoreError>(judge(store, owner, request, load(store, owner, request.cluster_id).await?))
     };
-    checked.await.unwrap_or_else(|error| StoreCheck::failed(request.expected.clone(), &error).into())
+    checked
+        .await
+        .unwrap_or_else(|error| StoreCheck::failed(request.expected.clone(), &error).into())
 }
 
 /// Checks what can be restored of the cluster with this ID. `expected` is the location of its newest known backup.
@@ -105,7 +109,10 @@ fn judge(
 ) -> Checked {
     let lost = lost(store, owner, request, timelines.last());
     let damage = timelines.last().and_then(|own| {
-        let (backup, _) = own.usable().next_back().filter(|(backup, _)| own.details(backup).failed_audit)?;
+        let (backup, _) = own
+            .usable()
+            .next_back()
+            .filter(|(backup, _)| own.details(backup).failed_audit)?;
         let path = store.address(&backup.place);
         Some(format!(
             "a restore or `quorate backup verify` found damage in backup {path} or in the change log after it"
@@ -116,15 +123,18 @@ fn judge(
     let newest = own.and_then(|own| {
         let (backup, manifest) = own.usable().rfind(|(backup, _)| backup.is_verified())?;
         let restorable =
-            own.ranges().pop().filter(|_| damage.is_none()).map(|Range { from, until }| Restorable {
-                timeline: own.id.to_string(),
-                from: format!("{:.3}", from.time),
-                until: format!("{:.3}", until.time),
-                from_revision: from.revision,
-                until_revision: until.revision,
-                checked: format!("{:.0}", own.loaded),
-                other_timelines: unrelated(&timelines, own).into_iter().take(MAX_LISTED).collect(),
-            });
+            own.ranges()
+                .pop()
+                .filter(|_| damage.is_none())
+                .map(|Range { from, until }| Restorable {
+                    timeline: own.id.to_string(),
+                    from: format!("{:.3}", from.time),
+                    until: format!("{:.3}", until.time),
+                    from_revision: from.revision,
+                    until_revision: until.revision,
+                    checked: format!("{:.0}", own.loaded),
+                    other_timelines: unrelated(&timelines, own).into_iter().take(MAX_LISTED).collect(),
+                });
         Some(VerifiedBackup {
             place: store.address(&backup.place),
             revision: manifest.revision,
@@ -198,9 +208,15 @@ fn lost(
     own: Option<&StoredTimeline>,
 ) -> Option<String> {
     let path = request.expected.as_deref()?;
-    let time = BackupLocation::of_dir(path).filter(|known| known.cluster_id == request.cluster_id)?.time;
+    let time = BackupLocation::of_dir(path)
+        .filter(|known| known.cluster_id == request.cluster_id)?
+        .time;
     let directory = store.named(&owner_directory(store.prefix(), owner));
-    let verified = || own.into_iter().flat_map(|own| &own.backups).filter(|backup| backup.is_verified());
+    let verified = || {
+        own.into_iter()
+            .flat_map(|own| &own.backups)
+            .filter(|backup| backup.is_verified())
+    };
     if !path.starts_with(&format!("{directory}/")) {
         return verified()
             .next()
@@ -274,7 +290,12 @@ pub async fn catalog(
             timelines.push(timeline);
         }
         timelines.sort_by_key(|timeline| timeline.started());
-        inventory.extend(timelines.iter().any(|timeline| !timeline.is_empty()).then_some((owner, timelines)));
+        inventory.extend(
+            timelines
+                .iter()
+                .any(|timeline| !timeline.is_empty())
+                .then_some((owner, timelines)),
+        );
     }
     Ok(inventory)
 }

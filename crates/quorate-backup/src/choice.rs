@@ -36,7 +36,12 @@ pub async fn newest_timeline(
     owner: &Owner,
     cluster_id: ClusterId,
 ) -> Result<Option<TimelineId>, StoreError> {
-    Ok(store.timelines_of(owner).await?.into_iter().map(|(id, _)| id).rfind(|id| id.cluster_id == cluster_id))
+    Ok(store
+        .timelines_of(owner)
+        .await?
+        .into_iter()
+        .map(|(id, _)| id)
+        .rfind(|id| id.cluster_id == cluster_id))
 }
 
 /// Makes a restore use the timeline `id`, by turning its rivals into drills. Unlike a superseded timeline, a drill does
@@ -50,8 +55,9 @@ pub async fn choose_timeline(
     id: TimelineId,
 ) -> Result<Vec<String>, ChooseError> {
     let mut timelines = timeline_ends(store, owner).await?;
-    let chosen =
-        timelines.iter_mut().find(|timeline| timeline.id == id && timeline.usable().next().is_some());
+    let chosen = timelines
+        .iter_mut()
+        .find(|timeline| timeline.id == id && timeline.usable().next().is_some());
     let chosen = chosen.ok_or(ChooseError::NotFound(id))?;
     // An earlier choice may have gone against this timeline.
     store.set_aside(&chosen.directory, false).await?;
@@ -64,5 +70,8 @@ pub async fn choose_timeline(
     for rival in rivals.iter().rev() {
         store.set_aside(&rival.directory, true).await?;
     }
-    Ok(rivals.iter().map(|rival| format!("{} ({})", rival.id, rival.declared_origin())).collect())
+    Ok(rivals
+        .iter()
+        .map(|rival| format!("{} ({})", rival.id, rival.declared_origin()))
+        .collect())
 }

@@ -78,8 +78,10 @@ impl Cloud {
             .with_read_timeout(READ_TIMEOUT)
             // The default limits a whole transfer to 30 s, even if it is making progress.
             .with_timeout_disabled();
-        let options =
-            self.authorities(settings)?.into_iter().fold(options, ClientOptions::with_root_certificate);
+        let options = self
+            .authorities(settings)?
+            .into_iter()
+            .fold(options, ClientOptions::with_root_certificate);
         // Building fails on a system without CAs, where plain HTTP and the configured CAs must still work.
         self.build((url, bucket), settings, options.clone())
             .or_else(|_| self.build((url, bucket), settings, options.with_no_system_certificates(true)))
@@ -145,7 +147,9 @@ fn with_bucket_in_host(builder: AmazonS3Builder, bucket: &str) -> Result<AmazonS
     use AmazonS3ConfigKey as Key;
     let style = builder.get_config_value(&Key::VirtualHostedStyleRequest).unwrap_or_default();
     let is_virtual = ["1", "true", "on", "yes", "y"].contains(&style.to_ascii_lowercase().as_str());
-    let endpoint = [Key::S3Endpoint, Key::Endpoint].iter().find_map(|key| builder.get_config_value(key));
+    let endpoint = [Key::S3Endpoint, Key::Endpoint]
+        .iter()
+        .find_map(|key| builder.get_config_value(key));
     let Some(mut url) = endpoint.filter(|_| is_virtual).and_then(|text| reqwest::Url::parse(&text).ok())
     else {
         return Ok(builder);
@@ -190,7 +194,8 @@ fn check(name: &str, value: &str) -> Result<(), SettingsError> {
 
 /// Returns whether `text` is an HTTP URL for both of the parsers that a request passes through.
 fn is_url(text: &str) -> bool {
-    text.parse::<Uri>().is_ok_and(|uri| matches!(uri.scheme_str(), Some("http" | "https")))
+    text.parse::<Uri>()
+        .is_ok_and(|uri| matches!(uri.scheme_str(), Some("http" | "https")))
         && reqwest::Url::parse(text).is_ok()
 }
 

@@ -55,7 +55,9 @@ pub(crate) async fn choose<'m>(
         let hash_kv = current_hash(member).await.ok();
         let (mut differs, mut incomparable, mut busy) = (false, false, hash_kv.is_none());
         for witness in witnesses {
-            let Some(expected) = hash_kv.filter(|_| !busy) else { break };
+            let Some(expected) = hash_kv.filter(|_| !busy) else {
+                break;
+            };
             match opinion(witness, expected).await {
                 Opinion::Same => return Ok(Sender { member, hash_kv, confirmed: true }),
                 Opinion::Differs => differs = true,

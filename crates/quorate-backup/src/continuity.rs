@@ -98,12 +98,15 @@ async fn compare<E: From<Failure> + From<StoreError>>(
     let member = history.member;
     // Read after the store was listed, so that a concurrent recorder cannot be ahead of this revision.
     let (_, current) = retry_on_timeout(|| member.revision()).await?;
-    let backups =
-        timeline.usable().map(|(backup, manifest)| (manifest.revision, Source::Backup(&backup.recent)));
+    let backups = timeline
+        .usable()
+        .map(|(backup, manifest)| (manifest.revision, Source::Backup(&backup.recent)));
     let segments = timeline.log.segments.iter().map(|name| (name.last, Source::Segment(name)));
     let mut sources: Vec<_> = backups.chain(segments).collect();
     sources.sort_by_key(|(last, _)| *last);
-    let Some(end) = sources.last().map(|(last, _)| *last) else { return Ok(Verdict::Unknown) };
+    let Some(end) = sources.last().map(|(last, _)| *last) else {
+        return Ok(Verdict::Unknown);
+    };
     // A backup of format 1 has no digests.
     let mut comparable = sources
         .iter()
@@ -136,7 +139,9 @@ async fn compare<E: From<Failure> + From<StoreError>>(
             }
         }
         window.retain(|revision, _| *revision <= current);
-        let (Some(&first), Some(&last)) = (window.keys().next(), window.keys().next_back()) else { continue };
+        let (Some(&first), Some(&last)) = (window.keys().next(), window.keys().next_back()) else {
+            continue;
+        };
         let found = history.digests(first, last).await?;
         let (difference, compacted) =
             (digests::first_difference(&window, &found), !found.contains_key(&first));
@@ -148,7 +153,10 @@ async fn compare<E: From<Failure> + From<StoreError>>(
         }
     }
     let shared = |before| {
-        actual.range(..before).map(|(revision, _)| *revision).rfind(|item| stored.contains_key(item))
+        actual
+            .range(..before)
+            .map(|(revision, _)| *revision)
+            .rfind(|item| stored.contains_key(item))
     };
     Ok(match differs {
         Some(revision) => Verdict::Differs(shared(revision).unwrap_or(0)),

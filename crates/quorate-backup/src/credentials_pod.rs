@@ -106,7 +106,10 @@ impl Receiver {
     /// Fails and starts over if the message is invalid, or if the parts are from different credentials.
     pub fn receive(&mut self, message: &str) -> Result<Option<ClusterCredentials>, TransferError> {
         let mut all = std::mem::take(&mut self.received);
-        let plain = STANDARD.decode(message).ok().and_then(|sealed| age::decrypt(&self.key, &sealed).ok());
+        let plain = STANDARD
+            .decode(message)
+            .ok()
+            .and_then(|sealed| age::decrypt(&self.key, &sealed).ok());
         let parts = plain.as_ref().and_then(|plain| plain.split_at_checked(SHA256_OUTPUT_LEN));
         let (hash, part) = parts.ok_or(TransferError::Invalid)?;
         all.extend(part);
@@ -167,8 +170,11 @@ mod tests {
     #[test]
     fn parts_of_different_backups_are_not_mixed() {
         let mut receiver = Receiver::default();
-        let mut send =
-            |text| receiver.receive(&receiver.next_part().of(&credentials(text, PART_SIZE)).unwrap()).ok();
+        let mut send = |text| {
+            receiver
+                .receive(&receiver.next_part().of(&credentials(text, PART_SIZE)).unwrap())
+                .ok()
+        };
         assert_eq!(
             ["a", "b", "b", "b"].map(&mut send),
             [Some(None), None, Some(None), Some(Some(credentials("b", PART_SIZE)))]

@@ -103,7 +103,9 @@ pub(crate) enum DecodeError {
 
 /// Returns whether data that begins with `start` is compressed or encrypted.
 pub(crate) fn is_encoded(start: &[u8]) -> bool {
-    [AGE_MAGIC, ARMOR_MAGIC, ZSTD_MAGIC].iter().any(|magic| start.starts_with(magic))
+    [AGE_MAGIC, ARMOR_MAGIC, ZSTD_MAGIC]
+        .iter()
+        .any(|magic| start.starts_with(magic))
 }
 
 /// Returns what to do with data that starts with these bytes, if it is packed in a form that Quorate does not read.
@@ -115,8 +117,9 @@ pub(crate) fn foreign_form(start: &[u8]) -> Option<String> {
         (0, b"BZh", "bzip2", "bunzip2"),
         (257, b"ustar", "tar", "tar -xf"),
     ];
-    let mut found =
-        forms.iter().filter(|(at, magic, ..)| start.get(*at..).is_some_and(|rest| rest.starts_with(magic)));
+    let mut found = forms
+        .iter()
+        .filter(|(at, magic, ..)| start.get(*at..).is_some_and(|rest| rest.starts_with(magic)));
     found.next().map(|(.., form, tool)| {
         format!("it is a {form} file; unpack it with `{tool}`, and restore the result")
     })

@@ -24,12 +24,24 @@ pub(crate) async fn expire(
     let earlier = timeline.backups.iter().zip(timeline.taken_by()).take(newest);
     let expired = earlier.map(|(backup, taken)| {
         let is_over = |expires| expires <= now || taken < oldest;
-        timeline.details(backup).facts.expires.is_some_and(is_over).then(|| backup.place.clone())
+        timeline
+            .details(backup)
+            .facts
+            .expires
+            .is_some_and(is_over)
+            .then(|| backup.place.clone())
     });
     let expired: Vec<_> = expired.collect();
-    let Some(first) = expired.iter().position(Option::is_some) else { return Ok(()) };
+    let Some(first) = expired.iter().position(Option::is_some) else {
+        return Ok(());
+    };
     let last = expired.iter().rposition(Option::is_some).unwrap_or(first);
-    let base = timeline.backups.iter().take(first).rposition(Backup::is_verified).unwrap_or_default();
+    let base = timeline
+        .backups
+        .iter()
+        .take(first)
+        .rposition(Backup::is_verified)
+        .unwrap_or_default();
     store.inspect(timeline, base..=last).await?;
     let point = |position: usize| {
         let backup = timeline.backups.get(position)?;
@@ -49,7 +61,9 @@ fn redundant(timeline: &StoredTimeline, expired: &[BackupLocation]) -> Vec<Backu
     for backup in &timeline.backups {
         let details = timeline.details(backup);
         let reaches = |from, to| {
-            chain(timeline.log.segments.clone(), from, Some(RecoveryTarget::Revision(to))).gap.is_none()
+            chain(timeline.log.segments.clone(), from, Some(RecoveryTarget::Revision(to)))
+                .gap
+                .is_none()
         };
         let is_covered = || match backup.usable() {
             Some(manifest) => base.is_some_and(|base| reaches(base, manifest.revision)),

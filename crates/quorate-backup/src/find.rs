@@ -133,7 +133,9 @@ async fn load(
     let has_choice = directories.len() > 1;
     for directory in directories {
         let mut timeline = store.timeline(directory, usize::MAX).await?;
-        timeline.backups.retain(|backup| named.as_ref().is_none_or(|named| *named == backup.place));
+        timeline
+            .backups
+            .retain(|backup| named.as_ref().is_none_or(|named| *named == backup.place));
         timeline.exclude(damaged);
         // A URL that points into a timeline names it, even if it is a drill.
         if format!("{}/", store.prefix()).starts_with(&format!("{}/", timeline.directory)) {
@@ -217,7 +219,9 @@ async fn load_and_select(
     if let Some(seen) = source.seen.filter(|seen| at.is_none() && *seen > revision) {
         missing.push(format!("the cluster had reached revision {seen}, which is not in the store"));
     }
-    choice.segments.retain(|name| name.first <= revision && revision > choice.manifest.revision);
+    choice
+        .segments
+        .retain(|name| name.first <= revision && revision > choice.manifest.revision);
     Ok(FoundBackup {
         location: choice.backup.place.clone(),
         manifest: choice.manifest.clone(),

@@ -56,15 +56,21 @@ impl Flusher {
     /// Waits until a request is unanswered.
     pub(crate) async fn requested(&self) -> Ticket {
         // The wait cannot fail, because this handle holds the sender.
-        let _ = self.0.subscribe().wait_for(|requests| requests.requested > requests.completed).await;
+        let _ = self
+            .0
+            .subscribe()
+            .wait_for(|requests| requests.requested > requests.completed)
+            .await;
         self.ticket()
     }
 
     pub(crate) fn served(&self, ticket: Ticket) {
-        self.0.send_modify(|requests| (requests.completed, requests.succeeded) = (ticket, true));
+        self.0
+            .send_modify(|requests| (requests.completed, requests.succeeded) = (ticket, true));
     }
 
     pub(crate) fn failed(&self) {
-        self.0.send_modify(|requests| (requests.completed, requests.succeeded) = (requests.requested, false));
+        self.0
+            .send_modify(|requests| (requests.completed, requests.succeeded) = (requests.requested, false));
     }
 }

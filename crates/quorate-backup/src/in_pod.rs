@@ -152,13 +152,18 @@ impl PodTask<'_> {
         on_progress: OnProgress<'_>,
     ) -> Result<(), PodError> {
         let (work, flusher, mut stop) = (self.work, Flusher::default(), pin!(stop));
-        let back_up =
-            async || self.back_up(None, true, None, on_progress).await?.proven().map_err(PodError::Recording);
+        let back_up = async || {
+            self.back_up(None, true, None, on_progress)
+                .await?
+                .proven()
+                .map_err(PodError::Recording)
+        };
         loop {
             let settings = pod::settings()?;
             let store = Store::open(&work.store, &settings)?.protected(work.protection.clone());
-            let recorder =
-                Recorder::new(&store, Owner::named(&work.cluster)).flushed_by(&flusher).measured_by(meter);
+            let recorder = Recorder::new(&store, Owner::named(&work.cluster))
+                .flushed_by(&flusher)
+                .measured_by(meter);
             let recorder = with_scratch(recorder, WORK.into());
             let interrupted = async {
                 tokio::select! {
@@ -218,14 +223,19 @@ impl PodWork {
         let member = |url: &String| MemberClient::new(Endpoint::at(url), http.clone(), None);
         let members: Vec<_> = urls.iter().map(member).collect();
         let reports = join_all(members.iter().map(MemberClient::report)).await;
-        let responded =
-            members.iter().zip(&reports).filter_map(|(member, report)| Some((member, report.as_ref().ok()?)));
+        let responded = members
+            .iter()
+            .zip(&reports)
+            .filter_map(|(member, report)| Some((member, report.as_ref().ok()?)));
         let owned = responded.filter(|(_, report)| self.cluster_id.is_none_or(|id| id == report.cluster_id));
         let mut voters = super::sources(owned).into_iter().cloned();
-        voters.next().map(|first| (first, voters.collect())).ok_or_else(|| PodError::NoMember {
-            cluster: self.cluster.clone(),
-            why: reports.iter().find_map(|report| report.as_ref().err()).map(ToString::to_string),
-        })
+        voters
+            .next()
+            .map(|first| (first, voters.collect()))
+            .ok_or_else(|| PodError::NoMember {
+                cluster: self.cluster.clone(),
+                why: reports.iter().find_map(|report| report.as_ref().err()).map(ToString::to_string),
+            })
     }
 }
 
@@ -287,7 +297,12 @@ async fn persistent_failure(state: &Mutex<Option<Recording>>) -> String {
 /// Returns an error if the process does not run in a Pod.
 pub fn write_termination_message(message: &str) -> Result<(), FileError> {
     // Kubernetes provides the file in every container. It must not be created anywhere else.
-    let open =
-        || File::options().write(true).truncate(true).open(TERMINATION_LOG)?.write_all(message.as_bytes());
+    let open = || {
+        File::options()
+            .write(true)
+            .truncate(true)
+            .open(TERMINATION_LOG)?
+            .write_all(message.as_bytes())
+    };
     open().map_err(|error| FileError::io("writing", TERMINATION_LOG.as_ref(), error))
 }

@@ -79,7 +79,11 @@ pub async fn run_job(
     on_progress: OnProgress<'_>,
 ) -> Result<Outcome, BackupError> {
     let Job { store, owner, programs: binaries, scratch, keep } = job;
-    let store = &if binaries.is_some() { store.with_temporary_key() } else { store.clone() };
+    let store = &if binaries.is_some() {
+        store.with_temporary_key()
+    } else {
+        store.clone()
+    };
     let facts = BackupFacts {
         retention: keep.map(str::to_owned),
         expires: extra.and_then(|lifetime| Timestamp::now().checked_add(lifetime).ok()),
@@ -101,7 +105,9 @@ pub async fn run_job(
         taken => taken?,
     };
     let taken = Outcome { place: store.address(&location), manifest, unproven: None, older: None };
-    let Some(binaries) = binaries else { return Ok(taken) };
+    let Some(binaries) = binaries else {
+        return Ok(taken);
+    };
     let manifest = match verify(store, &location, &taken.manifest, &binaries, scratch, on_progress).await {
         Ok(verified) => verified,
         Err(error) => {

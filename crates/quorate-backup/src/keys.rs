@@ -93,8 +93,9 @@ impl Recipient {
 fn has_private_key(recipient: &str) -> bool {
     const BECH32: &str = "qpzry9x8gf2tvdw0s3jn54khce6mua7l";
     let digits = recipient.chars().skip("age1".len()).filter_map(|digit| BECH32.find(digit));
-    let bits: Vec<_> =
-        digits.flat_map(|digit| (0..5).rev().map(move |bit| (digit >> bit) & 1 == 1)).collect();
+    let bits: Vec<_> = digits
+        .flat_map(|digit| (0..5).rev().map(move |bit| (digit >> bit) & 1 == 1))
+        .collect();
     let byte = |bits: &[bool]| bits.iter().fold(0, |byte, bit| (byte << 1) | u8::from(*bit));
     let key = agreement::UnparsedPublicKey::new(
         &agreement::X25519,
@@ -122,8 +123,9 @@ impl Identities {
                 return Err(KeyError::NotAPath);
             }
             let bytes = std::fs::read(&path).map_err(|error| FileError::io("reading", &path, error))?;
-            let keys =
-                IdentityFile::from_buffer(bytes.as_slice()).ok().and_then(|file| file.into_identities().ok());
+            let keys = IdentityFile::from_buffer(bytes.as_slice())
+                .ok()
+                .and_then(|file| file.into_identities().ok());
             all.extend(
                 keys.filter(|keys| !keys.is_empty())
                     .ok_or(KeyError::Identity(path))?

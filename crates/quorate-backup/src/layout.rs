@@ -137,7 +137,9 @@ impl BackupLocation {
     pub(crate) fn contents(&self) -> impl Iterator<Item = String> + use<> {
         let snapshots =
             ["", ".zst", ".age", ".zst.age", DAMAGED].map(|extension| self.snapshot() + extension);
-        snapshots.into_iter().chain([self.secrets(), self.verdict(), self.failed_audit()])
+        snapshots
+            .into_iter()
+            .chain([self.secrets(), self.verdict(), self.failed_audit()])
     }
 
     /// Returns the key of the object that exempts the backup from retention.
@@ -225,7 +227,10 @@ impl FromStr for RecoveryTarget {
 
     fn from_str(text: &str) -> Result<Self, String> {
         if !text.is_empty() && text.chars().all(|c| c.is_ascii_digit()) {
-            return text.parse().map(Self::Revision).map_err(|_| format!("revision {text} is out of range"));
+            return text
+                .parse()
+                .map(Self::Revision)
+                .map_err(|_| format!("revision {text} is out of range"));
         }
         text.parse().map(Self::Time).map_err(|error: jiff::Error| error.to_string())
     }

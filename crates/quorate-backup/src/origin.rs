@@ -204,7 +204,9 @@ impl Origin {
     /// # Errors
     /// Returns an error if the backup cannot be read or decrypted.
     pub async fn credentials(&self, name: &str) -> Result<Option<ClusterCredentials>, StoreError> {
-        let Self::Backup(store, found, _) = self else { return Ok(None) };
+        let Self::Backup(store, found, _) = self else {
+            return Ok(None);
+        };
         let mut found = FoundBackup::clone(found);
         while found.location.owner.name == name {
             match store.secrets(&found.location).await {
@@ -386,7 +388,11 @@ fn describe(
     store: &Store,
     FoundBackup { location, manifest, chain, missing, branch, .. }: &FoundBackup,
 ) -> String {
-    let verified = if manifest.verified.is_some() { "" } else { ", NOT VERIFIED" };
+    let verified = if manifest.verified.is_some() {
+        ""
+    } else {
+        ", NOT VERIFIED"
+    };
     let mut text = format!(
         "{} (cluster {}, revision {}{verified})",
         store.address(location),

@@ -63,5 +63,10 @@ pub fn settings() -> Result<Vec<(String, String)>, FileError> {
 /// Returns an error if an entry cannot be read or is not an identity file.
 pub fn identities() -> Result<Identities, KeyError> {
     let dir = Path::new(IDENTITY);
-    Identities::load(files::names(dir)?.into_iter().map(|name| dir.join(name)).filter(|path| path.is_file()))
+    Identities::load(
+        files::names(dir)?
+            .into_iter()
+            .map(|name| dir.join(name))
+            .filter(|path| path.is_file()),
+    )
 }

@@ -35,13 +35,18 @@ impl Protection {
             let tag = hmac::sign(&key, &[nonce.as_bytes(), &revision.to_be_bytes()].concat());
             tag.as_ref().first_chunk().copied().map_or(0, u32::from_be_bytes)
         };
-        digests.into_iter().map(|(revision, digest)| (revision, digest ^ mask(revision))).collect()
+        digests
+            .into_iter()
+            .map(|(revision, digest)| (revision, digest ^ mask(revision)))
+            .collect()
     }
 }
 
 impl fmt::Debug for Protection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Protection").field("encoding", &self.encoding).finish_non_exhaustive()
+        f.debug_struct("Protection")
+            .field("encoding", &self.encoding)
+            .finish_non_exhaustive()
     }
 }
 

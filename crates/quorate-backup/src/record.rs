@@ -248,7 +248,9 @@ impl<'s> Session<'s> {
         loop {
             for _ in 0..MAX_COPIES {
                 let last = self.written.lock().last;
-                let Some(copy) = reader.copy_with(last.max(1), last + 1).await? else { break };
+                let Some(copy) = reader.copy_with(last.max(1), last + 1).await? else {
+                    break;
+                };
                 self.catch_up(copy, report).await?;
             }
             reader.release().await;
@@ -392,19 +394,26 @@ impl<'s> Session<'s> {
                 .filter(|_| stored.segment.revisions.iter().all(|revision| !revision.late));
         }
         let previous = self.written.lock().mark;
-        if let Some(mark) =
-            buffer.mark().filter(|mark| (marked || stored.is_none()) && Some(*mark) != previous)
+        if let Some(mark) = buffer
+            .mark()
+            .filter(|mark| (marked || stored.is_none()) && Some(*mark) != previous)
         {
             self.store.put_mark(timeline_dir, mark).await?;
             superseded = superseded.or(self.written.lock().mark.replace(mark));
         }
         // After the clock was set back, the mark is the only evidence of that.
-        let labels = stored.iter().flat_map(|stored| &stored.segment.revisions).map(|revision| revision.time);
+        let labels = stored
+            .iter()
+            .flat_map(|stored| &stored.segment.revisions)
+            .map(|revision| revision.time);
         let earliest = labels.filter_map(|time| Timestamp::from_millisecond(time).ok()).min();
         let earliest = earliest.unwrap_or(Timestamp::MAX).min(Timestamp::now());
         if let Some(mark) = superseded.filter(|mark| mark.time.duration_since(earliest) <= LATE) {
             // A write-once bucket refuses this, and a leftover mark is harmless.
-            let _ = self.store.delete(&SegmentName::dir(timeline_dir), &[mark.key(timeline_dir)]).await;
+            let _ = self
+                .store
+                .delete(&SegmentName::dir(timeline_dir), &[mark.key(timeline_dir)])
+                .await;
         }
         Ok(())
     }

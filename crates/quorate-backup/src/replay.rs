@@ -133,7 +133,11 @@ async fn replay_in_rounds(
 ) -> Result<Replayed, ReplayError> {
     let mut segments = Segments { store, names: names.iter(), known, ready: VecDeque::new(), together: 1 };
     let leases = database::leases(file).await?;
-    let keys = if leases.is_empty() { Default::default() } else { database::leased_keys(file).await? };
+    let keys = if leases.is_empty() {
+        Default::default()
+    } else {
+        database::leased_keys(file).await?
+    };
     let mut leases = Leases::new(leases, keys);
     let (mut etcd, mut budget) = begin_round(binaries, file, work).await?;
     let begin = etcd.report().await?.revision;

@@ -70,7 +70,11 @@ pub struct Restored {
 impl Restored {
     /// Returns the notes as one line, for the `Restored` condition.
     pub fn message(&self) -> String {
-        self.notes.iter().map(|(label, text)| format!("{label}: {text}")).collect::<Vec<_>>().join(". ")
+        self.notes
+            .iter()
+            .map(|(label, text)| format!("{label}: {text}"))
+            .collect::<Vec<_>>()
+            .join(". ")
     }
 }
 
@@ -137,7 +141,9 @@ pub async fn restore_for(
     let database = seed.folder.join(DATABASE);
     let suspended = database::suspend_leases(&database).await?;
     let has_passwords = database::has_passwords(&database).await?;
-    let etcd = TemporaryEtcd::start_with(binaries, seed.name, seed.folder, &[], Some(&[])).boxed().await?;
+    let etcd = TemporaryEtcd::start_with(binaries, seed.name, seed.folder, &[], Some(&[]))
+        .boxed()
+        .await?;
     let Report { cluster_id, id, revision, db_size, db_size_in_use, .. } = etcd.report().await?;
     // Free pages count against the quota, and every member that joins would receive them.
     let has_room = || check_free_space(seed.folder, db_size_in_use.unsigned_abs()).is_ok();
@@ -162,9 +168,13 @@ pub async fn restore_for(
 /// upgrade would then fail.
 pub(super) async fn check_version(binaries: &EtcdBinaries, file: &Path) -> Result<(), ToolError> {
     // etcd describes an unreadable database better, and can recover from some damage.
-    let Ok(Some(stored)) = database::storage_version(file).await else { return Ok(()) };
+    let Ok(Some(stored)) = database::storage_version(file).await else {
+        return Ok(());
+    };
     let output = binaries.etcdutl(&["version".to_owned()], None).await?;
-    let Some(binary_minor) = output.split_whitespace().find_map(Minor::of) else { return Ok(()) };
+    let Some(binary_minor) = output.split_whitespace().find_map(Minor::of) else {
+        return Ok(());
+    };
     let (written, advice) = match Minor::of(&stored) {
         Some(minor) if minor <= binary_minor => return Ok(()),
         Some(minor) => (minor.to_string(), format!("set spec.version to a {minor} release")),
@@ -179,7 +189,11 @@ pub(super) async fn check_version(binaries: &EtcdBinaries, file: &Path) -> Resul
 fn leases(mut ids: Vec<i64>) -> Option<String> {
     ids.sort_unstable();
     let named: Vec<_> = ids.iter().take(MAX_LISTED_LEASES).map(|id| format!("{id:016x}")).collect();
-    let extra = if ids.len() > MAX_LISTED_LEASES { "; run `etcdctl lease list` for the rest" } else { "" };
+    let extra = if ids.len() > MAX_LISTED_LEASES {
+        "; run `etcdctl lease list` for the rest"
+    } else {
+        ""
+    };
     (!ids.is_empty()).then(|| {
         format!(
             "{} restored with their full TTL ({}{extra}); their keys expire unless clients renew the leases",

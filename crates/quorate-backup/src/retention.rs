@@ -58,14 +58,23 @@ impl fmt::Display for Retained {
 
 /// Returns why retention has not deleted a backup of `timeline`, which is one of a cluster's `timelines`.
 pub fn retained(timelines: &[StoredTimeline], timeline: &StoredTimeline, backup: &Backup) -> Retained {
-    let position = timeline.backups.iter().position(|other| other.place == backup.place).unwrap_or_default();
+    let position = timeline
+        .backups
+        .iter()
+        .position(|other| other.place == backup.place)
+        .unwrap_or_default();
     let mut later = timeline.backups.iter().zip(timeline.taken_by()).skip(position);
     let taken = later.next().map_or(Timestamp::MAX, |(_, taken)| taken);
     let next = later.find(|(other, _)| is_intact(timeline, other)).map(|(_, taken)| taken);
-    let last_run = timeline.backups.iter().rev().filter(|other| other.is_verified()).find_map(|other| {
-        let period = timeline.details(other).facts.retention?;
-        Some((schedule::oldest(&period, other.place.time)?, period))
-    });
+    let last_run = timeline
+        .backups
+        .iter()
+        .rev()
+        .filter(|other| other.is_verified())
+        .find_map(|other| {
+            let period = timeline.details(other).facts.retention?;
+            Some((schedule::oldest(&period, other.place.time)?, period))
+        });
     match (timeline.details(backup).hold, next, last_run) {
         (Some(hold), ..) => Retained::Kept(hold),
         _ if is_superseded(timelines, timeline) => Retained::EarlierTimeline,
@@ -93,9 +102,15 @@ pub(super) async fn after_backup(
     verified: &BackupLocation,
     keep: Option<&str>,
 ) -> Result<usize, StoreError> {
-    let Some(directory) = Store::timelines_around([verified].into_iter()).pop() else { return Ok(0) };
+    let Some(directory) = Store::timelines_around([verified].into_iter()).pop() else {
+        return Ok(0);
+    };
     let timeline = store.timeline(directory, usize::MAX).await?;
-    let now = store.written(&verified.manifest()).await?.unwrap_or(Timestamp::MAX).min(verified.time);
+    let now = store
+        .written(&verified.manifest())
+        .await?
+        .unwrap_or(Timestamp::MAX)
+        .min(verified.time);
     let confirmed = confirmed_present(&timeline, verified, now);
     apply(store, timeline, keep, (now, confirmed)).await
 }
@@ -112,7 +127,9 @@ pub(super) async fn make_room(
     keep: Option<&str>,
 ) -> Result<usize, StoreError> {
     let mut directories = store.timelines_of(owner).await?.into_iter();
-    let Some(directory) = directories.rfind(|(id, _)| id.cluster_id == cluster_id) else { return Ok(0) };
+    let Some(directory) = directories.rfind(|(id, _)| id.cluster_id == cluster_id) else {
+        return Ok(0);
+    };
     let timeline = store.timeline(directory, usize::MAX).await?;
     let now = timeline.loaded;
     apply(store, timeline, keep, (now, now)).await
@@ -121,14 +138,30 @@ pub(super) async fn make_room(
 /// Returns the time that a second backup confirms to have passed. A clock that jumps ahead makes a backup due, so the
 /// time of that backup alone would let everything expire.
 fn confirmed_present(timeline: &StoredTimeline, verified: &BackupLocation, now: Timestamp) -> Timestamp {
-    let others = timeline.usable().map(|(backup, _)| backup.place.time).filter(|time| *time != verified.time);
-    others.filter(|time| !is_future(*time, verified.time)).max().unwrap_or(Timestamp::MIN).min(now)
+    let others = timeline
+        .usable()
+        .map(|(backup, _)| backup.place.time)
+        .filter(|time| *time != verified.time);
+    others
+        .filter(|time| !is_future(*time, verified.time))
+        .max()
+        .unwrap_or(Timestamp::MIN)
+        .min(now)
 }
 
 /// Returns how many backups at the start of a timeline are from before `oldest` and precede a verified one.
 fn count_expired(timeline: &StoredTimeline, oldest: Timestamp) -> usize {
-    let newest = timeline.backups.iter().rposition(|backup| is_intact(timeline, backup)).unwrap_or_default();
-    timeline.taken_by().into_iter().take(newest).take_while(|taken| *taken < oldest).count()
+    let newest = timeline
+        .backups
+        .iter()
+        .rposition(|backup| is_intact(timeline, backup))
+        .unwrap_or_default();
+    timeline
+        .taken_by()
+        .into_iter()
+        .take(newest)
+        .take_while(|taken| *taken < oldest)
+        .count()
 }
 
 /// Deletes the expired backups without a [`Hold`], the segments that only they needed, and abandoned uploads.
@@ -138,13 +171,19 @@ async fn apply(
     keep: Option<&str>,
     (now, confirmed): (Timestamp, Timestamp),
 ) -> Result<usize, StoreError> {
-    let oldest = keep.and_then(|keep| schedule::oldest(keep, confirmed)).unwrap_or(Timestamp::MIN);
+    let oldest = keep
+        .and_then(|keep| schedule::oldest(keep, confirmed))
+        .unwrap_or(Timestamp::MIN);
     // Extra backups go first, so that none takes the place of a scheduled backup as the base of the change log.
     extra::expire(store, &mut timeline, now, oldest).await?;
     // The newest backups may have failed an audit, in which case an earlier one has to stay.
     for position in (0..timeline.backups.len()).rev() {
         store.inspect(&mut timeline, position..=position).await?;
-        if timeline.backups.get(position).is_some_and(|backup| is_intact(&timeline, backup)) {
+        if timeline
+            .backups
+            .get(position)
+            .is_some_and(|backup| is_intact(&timeline, backup))
+        {
             break;
         }
     }
@@ -171,8 +210,9 @@ async fn delete_expired(
         return Ok(0);
     }
     // With a change log, the last intact backup before `oldest` is the base for a recovery target just after `oldest`.
-    let position =
-        expired.iter().rposition(|backup| is_intact(timeline, backup) || timeline.details(backup).archived);
+    let position = expired
+        .iter()
+        .rposition(|backup| is_intact(timeline, backup) || timeline.details(backup).archived);
     let base = position.and_then(|position| expired.get(position).copied());
     let is_needed = |name: &SegmentName| {
         base.is_none_or(|base| match timeline.revision_of(base) {
@@ -186,7 +226,9 @@ async fn delete_expired(
         expired.truncate(position.unwrap_or_default());
     }
     expired.retain(|backup| timeline.details(backup).hold.is_none());
-    store.delete_backups(&Vec::from_iter(expired.iter().map(|backup| backup.place.clone()))).await?;
+    store
+        .delete_backups(&Vec::from_iter(expired.iter().map(|backup| backup.place.clone())))
+        .await?;
     log.retain(|key| match SegmentName::of(key.trim_end_matches(DAMAGED)) {
         Some(name) => name.life == timeline.directory && !is_needed(&name),
         None => Mark::of(key).is_some_and(|mark| mark.time < oldest),

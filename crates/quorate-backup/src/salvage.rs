@@ -69,7 +69,9 @@ pub struct Salvaged {
 /// cannot be inspected counts too, because it may hold a newer copy.
 pub fn data_in(dir: &Path) -> Vec<PathBuf> {
     let inside = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
-    let candidates = [dir.to_owned()].into_iter().chain(inside.filter(|path| !path.ends_with("lost+found")));
+    let candidates = [dir.to_owned()]
+        .into_iter()
+        .chain(inside.filter(|path| !path.ends_with("lost+found")));
     let is_data = |path: &Path| -> Result<bool, FileError> {
         Ok(files::is_dir(path)?
             && files::is_dir(&path.join("member/snap"))?
@@ -141,7 +143,9 @@ pub(crate) async fn salvage_with_note(
     let copy = work.join("salvaged");
     let (from, to) = (member, copy.join("data/member"));
     let copied = tokio::task::spawn_blocking(move || copy_all(&from, &to)).await;
-    copied.unwrap_or_else(|_| Err(io::ErrorKind::Interrupted.into())).map_err(failed)?;
+    copied
+        .unwrap_or_else(|_| Err(io::ErrorKind::Interrupted.into()))
+        .map_err(failed)?;
     drop(locked);
 
     on_progress("reading", 0, 0);
@@ -207,7 +211,12 @@ fn size(dir: &Path) -> io::Result<u64> {
     fs::read_dir(dir)?.try_fold(0, |sum, entry| {
         let entry = entry?;
         let meta = entry.metadata()?;
-        Ok(sum + if meta.is_dir() { size(&entry.path())? } else { meta.len() })
+        Ok(sum
+            + if meta.is_dir() {
+                size(&entry.path())?
+            } else {
+                meta.len()
+            })
     })
 }
 

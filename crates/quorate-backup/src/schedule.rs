@@ -49,7 +49,9 @@ pub fn oldest(keep: &str, now: Timestamp) -> Option<Timestamp> {
         (number, "w") => number.parse::<i64>().ok()?.checked_mul(7 * 24)?,
         _ => return None,
     };
-    now.checked_sub(SignedDuration::try_from_hours(hours)?).ok().filter(|_| hours > 0)
+    now.checked_sub(SignedDuration::try_from_hours(hours)?)
+        .ok()
+        .filter(|_| hours > 0)
 }
 
 /// When the next scheduled backup is due.
@@ -79,7 +81,9 @@ pub fn due(schedule: &str, last: Timestamp, now: Timestamp) -> Due {
 /// Returns the delay before a scheduled backup is tried again after `failures` consecutive failures, or `None` if
 /// it waits for the next scheduled time.
 pub fn retry_delay(failures: u32) -> Option<SignedDuration> {
-    let seconds = [15, 60, 300, 900, 3600].get(usize::try_from(failures.checked_sub(1)?).ok()?).copied();
+    let seconds = [15, 60, 300, 900, 3600]
+        .get(usize::try_from(failures.checked_sub(1)?).ok()?)
+        .copied();
     seconds.map(SignedDuration::from_secs)
 }
 
@@ -124,8 +128,11 @@ pub fn next(schedule: &str, after: Timestamp) -> Option<Timestamp> {
 /// Returns the `SpecApplied` message for a schedule that the API server accepts but that can never run, such
 /// as one with hour 25.
 pub fn not_applied(schedule: &str) -> Option<String> {
-    let never =
-        || next(schedule, Timestamp::UNIX_EPOCH).is_none().then(|| format!("{schedule:?} is never due"));
+    let never = || {
+        next(schedule, Timestamp::UNIX_EPOCH)
+            .is_none()
+            .then(|| format!("{schedule:?} is never due"))
+    };
     let reason = parse(schedule).err().or_else(never)?;
     Some(format!("spec.backup.schedule is not applied: {reason}"))
 }
@@ -207,7 +214,11 @@ mod tests {
     fn upcoming(schedule: &str, after: &str) -> String {
         let after: Timestamp = format!("2026-{after}Z").parse().unwrap();
         let times = std::iter::successors(next(schedule, after), |last| next(schedule, *last));
-        times.take(3).map(|time| time.strftime("%m-%d %H:%M").to_string()).collect::<Vec<_>>().join(", ")
+        times
+            .take(3)
+            .map(|time| time.strftime("%m-%d %H:%M").to_string())
+            .collect::<Vec<_>>()
+            .join(", ")
     }
 
     #[test]

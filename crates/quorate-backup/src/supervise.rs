@@ -117,7 +117,14 @@ pub async fn supervise<E: Display>(
                     outcome = back_up() => outcome,
                     () = flusher.closed() => break,
                 };
-                (error.to_string(), if outcome.is_ok() { RETRY_INTERVAL } else { BACKUP_INTERVAL })
+                (
+                    error.to_string(),
+                    if outcome.is_ok() {
+                        RETRY_INTERVAL
+                    } else {
+                        BACKUP_INTERVAL
+                    },
+                )
             }
             // A member that stops is no failure as long as another member can take over.
             Ok(Err(RecordError::History(_))) if healthy.swap(false, Relaxed) => {

@@ -43,7 +43,9 @@ impl<Data> fmt::Display for Candidate<Data> {
 /// Returns the candidate with the most recent data. Committed history is the same on every member, so that data
 /// includes the data of all other candidates.
 pub fn most_recent<Data>(candidates: Vec<Candidate<Data>>) -> Option<Candidate<Data>> {
-    candidates.into_iter().max_by_key(|candidate| (candidate.revision, candidate.raft_index))
+    candidates
+        .into_iter()
+        .max_by_key(|candidate| (candidate.revision, candidate.raft_index))
 }
 
 /// The member that the user named is not a survivor.

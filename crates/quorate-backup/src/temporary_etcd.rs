@@ -131,7 +131,9 @@ fn pid(child: &Child) -> Option<Pid> {
 
 /// Extracts the most relevant line from a process's error output.
 fn error_line(output: &str) -> String {
-    shorten(exit_cause(output).unwrap_or("no output")).trim_start_matches("Error: ").to_owned()
+    shorten(exit_cause(output).unwrap_or("no output"))
+        .trim_start_matches("Error: ")
+        .to_owned()
 }
 
 /// Returns the log and the standard error of a temporary etcd that failed to start in `dir`.
@@ -224,7 +226,9 @@ impl TemporaryEtcd {
             ("log-outputs", file("etcd.log")),
         ];
         let metrics_url = bulk.map(|_| format!("https://127.0.0.1:{http_port}"));
-        let flags = flags.into_iter().chain(metrics_url.clone().map(|url| ("listen-client-http-urls", url)));
+        let flags = flags
+            .into_iter()
+            .chain(metrics_url.clone().map(|url| ("listen-client-http-urls", url)));
         let flags = flags.map(|(name, value)| format!("--{name}={value}"));
         let flags: Vec<_> = flags.chain(extra_flags.iter().map(|&flag| flag.to_owned())).collect();
         let errors = fs::File::create(private_dir.join("stderr.log"));
@@ -233,7 +237,9 @@ impl TemporaryEtcd {
         command.current_dir(dir).stdout(Stdio::null()).stderr(errors).kill_on_drop(true);
         command.envs(bulk.unwrap_or_default().iter().copied());
         let watchdog = Watchdog::over(&mut command);
-        let child = command.spawn().map_err(|error| ToolError::NotRun(binaries.etcd.clone(), error))?;
+        let child = command
+            .spawn()
+            .map_err(|error| ToolError::NotRun(binaries.etcd.clone(), error))?;
         let endpoint = Endpoint { client_url, peer_url, metrics_url };
         let credentials = Credentials { client: Some(Arc::new(config)), ..Credentials::default() };
         let client = MemberClient::new(endpoint, Http::with(credentials), None);
@@ -272,7 +278,9 @@ impl TemporaryEtcd {
 
     /// Returns whether authentication is known to be enabled.
     pub async fn has_authentication(&self) -> bool {
-        retry_on_timeout(|| self.client.auth_status()).await.is_ok_and(|(is_enabled, _)| is_enabled)
+        retry_on_timeout(|| self.client.auth_status())
+            .await
+            .is_ok_and(|(is_enabled, _)| is_enabled)
     }
 
     /// Disarms all alarms and returns their names. Alarms of former members would otherwise block writes.
@@ -323,7 +331,10 @@ mod tests {
     #[tokio::test]
     async fn a_failure_without_output_has_the_exit_status() {
         let binaries = EtcdBinaries { etcd: PathBuf::new(), etcdutl: "/bin/sh".into() };
-        let error = binaries.etcdutl(&["-c".into(), "kill -s KILL $$".into()], None).await.unwrap_err();
+        let error = binaries
+            .etcdutl(&["-c".into(), "kill -s KILL $$".into()], None)
+            .await
+            .unwrap_err();
         assert!(error.to_string().contains("SIGKILL"), "{error}");
     }
 

@@ -67,7 +67,11 @@ pub(super) async fn run_step<P: Platform>(
     }
     let done_by_platform = match step {
         Step::Reserve { name, serial, recipe: config, admission, predecessor } => {
-            match world.incarnations.iter().find(|member| Some(&member.name) == predecessor.as_ref()) {
+            match world
+                .incarnations
+                .iter()
+                .find(|member| Some(&member.name) == predecessor.as_ref())
+            {
                 Some(predecessor) => platform.reserve_successor(name, *serial, config, predecessor).await,
                 None => platform.reserve(name, *serial, config, admission.as_ref()).await,
             }
@@ -155,17 +159,28 @@ async fn reconnect(
     name: &MemberName,
     peer: MemberId,
 ) -> Result<(), StepError> {
-    let stream = world.incarnations.iter().find(|member| member.name == *name).and_then(|member| {
-        let report = member.report.as_ref()?;
-        Some(IdleStream { cluster_id: report.cluster_id, follower: report.id, version: member.version, peer })
-    });
+    let stream = world
+        .incarnations
+        .iter()
+        .find(|member| member.name == *name)
+        .and_then(|member| {
+            let report = member.report.as_ref()?;
+            Some(IdleStream {
+                cluster_id: report.cluster_id,
+                follower: report.id,
+                version: member.version,
+                peer,
+            })
+        });
     let (client, stream) = clients.get(name).zip(stream).ok_or(StepError::NobodyToAsk)?;
     platform.reopen_stream(name, client, stream).await.map_err(StepError::Platform)
 }
 
 /// Disarms the alarms of removed members. An alarm outlives its member and keeps blocking all writes.
 async fn disarm_removed(clients: &Clients, world: &World) -> Result<(), StepError> {
-    let Membership::Known(list) = &world.membership else { return Ok(()) };
+    let Membership::Known(list) = &world.membership else {
+        return Ok(());
+    };
     // A restore that is switching discards the whole cluster, with its alarms and the member that would be asked.
     let restored = world.successor.as_ref().and_then(|next| next.member.as_ref()?.report.as_ref());
     if restored.is_some_and(|report| report.ready) {

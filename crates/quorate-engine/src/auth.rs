@@ -69,8 +69,11 @@ impl AuthCache {
                 && read.store.password_role == password_role
         }) {
             world.auth = Some(Arc::clone(&read.store));
-            let max_age =
-                if read.store.enabled { MAX_AGE.min(world.policy.compare) } else { world.policy.compare };
+            let max_age = if read.store.enabled {
+                MAX_AGE.min(world.policy.compare)
+            } else {
+                world.policy.compare
+            };
             let recent = index == read.quiet_index || read.at.elapsed() < max_age;
             if recent && plan::auth_changes(world, Timestamp::now()).is_empty() {
                 return;
@@ -151,11 +154,19 @@ pub(super) fn password_for(
     admin: Option<&Password>,
     change: &AuthChange,
 ) -> Result<Option<Password>, String> {
-    let AuthChange::UserAddWithPassword(user) = change else { return Ok(None) };
+    let AuthChange::UserAddWithPassword(user) = change else {
+        return Ok(None);
+    };
     let mut desired = world.desired.users.iter().filter_map(|users| users.get(user)).flatten();
-    let Some(mark) = desired.find(|permission| permission.is_password_mark()) else { return Ok(None) };
+    let Some(mark) = desired.find(|permission| permission.is_password_mark()) else {
+        return Ok(None);
+    };
     let is_planned = |password: &Password| admin.is_some_and(|admin| admin.mark(user, password) == *mark);
-    platform.user_password(user).filter(is_planned).map(Some).ok_or_else(|| user.clone())
+    platform
+        .user_password(user)
+        .filter(is_planned)
+        .map(Some)
+        .ok_or_else(|| user.clone())
 }
 
 async fn read(

@@ -16,8 +16,11 @@ use super::observe::Clients;
 
 /// Starts a comparison in the background. Returns `None` if a member has no client.
 pub(super) fn start(question: Comparison, clients: &Clients) -> Option<JoinHandle<Divergence>> {
-    let voters: Option<Vec<_>> =
-        question.members.iter().map(|(name, _)| Some((name.clone(), clients.get(name)?.clone()))).collect();
+    let voters: Option<Vec<_>> = question
+        .members
+        .iter()
+        .map(|(name, _)| Some((name.clone(), clients.get(name)?.clone())))
+        .collect();
     // Boxed, because a finished task keeps the memory of its future until the next pass takes the result.
     Some(tokio::spawn(Box::pin(run(question, voters?))))
 }

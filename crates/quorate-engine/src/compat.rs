@@ -105,7 +105,9 @@ pub async fn execute<P: crate::Platform>(
     mut world: quorate_plan::World,
     step: &Step,
 ) -> Result<(), crate::StepError> {
-    let Err(error) = engine.execute(&world, &step.into()).await else { return Ok(()) };
+    let Err(error) = engine.execute(&world, &step.into()).await else {
+        return Ok(());
+    };
     engine.links.observe(&mut world, &engine.clients).await;
     if let Some(reconnect) = quorate_plan::links::reconnection(&world, jiff::Timestamp::now()) {
         // The next attempt at `step` reports a lasting failure.

@@ -42,7 +42,9 @@ impl Configurations {
 
     /// Stores the record, if it has changed.
     pub async fn store(&mut self, platform: &impl Platform) {
-        let Some(unconfirmed) = &mut self.0 else { return };
+        let Some(unconfirmed) = &mut self.0 else {
+            return;
+        };
         if Instant::now() < unconfirmed.next_write {
             return;
         }

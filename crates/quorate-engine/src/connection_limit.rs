@@ -44,7 +44,9 @@ impl Connections {
     /// Returns whether the cluster keeps its connections. Without a shared limit, it keeps them until it
     /// settles.
     pub(super) fn keep_open(&mut self, settled: bool) -> bool {
-        let Some(shared) = &self.shared else { return !settled };
+        let Some(shared) = &self.shared else {
+            return !settled;
+        };
         if settled {
             self.permit = None;
             return shared.settled.load(Ordering::Relaxed);

@@ -71,7 +71,9 @@ impl<P: Platform> Engine<P> {
         let decided = Box::pin(self.trials.decide(&mut observation.world, &self.platform)).await;
         self.configurations.update(&recorded, &observation.world.configurations);
 
-        let Some((now, ruling)) = decided else { return Ok(None) };
+        let Some((now, ruling)) = decided else {
+            return Ok(None);
+        };
         self.compare(&observation.world, &ruling.decision, now);
         Ok(Some((observation, now, ruling)))
     }

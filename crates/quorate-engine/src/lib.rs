@@ -236,7 +236,9 @@ impl<P: Platform> Engine<P> {
     /// `true` without a query if the connection to the leader was closed.
     async fn leader_unchanged(&self) -> bool {
         let leader = self.published.as_ref().and_then(|status| status.leader.clone());
-        let Some(client) = leader.and_then(|name| self.clients.get(&MemberName(name))) else { return true };
+        let Some(client) = leader.and_then(|name| self.clients.get(&MemberName(name))) else {
+            return true;
+        };
         let report = client.report_of_ready().await;
         report.is_ok_and(|report| report.leader == Some(report.id) && report.alarms.is_empty())
     }
@@ -371,7 +373,9 @@ impl<P: Platform> Engine<P> {
 
     /// Returns how long `status` must wait before it is published, or `None` if it is already published.
     fn until_publishable(&self, status: &Status) -> Option<Duration> {
-        let Some(published) = &self.published else { return Some(Duration::ZERO) };
+        let Some(published) = &self.published else {
+            return Some(Duration::ZERO);
+        };
         let due = plan::status::rate_limit::delay(published, status, &self.policy);
         let waited = self.published_at.map_or(Duration::MAX, |at| at.elapsed());
         (published != status).then(|| due.saturating_sub(waited))

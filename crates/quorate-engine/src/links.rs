@@ -38,8 +38,9 @@ impl Links {
         let is_deferred = matches!(result, Err(StepError::Etcd(Failure { class: Class::RetryAfter(_), .. })));
         let asked = preferred_client(clients, world, removed).filter(|_| is_deferred);
         self.0 = asked.and_then(|asked| {
-            let (report, _) =
-                clients.responding(world).find(|(_, client)| client.endpoint() == asked.endpoint())?;
+            let (report, _) = clients
+                .responding(world)
+                .find(|(_, client)| client.endpoint() == asked.endpoint())?;
             Some((report.id, Instant::now()))
         });
     }
@@ -50,7 +51,9 @@ impl Links {
         let due = links::due(world, Timestamp::now());
         let members = world.incarnations.iter_mut().filter(|member| due.contains(&member.name));
         join_all(members.map(|member| async move {
-            let Some(client) = clients.get(&member.name) else { return };
+            let Some(client) = clients.get(&member.name) else {
+                return;
+            };
             let peers = active_peers(client).await.inspect_err(|error| {
                 tracing::debug!(member = %member.name, %error, "failed to read the member's connections");
             });

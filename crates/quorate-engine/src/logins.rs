@@ -41,8 +41,11 @@ impl LoginChecks {
         self.rejected.retain(|user| users.contains(&user.as_str()));
         users.retain(|user| !self.checked.contains(*user));
         users.sort_by_key(|user| !self.rejected.contains(*user));
-        let due: Vec<_> =
-            users.into_iter().filter_map(|user| Some((user, password_of(user)?))).take(BATCH).collect();
+        let due: Vec<_> = users
+            .into_iter()
+            .filter_map(|user| Some((user, password_of(user)?)))
+            .take(BATCH)
+            .collect();
         for (user, password) in due {
             match client.accepts_password(user, &password).await {
                 Ok(true) => self.rejected.remove(user),

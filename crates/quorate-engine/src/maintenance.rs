@@ -85,7 +85,9 @@ impl Maintenance {
     async fn postpone_senders(&mut self, world: &mut World, clients: &Clients) {
         let (before, now) = (std::mem::take(&mut self.sending), Timestamp::now());
         for member in world.incarnations.iter().filter(|member| is_due(world, member, now)) {
-            let Some(client) = clients.get(&member.name) else { continue };
+            let Some(client) = clients.get(&member.name) else {
+                continue;
+            };
             let since = before.get(&member.name).copied();
             if client.sends_snapshot().await.unwrap_or(since.is_some()) {
                 self.sending.insert(member.name.clone(), since.unwrap_or(now));
@@ -119,8 +121,12 @@ impl Maintenance {
         slow_disks.clear();
         let before = std::mem::take(&mut self.syncs);
         for member in world.incarnations.iter().filter(|member| member.report.is_some()) {
-            let Some(client) = clients.get(&member.name) else { continue };
-            let Ok(syncs) = client.syncs().await else { continue };
+            let Some(client) = clients.get(&member.name) else {
+                continue;
+            };
+            let Ok(syncs) = client.syncs().await else {
+                continue;
+            };
             if syncs.slow_since(before.get(&member.name).copied().unwrap_or_default()) {
                 slow_disks.push(member.name.clone());
             }
@@ -157,7 +163,12 @@ async fn inherited_defragmentation(world: &World, clients: &Clients) -> Option<M
         .iter()
         .filter(|member| member.draining_since().is_some_and(in_time))
         .find(is_silent)?;
-    clients.get(&member.name)?.defragments().await.ok()?.then(|| member.name.clone())
+    clients
+        .get(&member.name)?
+        .defragments()
+        .await
+        .ok()?
+        .then(|| member.name.clone())
 }
 
 async fn take_finished<T>(task: &mut Task<T>) -> Option<Result<T, String>> {

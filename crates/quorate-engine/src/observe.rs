@@ -117,9 +117,16 @@ impl Clients {
             self.old = join.endpoints.iter().map(client).collect();
         }
         let mut responses = source_members::query_all(&self.old, join.cluster_id, learner).await;
-        let more: Vec<_> =
-            responses.undiscovered_urls(&self.old, own_url).await.iter().flatten().map(client).collect();
-        responses.members.extend(source_members::query_all(&more, join.cluster_id, learner).await.members);
+        let more: Vec<_> = responses
+            .undiscovered_urls(&self.old, own_url)
+            .await
+            .iter()
+            .flatten()
+            .map(client)
+            .collect();
+        responses
+            .members
+            .extend(source_members::query_all(&more, join.cluster_id, learner).await.members);
         self.old.extend(more);
         responses
     }
@@ -129,8 +136,10 @@ impl Clients {
         &'c self,
         world: &'w World,
     ) -> impl Iterator<Item = (&'w Report, &'c MemberClient)> {
-        let own_url =
-            world.incarnations.iter().filter_map(|member| member.report.as_ref().zip(self.get(&member.name)));
+        let own_url = world
+            .incarnations
+            .iter()
+            .filter_map(|member| member.report.as_ref().zip(self.get(&member.name)));
         own_url.chain(
             world
                 .old
@@ -169,7 +178,10 @@ pub async fn observe_world(
     policy: Policy,
     divergence: Option<Divergence>,
 ) -> World {
-    let next = observed.successor.as_ref().and_then(|successor| Some(&successor.member.as_ref()?.name));
+    let next = observed
+        .successor
+        .as_ref()
+        .and_then(|successor| Some(&successor.member.as_ref()?.name));
     clients.sync_endpoints(&observed.endpoints, observed.credentials, observed.record.cluster_id, next);
     let (mut incarnations, mut successor) = (observed.incarnations, observed.successor);
     let desired = observed.desired.version;
@@ -193,8 +205,9 @@ pub async fn observe_world(
         }
     }
     fill_in_leader(&mut incarnations);
-    let serving =
-        incarnations.iter().filter(|member| member.report.as_ref().is_some_and(|report| report.ready));
+    let serving = incarnations
+        .iter()
+        .filter(|member| member.report.as_ref().is_some_and(|report| report.ready));
     clients.serving = Some(serving.map(|member| member.name.clone()).collect());
     let learner = incarnations
         .iter()
@@ -258,7 +271,10 @@ pub async fn observe_world(
 /// only whether it is the leader itself.
 fn fill_in_leader(incarnations: &mut [Incarnation]) {
     let mut reports: Vec<_> = incarnations.iter_mut().filter_map(|member| member.report.as_mut()).collect();
-    let leader = reports.iter().find(|report| report.leader == Some(report.id)).map(|report| report.id);
+    let leader = reports
+        .iter()
+        .find(|report| report.leader == Some(report.id))
+        .map(|report| report.id);
     for report in reports.iter_mut().filter(|report| report.leader == Some(MemberId(0))) {
         report.leader = leader;
     }
@@ -273,7 +289,11 @@ async fn report(
     formed: bool,
 ) -> Option<Result<Report, ProbeError>> {
     let client = client?;
-    let response = if ready_by_kubelet { client.report_of_ready().await } else { client.report().await };
+    let response = if ready_by_kubelet {
+        client.report_of_ready().await
+    } else {
+        client.report().await
+    };
     match response {
         Ok(mut report) => {
             if version::should_query_cluster_version(member.version, desired) {
@@ -289,7 +309,11 @@ async fn report(
             // Only bootstrap needs this extra call. Later, it would delay the detection of a new leader.
             let leaderless = !formed && client.has_leader().await == Ok(false);
             let unresponsive = || ProbeError::Unheard(format!("{}: {}", error.member, error.message));
-            Some(Err(if leaderless { ProbeError::NoLeader } else { unresponsive() }))
+            Some(Err(if leaderless {
+                ProbeError::NoLeader
+            } else {
+                unresponsive()
+            }))
         }
     }
 }
@@ -307,8 +331,14 @@ async fn membership(
     });
     let mut reason = unresponsive.unwrap_or_else(|| "no member responds".to_owned());
     for member in voters_to_query(incarnations) {
-        let Some(client) = clients.get(&member.name).cloned() else { continue };
-        let client = if is_ready(member, expected) { patient(client) } else { client };
+        let Some(client) = clients.get(&member.name).cloned() else {
+            continue;
+        };
+        let client = if is_ready(member, expected) {
+            patient(client)
+        } else {
+            client
+        };
         match client.members().await {
             Ok((cluster_id, list)) if cluster_id == expected => return Membership::Known(list),
             Ok((cluster_id, _)) => {
@@ -333,9 +363,16 @@ async fn membership(
 /// Builds a member list from the admitted members and their reports. This is the fallback when etcd serves
 /// its list only to members. It omits any member that was added manually.
 fn list_from_reports(incarnations: &[Incarnation]) -> Vec<Listed> {
-    let admitted = incarnations.iter().filter_map(|member| Some((member, member.admission.as_ref()?)));
+    let admitted = incarnations
+        .iter()
+        .filter_map(|member| Some((member, member.admission.as_ref()?)));
     let listed = admitted.map(|(member, admission)| Listed {
-        id: member.report.as_ref().map(|report| report.id).or(admission.id).unwrap_or(MemberId(0)),
+        id: member
+            .report
+            .as_ref()
+            .map(|report| report.id)
+            .or(admission.id)
+            .unwrap_or(MemberId(0)),
         name: member.name.0.clone(),
         peer_urls: vec![member.peer_url.clone()],
         learner: member.report.as_ref().is_some_and(|report| report.learner),
@@ -344,7 +381,10 @@ fn list_from_reports(incarnations: &[Incarnation]) -> Vec<Listed> {
 }
 
 fn is_ready(member: &Incarnation, cluster_id: ClusterId) -> bool {
-    member.report.as_ref().is_some_and(|report| report.ready && report.cluster_id == cluster_id)
+    member
+        .report
+        .as_ref()
+        .is_some_and(|report| report.ready && report.cluster_id == cluster_id)
 }
 
 /// Returns up to two voters that have a leader, with the leader first. Learners do not serve the member list.
@@ -352,7 +392,11 @@ fn voters_to_query(incarnations: &[Incarnation]) -> Vec<&Incarnation> {
     let mut responding: Vec<_> = incarnations
         .iter()
         .filter_map(|member| {
-            member.report.as_ref().filter(|r| !r.learner && r.leader.is_some()).map(|report| (member, report))
+            member
+                .report
+                .as_ref()
+                .filter(|r| !r.learner && r.leader.is_some())
+                .map(|report| (member, report))
         })
         .collect();
     responding.sort_by_key(|(_, report)| report.leader != Some(report.id));
@@ -363,8 +407,10 @@ fn voters_to_query(incarnations: &[Incarnation]) -> Vec<&Incarnation> {
 /// Returns the longest member list that a running member serves on its peer URL. This needs no quorum, so the
 /// list may be stale.
 async fn unconfirmed_members(clients: &Clients, incarnations: &[Incarnation]) -> Vec<Listed> {
-    let queries =
-        incarnations.iter().filter(|member| member.running()).filter_map(|member| clients.get(&member.name));
+    let queries = incarnations
+        .iter()
+        .filter(|member| member.running())
+        .filter_map(|member| clients.get(&member.name));
     let responses = join_all(queries.map(MemberClient::unconfirmed_members)).await;
     responses.into_iter().flatten().max_by_key(Vec::len).unwrap_or_default()
 }
@@ -412,6 +458,8 @@ mod tests {
         drop(client);
         clients.disconnect();
         let end = async { while stream.read(&mut [0; 1024]).await.unwrap() > 0 {} };
-        tokio::time::timeout(Duration::from_secs(5), end).await.expect("the connection is closed");
+        tokio::time::timeout(Duration::from_secs(5), end)
+            .await
+            .expect("the connection is closed");
     }
 }

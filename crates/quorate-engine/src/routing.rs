@@ -25,9 +25,13 @@ impl<P: Platform> Engine<P> {
     /// Counts the time for clients to move from when they could learn of the drain.
     pub(super) fn delay_drains(&self, world: &mut World) {
         // A clock that was set back must not extend the wait.
-        let Some(published) = self.drain_published.filter(|at| *at <= Timestamp::now()) else { return };
-        for spread in
-            world.incarnations.iter_mut().filter_map(|member| member.draining.as_mut()?.spread.as_mut())
+        let Some(published) = self.drain_published.filter(|at| *at <= Timestamp::now()) else {
+            return;
+        };
+        for spread in world
+            .incarnations
+            .iter_mut()
+            .filter_map(|member| member.draining.as_mut()?.spread.as_mut())
         {
             *spread = published.max(*spread);
         }
@@ -44,13 +48,17 @@ impl<P: Platform> Engine<P> {
                 // Without credentials, the operator cannot enable authentication. A failed read proves nothing.
                 None => self.clients.user().is_none() || self.awaits_authentication,
             };
-        let Some(mut open) = status::in_service(world) else { return self.keep_routing(status).await };
+        let Some(mut open) = status::in_service(world) else {
+            return self.keep_routing(status).await;
+        };
         let names = world.incarnations.iter().map(|member| member.name.clone());
         // Only observed members are closed. The next reconcile pass handles any member added since.
         let closed: Vec<_> = names.filter(|name| !open.contains(name)).collect();
         let withheld = links::withheld(world, Timestamp::now());
         open.retain(|name| !withheld.contains(name));
-        self.platform.serve(if self.awaits_authentication { &[] } else { &open }, &closed).await
+        self.platform
+            .serve(if self.awaits_authentication { &[] } else { &open }, &closed)
+            .await
     }
 
     /// Keeps the voters in `status` in service while no member list is confirmed.
@@ -58,8 +66,10 @@ impl<P: Platform> Engine<P> {
         if status.cluster_id.is_none() || self.awaits_authentication {
             return Ok(());
         }
-        let voters =
-            status.members.iter().filter(|member| matches!(member.role(), Some(Role::Leader | Role::Voter)));
+        let voters = status
+            .members
+            .iter()
+            .filter(|member| matches!(member.role(), Some(Role::Leader | Role::Voter)));
         let voters: Vec<_> = voters.map(|member| MemberName(member.name.clone())).collect();
         self.platform.keep_serving(&voters).await
     }

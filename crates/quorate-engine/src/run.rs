@@ -138,7 +138,9 @@ impl<P: Platform> Engine<P> {
         // A pass that was canceled or skipped has not reset this.
         self.settled = false;
         *failures = failures.saturating_add(1);
-        let Some(delay) = driver.retry_after(&error, *failures) else { return ControlFlow::Break(()) };
+        let Some(delay) = driver.retry_after(&error, *failures) else {
+            return ControlFlow::Break(());
+        };
         let message = error.to_string();
         if last_error.is_new(&message) {
             error!(error = %message, "reconcile pass failed");

@@ -28,8 +28,12 @@ impl Responses {
     /// Returns the client URLs of listed source members that did not respond through `clients`. These members
     /// were added or changed their address after the migration began. `own_url` is the Quorate cluster's name.
     pub async fn undiscovered_urls(&self, clients: &[MemberClient], own_url: &str) -> Option<Vec<String>> {
-        let responded =
-            |id| self.members.iter().flat_map(|member| &member.report).any(|report| report.id == id);
+        let responded = |id| {
+            self.members
+                .iter()
+                .flat_map(|member| &member.report)
+                .any(|report| report.id == id)
+        };
         let others = self
             .list
             .iter()
@@ -44,7 +48,12 @@ impl Responses {
                 && self.members.iter().all(|member| member.client_url != *url)
         };
         let advertised = client.client_urls().await.ok()?.into_iter();
-        Some(advertised.filter(|(id, url)| missing.contains(id) && is_new(url)).map(|(_, url)| url).collect())
+        Some(
+            advertised
+                .filter(|(id, url)| missing.contains(id) && is_new(url))
+                .map(|(_, url)| url)
+                .collect(),
+        )
     }
 }
 

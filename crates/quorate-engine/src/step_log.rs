@@ -184,7 +184,11 @@ fn describe_auth(change: &AuthChange) -> Description<'_> {
 /// Hides the password fingerprint in a role name, because it would let a reader test guesses offline.
 fn redact_role(role: &str) -> String {
     let prefix = password_role_prefix();
-    if role.starts_with(&prefix) { prefix + "<redacted>" } else { role.to_owned() }
+    if role.starts_with(&prefix) {
+        prefix + "<redacted>"
+    } else {
+        role.to_owned()
+    }
 }
 
 fn non_empty(text: &str) -> Option<&str> {

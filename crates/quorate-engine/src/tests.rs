@@ -146,7 +146,9 @@ async fn a_lost_leader_ends_the_wait_early() {
     // Nothing listens on this port.
     let url = "http://127.0.0.1:1".to_owned();
     let endpoint = Endpoint { client_url: url.clone(), peer_url: url, metrics_url: None };
-    engine.clients.sync_endpoints(&BTreeMap::from([(name, endpoint)]), Credentials::default(), None, None);
+    engine
+        .clients
+        .sync_endpoints(&BTreeMap::from([(name, endpoint)]), Credentials::default(), None, None);
     assert!(waited(&engine).await < minute);
     engine.settled = false;
     assert!(waited(&engine).await >= minute, "the leader of an unsettled cluster is not polled");

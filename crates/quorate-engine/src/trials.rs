@@ -60,14 +60,19 @@ impl Trials {
     /// Adds the failed switches to `world`. A rejection stands during further attempts, until its CA is used or withdrawn.
     fn report_switches(&mut self, world: &mut World) {
         for side in Side::ALL {
-            let Some(failed) = self.failed_switch.get_mut(side) else { continue };
+            let Some(failed) = self.failed_switch.get_mut(side) else {
+                continue;
+            };
             *world.failed_switch.get_mut(side) =
                 (failed.at.elapsed() < SWITCH_INTERVAL).then(|| failed.error.clone());
             let change = world.desired.ca_changes.get(side).as_ref();
             if change.is_none_or(|change| change.is_switched || change.issuer != failed.id) {
                 failed.rejections = 0;
             }
-            world.desired.rejected.extend((failed.rejections > 1).then(|| failed.error.clone()));
+            world
+                .desired
+                .rejected
+                .extend((failed.rejections > 1).then(|| failed.error.clone()));
         }
     }
 

@@ -28,7 +28,9 @@ impl MemberClient {
     /// # Errors
     /// Fails if a call fails, for example because neither a certificate nor a former password is accepted.
     pub async fn apply_password(&self) -> Result<()> {
-        let Some(login) = self.inner.http.credentials().login.clone() else { return Ok(()) };
+        let Some(login) = self.inner.http.credentials().login.clone() else {
+            return Ok(());
+        };
         self.grpc(Call::ChangeAuth, async move |mut etcd| {
             let (user, password) = (login.user().to_owned(), login.password().reveal().to_owned());
             if etcd.auth.authenticate(user.clone(), password.clone()).await.is_ok()
@@ -50,8 +52,9 @@ impl MemberClient {
             let mut grpc = tonic::client::Grpc::new(*etcd.raw);
             grpc.ready().await.map_err(tonic::Status::from_error)?;
             let path = PathAndQuery::from_static("/etcdserverpb.Auth/AuthStatus");
-            let response =
-                grpc.unary(tonic::Request::new(()), path, tonic_prost::ProstCodec::default()).await?;
+            let response = grpc
+                .unary(tonic::Request::new(()), path, tonic_prost::ProstCodec::default())
+                .await?;
             let AuthStatus { enabled, revision } = response.into_inner();
             Ok((enabled, revision))
         })
@@ -63,7 +66,9 @@ impl MemberClient {
     /// # Errors
     /// Fails if a call fails, or a user or role is deleted during the read.
     pub async fn read_auth(&self, store: &mut AuthStore) -> Result<()> {
-        let users = self.grpc(Call::ReadAuth, async move |mut etcd| etcd.auth.user_list().await).await?;
+        let users = self
+            .grpc(Call::ReadAuth, async move |mut etcd| etcd.auth.user_list().await)
+            .await?;
         let users = stream::iter(users.users().to_vec()).map(|user| self.user(user));
         store.users = users.buffer_unordered(CONCURRENCY).try_collect().await?;
         let mut roles = self
@@ -82,15 +87,17 @@ impl MemberClient {
 
     async fn user(&self, name: String) -> Result<(String, Vec<String>)> {
         let requested = name.clone();
-        let response =
-            self.grpc(Call::ReadAuth, async move |mut etcd| etcd.auth.user_get(requested).await).await?;
+        let response = self
+            .grpc(Call::ReadAuth, async move |mut etcd| etcd.auth.user_get(requested).await)
+            .await?;
         Ok((name, response.roles().to_vec()))
     }
 
     async fn role(&self, name: String) -> Result<(String, Vec<Permission>)> {
         let requested = name.clone();
-        let response =
-            self.grpc(Call::ReadAuth, async move |mut etcd| etcd.auth.role_get(requested).await).await?;
+        let response = self
+            .grpc(Call::ReadAuth, async move |mut etcd| etcd.auth.role_get(requested).await)
+            .await?;
         let permissions = response.permissions().into_iter().map(|permission| {
             let may = [AccessLevel::Read, AccessLevel::Write]
                 .into_iter()
@@ -129,7 +136,9 @@ impl MemberClient {
     /// # Errors
     /// Returns a classified [`Failure`](crate::Failure).
     pub async fn has_user(&self, user: &str) -> Result<bool> {
-        let all = self.grpc(Call::ReadAuth, async move |mut etcd| etcd.auth.user_list().await).await?;
+        let all = self
+            .grpc(Call::ReadAuth, async move |mut etcd| etcd.auth.user_list().await)
+            .await?;
         Ok(all.users().iter().any(|name| name == user))
     }
 
@@ -185,14 +194,17 @@ impl MemberClient {
                     auth.role_revoke_permission(role, from, Some(range)).await.map(drop)
                 }
                 AuthChange::RoleDelete(role) => auth.role_delete(role).await.map(drop),
-                AuthChange::UserAdd(user) => {
-                    auth.user_add(user, "", Some(UserAddOptions::new().with_no_pwd())).await.map(drop)
-                }
+                AuthChange::UserAdd(user) => auth
+                    .user_add(user, "", Some(UserAddOptions::new().with_no_pwd()))
+                    .await
+                    .map(drop),
                 AuthChange::UserAddWithPassword(user) => {
                     let admin = admin.ok_or_else(|| {
                         etcd_client::Error::InvalidArgs("the admin password is not available".into())
                     })?;
-                    auth.user_add(user.as_str(), admin.of_user(&user).reveal(), None).await.map(drop)
+                    auth.user_add(user.as_str(), admin.of_user(&user).reveal(), None)
+                        .await
+                        .map(drop)
                 }
                 AuthChange::UserGrant(user, role) => auth.user_grant_role(user, role).await.map(drop),
                 AuthChange::UserDelete(user) => auth.user_delete(user).await.map(drop),

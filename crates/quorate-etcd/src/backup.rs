@@ -13,7 +13,10 @@ impl MemberClient {
     /// Returns a classified [`Failure`].
     pub async fn key_count(&self) -> Result<i64> {
         let options = GetOptions::new().with_all_keys().with_count_only().with_serializable();
-        Ok(self.grpc(Call::Scan, async move |mut etcd| etcd.kv.get("", Some(options)).await).await?.count())
+        Ok(self
+            .grpc(Call::Scan, async move |mut etcd| etcd.kv.get("", Some(options)).await)
+            .await?
+            .count())
     }
 
     /// Returns one of the [`Self::client_urls`] of each member, with this client's scheme and on the host of a peer URL.
@@ -21,8 +24,9 @@ impl MemberClient {
     /// # Errors
     /// Fails if the member list cannot be read.
     pub async fn direct_client_urls(&self) -> Result<Vec<String>> {
-        let response =
-            self.grpc(Call::Members, async move |mut etcd| etcd.cluster.member_list().await).await?;
+        let response = self
+            .grpc(Call::Members, async move |mut etcd| etcd.cluster.member_list().await)
+            .await?;
         let parse = |url: &str| url.parse::<Uri>().unwrap_or_default();
         let own = parse(&self.inner.endpoint.client_url);
         let direct = response.members().iter().filter_map(|member| {

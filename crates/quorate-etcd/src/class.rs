@@ -337,13 +337,18 @@ const UNKNOWN: Row = row(Any, Otherwise, Ambiguous, OUTCOME_UNKNOWN);
 
 /// Returns the first row of [`TABLE`] that matches a failed call.
 pub fn classify(call: Call, error: RawError<'_>) -> &'static Row {
-    TABLE.iter().find(|row| row.scope.covers(call) && row.sign.matches(error)).unwrap_or(&UNKNOWN)
+    TABLE
+        .iter()
+        .find(|row| row.scope.covers(call) && row.sign.matches(error))
+        .unwrap_or(&UNKNOWN)
 }
 
 /// Strips the component prefix from an etcd message. etcd 3.5 prefixes the same error with either
 /// `etcdserver: ` or `auth: `.
 pub fn strip_component(message: &str) -> &str {
-    let part = ["etcdserver: ", "auth: "].into_iter().find_map(|part| message.strip_prefix(part));
+    let part = ["etcdserver: ", "auth: "]
+        .into_iter()
+        .find_map(|part| message.strip_prefix(part));
     part.unwrap_or(message).trim()
 }
 
@@ -454,8 +459,12 @@ mod tests {
                 assert!(call.changes() || found.class != Ambiguous, "{call:?} {error:?}");
             }
         }
-        let missed: Vec<_> =
-            TABLE.iter().zip(&reached).filter(|(_, hit)| !**hit).map(|(row, _)| row).collect();
+        let missed: Vec<_> = TABLE
+            .iter()
+            .zip(&reached)
+            .filter(|(_, hit)| !**hit)
+            .map(|(row, _)| row)
+            .collect();
         assert!(missed.is_empty(), "{missed:?}");
     }
 }

@@ -102,14 +102,16 @@ impl MemberClient {
     }
 
     async fn read_report(&self, known_ready: bool) -> Result<Report> {
-        let status =
-            match self.grpc(Call::Status, async move |mut etcd| etcd.maintenance.status().await).await {
-                // Boxed, because this rare case would otherwise enlarge the future of every report.
-                Err(Failure { class: Class::Forbidden, .. }) => {
-                    return Box::pin(self.public_report(known_ready)).await;
-                }
-                response => response?,
-            };
+        let status = match self
+            .grpc(Call::Status, async move |mut etcd| etcd.maintenance.status().await)
+            .await
+        {
+            // Boxed, because this rare case would otherwise enlarge the future of every report.
+            Err(Failure { class: Class::Forbidden, .. }) => {
+                return Box::pin(self.public_report(known_ready)).await;
+            }
+            response => response?,
+        };
         let (cluster_id, id, revision) = self.identity(Call::Status, status.header())?;
         let leader = (status.leader() != 0).then(|| MemberId(status.leader()));
         let serving = leader.is_some() && !status.is_learner();
@@ -117,10 +119,17 @@ impl MemberClient {
         // and learners do not serve that call.
         let alarmed = serving && status.errors().iter().any(|error| error.contains("alarm"));
         let (ready, alarms) = tokio::join!(async { serving && (known_ready || self.ready().await) }, async {
-            if alarmed { self.alarms().await.unwrap_or_default() } else { Vec::new() }
+            if alarmed {
+                self.alarms().await.unwrap_or_default()
+            } else {
+                Vec::new()
+            }
         });
         // etcd 3.5 raises CORRUPT for member 0 if it cannot identify the corrupt member. That applies to all.
-        let alarms = alarms.into_iter().filter(|(of, _)| *of == id || of.0 == 0).map(|(_, alarm)| alarm);
+        let alarms = alarms
+            .into_iter()
+            .filter(|(of, _)| *of == id || of.0 == 0)
+            .map(|(_, alarm)| alarm);
         Ok(Report {
             id,
             cluster_id,
@@ -161,7 +170,9 @@ impl MemberClient {
             AlarmType::Corrupt => "CORRUPT",
         };
         let alarms = response.alarms().iter();
-        Ok(alarms.map(|alarm| (MemberId(alarm.member_id()), name(alarm.alarm()).to_owned())).collect())
+        Ok(alarms
+            .map(|alarm| (MemberId(alarm.member_id()), name(alarm.alarm()).to_owned()))
+            .collect())
     }
 
     /// Disarms an alarm of a member.
@@ -169,7 +180,11 @@ impl MemberClient {
     /// # Errors
     /// Returns a classified [`Failure`].
     pub async fn disarm(&self, of: MemberId, alarm: &str) -> Result<()> {
-        let alarm = if alarm == "CORRUPT" { AlarmType::Corrupt } else { AlarmType::Nospace };
+        let alarm = if alarm == "CORRUPT" {
+            AlarmType::Corrupt
+        } else {
+            AlarmType::Nospace
+        };
         let mut options = AlarmOptions::new();
         options.with_member(of.0);
         self.change(Call::Disarm, async move |mut etcd| {
@@ -183,8 +198,9 @@ impl MemberClient {
     /// # Errors
     /// Fails if the call fails. It needs a quorum.
     pub async fn members(&self) -> Result<(ClusterId, Vec<Listed>)> {
-        let response =
-            self.grpc(Call::Members, async move |mut etcd| etcd.cluster.member_list().await).await?;
+        let response = self
+            .grpc(Call::Members, async move |mut etcd| etcd.cluster.member_list().await)
+            .await?;
         let (cluster_id, ..) = self.identity(Call::Members, response.header())?;
         let members = response.members().iter().map(|member| Listed {
             id: MemberId(member.id()),
@@ -216,7 +232,8 @@ impl MemberClient {
     /// # Errors
     /// [`Class::Done`] means that the member is already a voter.
     pub async fn promote(&self, id: MemberId) -> Result<()> {
-        self.change(Call::Promote, async move |mut etcd| etcd.cluster.member_promote(id.0).await).await
+        self.change(Call::Promote, async move |mut etcd| etcd.cluster.member_promote(id.0).await)
+            .await
     }
 
     /// Removes a member. A request sent without a quorum may take effect minutes later.
@@ -224,7 +241,8 @@ impl MemberClient {
     /// # Errors
     /// [`Class::Done`] means that the member was already removed.
     pub async fn remove(&self, id: MemberId) -> Result<()> {
-        self.change(Call::Remove, async move |mut etcd| etcd.cluster.member_remove(id.0).await).await
+        self.change(Call::Remove, async move |mut etcd| etcd.cluster.member_remove(id.0).await)
+            .await
     }
 
     /// Updates a member's peer URL in the member list. Setting the current URL succeeds.
@@ -243,7 +261,8 @@ impl MemberClient {
     /// If the target is down or stopped, the call times out and writes stall for a second. Only choose a
     /// voter that has just responded.
     pub async fn move_leader(&self, to: MemberId) -> Result<()> {
-        self.change(Call::MoveLeader, async move |mut etcd| etcd.maintenance.move_leader(to.0).await).await
+        self.change(Call::MoveLeader, async move |mut etcd| etcd.maintenance.move_leader(to.0).await)
+            .await
     }
 
     /// Loads the member's database into the page cache without blocking writes.
@@ -254,7 +273,9 @@ impl MemberClient {
     /// # Errors
     /// Fails if the call fails. The member keeps reading after the deadline.
     pub async fn read_database(&self) -> Result<()> {
-        self.grpc(Call::Hash, async move |mut etcd| etcd.maintenance.hash().await).await.map(drop)
+        self.grpc(Call::Hash, async move |mut etcd| etcd.maintenance.hash().await)
+            .await
+            .map(drop)
     }
 
     /// Returns the hash of all keys up to `revision`, and the member's compaction revision.
@@ -262,8 +283,9 @@ impl MemberClient {
     /// # Errors
     /// Fails if the call fails, or the revision is in the future or compacted.
     pub async fn hash_kv(&self, revision: i64) -> Result<(u32, i64)> {
-        let response =
-            self.grpc(Call::HashKv, async move |mut etcd| etcd.maintenance.hash_kv(revision).await).await?;
+        let response = self
+            .grpc(Call::HashKv, async move |mut etcd| etcd.maintenance.hash_kv(revision).await)
+            .await?;
         Ok((response.hash(), response.compact_version()))
     }
 
@@ -275,8 +297,9 @@ impl MemberClient {
     /// # Errors
     /// Returns a classified [`Failure`].
     pub async fn current_hash_kv(&self) -> Result<(i64, (u32, i64))> {
-        let response =
-            self.grpc(Call::HashKv, async move |mut etcd| etcd.maintenance.hash_kv(0).await).await?;
+        let response = self
+            .grpc(Call::HashKv, async move |mut etcd| etcd.maintenance.hash_kv(0).await)
+            .await?;
         let (.., revision) = self.identity(Call::HashKv, response.header())?;
         Ok((revision, (response.hash(), response.compact_version())))
     }
@@ -289,7 +312,8 @@ impl MemberClient {
     pub async fn downgrade(&self, to: Option<Minor>) -> Result<()> {
         let options =
             to.map_or(DowngradeOptions::Cancel, |minor| DowngradeOptions::Enable(format!("{minor}.0")));
-        self.change(Call::Downgrade, async move |mut etcd| etcd.maintenance.downgrade(options).await).await
+        self.change(Call::Downgrade, async move |mut etcd| etcd.maintenance.downgrade(options).await)
+            .await
     }
 
     /// Makes a gRPC call that modifies state, and discards the response.
@@ -310,8 +334,11 @@ impl MemberClient {
         let member = self.inner.endpoint.client_url.as_str();
         self.observed(call, async {
             let credentials = self.inner.http.credentials();
-            let connected =
-                self.inner.connection.get_or_try_init(|| Connection::lazy(member, credentials)).await;
+            let connected = self
+                .inner
+                .connection
+                .get_or_try_init(|| Connection::lazy(member, credentials))
+                .await;
             let connection = connected.map_err(|error| Failure::bad_url(call, member, &error))?;
             let (mut again, mut work) = (credentials.login.is_some().then(|| work.clone()), work);
             loop {

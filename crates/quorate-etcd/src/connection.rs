@@ -62,7 +62,9 @@ impl Connection {
 
     /// Logs in and returns whether that succeeded. Returns `false` if there is no password.
     pub(super) async fn log_in(&self) -> bool {
-        let Some(login) = &self.raw.login else { return false };
+        let Some(login) = &self.raw.login else {
+            return false;
+        };
         Box::pin(login.renew(AuthClient::clone(&self.auth))).await
     }
 
@@ -200,8 +202,11 @@ impl Service<Request<Body>> for Interceptor {
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        if let Some(token) =
-            self.login.as_ref().and_then(Login::token).filter(|_| request.uri().path() != AUTHENTICATE)
+        if let Some(token) = self
+            .login
+            .as_ref()
+            .and_then(Login::token)
+            .filter(|_| request.uri().path() != AUTHENTICATE)
         {
             request.headers_mut().insert("token", token);
         }

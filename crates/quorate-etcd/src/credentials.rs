@@ -62,15 +62,23 @@ impl Credentials {
     pub fn user(&self) -> Option<String> {
         let own_certificate = self.client.as_ref()?.client_auth_cert_resolver.resolve(&[], &[])?;
         let (_, certificate) = x509_parser::parse_x509_certificate(own_certificate.cert.first()?).ok()?;
-        certificate.subject().iter_common_name().find_map(|name| name.as_str().ok()).map(str::to_owned)
+        certificate
+            .subject()
+            .iter_common_name()
+            .find_map(|name| name.as_str().ok())
+            .map(str::to_owned)
     }
 
     /// Returns whether the peer certificate has subject alternative names. etcd accepts such a certificate
     /// only from those addresses, so a member's certificate does not work for another caller.
     pub fn is_bound(&self) -> bool {
-        let own_certificate =
-            self.peer.as_ref().and_then(|peer| peer.client_auth_cert_resolver.resolve(&[], &[]));
-        let certificate = own_certificate.as_ref().and_then(|own_certificate| own_certificate.cert.first());
+        let own_certificate = self
+            .peer
+            .as_ref()
+            .and_then(|peer| peer.client_auth_cert_resolver.resolve(&[], &[]));
+        let certificate = own_certificate
+            .as_ref()
+            .and_then(|own_certificate| own_certificate.cert.first());
         let parsed = certificate.and_then(|item| x509_parser::parse_x509_certificate(item).ok());
         parsed.is_some_and(|(_, one)| one.subject_alternative_name().is_ok_and(|names| names.is_some()))
     }

@@ -59,8 +59,9 @@ impl MemberClient {
     pub async fn history(&self, from: i64) -> Result<History> {
         let member = self.inner.endpoint.client_url.clone();
         let failed = |error| Failure::of_client(Call::Watch, &member, &error);
-        let connection =
-            Connection::logged_in(&member, self.inner.http.credentials()).await.map_err(failed)?;
+        let connection = Connection::logged_in(&member, self.inner.http.credentials())
+            .await
+            .map_err(failed)?;
         let channel = (*connection.raw).map_response(split::into_small_messages);
         let channel = Channel::Custom(BoxCloneSyncService::new(channel));
         let client = Client::from_channel(channel, None).await.map_err(failed)?;
@@ -80,9 +81,12 @@ impl MemberClient {
     /// Returns a classified [`Failure`].
     pub async fn revision(&self) -> Result<(ClusterId, i64)> {
         let options = GetOptions::new().with_count_only();
-        let response =
-            self.grpc(Call::Get, async move |mut etcd| etcd.kv.get("/", Some(options)).await).await?;
-        let header = response.header().map(|header| (ClusterId(header.cluster_id()), header.revision()));
+        let response = self
+            .grpc(Call::Get, async move |mut etcd| etcd.kv.get("/", Some(options)).await)
+            .await?;
+        let header = response
+            .header()
+            .map(|header| (ClusterId(header.cluster_id()), header.revision()));
         let member = &self.inner.endpoint.client_url;
         header.ok_or_else(|| {
             Failure::unexpected_response(Call::Get, member, "the response has no header".to_owned())
@@ -138,7 +142,10 @@ impl History {
 }
 
 fn changes(response: &WatchResponse) -> Vec<(i64, Change)> {
-    let events = response.events().iter().filter_map(|event| Some((event.event_type(), event.kv()?)));
+    let events = response
+        .events()
+        .iter()
+        .filter_map(|event| Some((event.event_type(), event.kv()?)));
     let change = |(kind, pair): (EventType, &etcd_client::KeyValue)| {
         let value = (kind == EventType::Put).then(|| pair.value().to_vec());
         (pair.mod_revision(), Change { key: pair.key().to_vec(), value, lease: pair.lease() })

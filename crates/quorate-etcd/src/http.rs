@@ -88,7 +88,9 @@ impl Http {
     /// Creates a client that uses the TLS configuration in `credentials`.
     pub fn with(credentials: Credentials) -> Self {
         let of = |config: &Option<Arc<ClientConfig>>, name: &Option<ServerName<'static>>| {
-            config.as_ref().map(|config| unpooled(secured(Arc::clone(config), name.as_ref())))
+            config
+                .as_ref()
+                .map(|config| unpooled(secured(Arc::clone(config), name.as_ref())))
         };
         let secure = Sides {
             peer: of(&credentials.peer, &credentials.names.peer),
@@ -100,7 +102,10 @@ impl Http {
     /// Creates a client without TLS that keeps one idle connection to each host for 90 seconds.
     pub fn keeping() -> Self {
         let mut builder = Client::builder(TokioExecutor::new());
-        builder.pool_max_idle_per_host(1).pool_idle_timeout(IDLE_TIMEOUT).pool_timer(TokioTimer::new());
+        builder
+            .pool_max_idle_per_host(1)
+            .pool_idle_timeout(IDLE_TIMEOUT)
+            .pool_timer(TokioTimer::new());
         Self { plain: builder.build(connector()), ..Self::new() }
     }
 
@@ -129,7 +134,8 @@ impl Http {
     /// See [`Self::get`].
     pub async fn get_as(&self, side: Side, url: &str, deadline: Duration) -> Result<Reply, HttpError> {
         let request = Request::builder().uri(url).body(Full::default());
-        self.send_with_deadline(side, request.map_err(|_| HttpError::Url(url.to_owned()))?, deadline).await
+        self.send_with_deadline(side, request.map_err(|_| HttpError::Url(url.to_owned()))?, deadline)
+            .await
     }
 
     /// Sends a POST request with a JSON body and a bearer token, without retries.

@@ -120,8 +120,14 @@ fn renew(
     let (from, config, until) = match identities {
         OperatorIdentity::Nothing => return Ok(()),
         OperatorIdentity::Signed(authorities) => {
-            let Some(issuer) = authorities.issuer() else { return Ok(()) };
-            let trusted = authorities.certificates().into_iter().map(|certificate| certificate.id).collect();
+            let Some(issuer) = authorities.issuer() else {
+                return Ok(());
+            };
+            let trusted = authorities
+                .certificates()
+                .into_iter()
+                .map(|certificate| certificate.id)
+                .collect();
             let from = Source::Signed(issuer.id().clone(), trusted);
             if known(&from) {
                 return Ok(());

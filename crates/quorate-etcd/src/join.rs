@@ -14,8 +14,9 @@ impl MemberClient {
     /// # Errors
     /// Fails if the call fails. It needs a quorum.
     pub async fn client_urls(&self) -> Result<Vec<(MemberId, String)>> {
-        let response =
-            self.grpc(Call::Members, async move |mut etcd| etcd.cluster.member_list().await).await?;
+        let response = self
+            .grpc(Call::Members, async move |mut etcd| etcd.cluster.member_list().await)
+            .await?;
         let members = response.members().iter();
         Ok(members
             .flat_map(|member| member.client_urls().iter().map(|url| (MemberId(member.id()), url.clone())))
@@ -29,12 +30,22 @@ impl MemberClient {
     pub async fn prefixes(&self) -> Result<Vec<String>> {
         let (mut from, mut found) = (vec![0], Vec::new());
         for _ in 0..PREFIXES {
-            let options =
-                GetOptions::new().with_from_key().with_serializable().with_keys_only().with_limit(1);
-            let page =
-                self.grpc(Call::Scan, async move |mut etcd| etcd.kv.get(from, Some(options)).await).await?;
-            let Some(key) = page.kvs().first().map(|item| item.key()) else { break };
-            let part = key.iter().skip(1).position(|byte| *byte == b'/').and_then(|index| key.get(..=index));
+            let options = GetOptions::new()
+                .with_from_key()
+                .with_serializable()
+                .with_keys_only()
+                .with_limit(1);
+            let page = self
+                .grpc(Call::Scan, async move |mut etcd| etcd.kv.get(from, Some(options)).await)
+                .await?;
+            let Some(key) = page.kvs().first().map(|item| item.key()) else {
+                break;
+            };
+            let part = key
+                .iter()
+                .skip(1)
+                .position(|byte| *byte == b'/')
+                .and_then(|index| key.get(..=index));
             found.extend(part.map(|part| format!("{}/", String::from_utf8_lossy(part))));
             // Skip the rest of this prefix: `0` is the byte after `/`.
             from = part.map_or([key, &[0]], |part| [part, b"0"]).concat();
@@ -59,7 +70,9 @@ impl MemberClient {
             .when([absent])
             .and_then([TxnOp::put(CLAIM_KEY, owner, None)])
             .or_else([TxnOp::get(CLAIM_KEY, None)]);
-        let response = self.grpc(Call::Coordinate, async move |mut etcd| etcd.kv.txn(txn).await).await?;
+        let response = self
+            .grpc(Call::Coordinate, async move |mut etcd| etcd.kv.txn(txn).await)
+            .await?;
         Ok(match response.op_responses().first() {
             Some(TxnOpResponse::Get(found)) => {
                 found.kvs().iter().map(|item| String::from_utf8_lossy(item.value())).collect()
@@ -73,6 +86,7 @@ impl MemberClient {
     /// # Errors
     /// Returns a classified [`Failure`](crate::Failure).
     pub async fn release_claim(&self) -> Result<()> {
-        self.change(Call::Coordinate, async move |mut etcd| etcd.kv.delete(CLAIM_KEY, None).await).await
+        self.change(Call::Coordinate, async move |mut etcd| etcd.kv.delete(CLAIM_KEY, None).await)
+            .await
     }
 }

@@ -30,7 +30,10 @@ impl MemberClient {
                 format!("the member belongs to another cluster (ID {found})"),
             ));
         }
-        Ok(response.kvs().first().map(|kv| Key { value: kv.value().to_vec(), lease: kv.lease() }))
+        Ok(response
+            .kvs()
+            .first()
+            .map(|kv| Key { value: kv.value().to_vec(), lease: kv.lease() }))
     }
 
     /// Writes a key if the key `guard` is attached to `lease`. Returns the new revision, or `None` if the
@@ -40,8 +43,12 @@ impl MemberClient {
     /// Returns a classified [`Failure`].
     pub async fn put_if(&self, (guard, lease): (&str, i64), key: &str, new: Key) -> Result<Option<i64>> {
         let put = TxnOp::put(key, new.value, Some(PutOptions::new().with_lease(new.lease)));
-        let txn = Txn::new().when([Compare::lease(guard, CompareOp::Equal, lease)]).and_then([put]);
-        let response = self.grpc(Call::Coordinate, async move |mut etcd| etcd.kv.txn(txn).await).await?;
+        let txn = Txn::new()
+            .when([Compare::lease(guard, CompareOp::Equal, lease)])
+            .and_then([put]);
+        let response = self
+            .grpc(Call::Coordinate, async move |mut etcd| etcd.kv.txn(txn).await)
+            .await?;
         let (.., revision) = self.identity(Call::Coordinate, response.header())?;
         Ok(response.succeeded().then_some(revision))
     }
@@ -54,7 +61,8 @@ impl MemberClient {
         let txn = Txn::new()
             .when([Compare::lease(key, CompareOp::Equal, lease)])
             .and_then([TxnOp::delete(key, None)]);
-        self.change(Call::Coordinate, async move |mut etcd| etcd.kv.txn(txn).await).await
+        self.change(Call::Coordinate, async move |mut etcd| etcd.kv.txn(txn).await)
+            .await
     }
 
     /// Returns the TTL in seconds that a lease was granted with, or 0 if the lease has expired.
@@ -99,6 +107,7 @@ impl MemberClient {
     /// # Errors
     /// Returns a classified [`Failure`].
     pub async fn revoke(&self, id: i64) -> Result<()> {
-        self.change(Call::Coordinate, async move |mut etcd| etcd.lease.revoke(id).await).await
+        self.change(Call::Coordinate, async move |mut etcd| etcd.lease.revoke(id).await)
+            .await
     }
 }

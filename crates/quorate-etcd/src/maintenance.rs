@@ -24,7 +24,8 @@ impl MemberClient {
     /// # Errors
     /// Fails if the call fails, for example because the disk has no space for a copy of the database.
     pub async fn defragment(&self) -> Result<()> {
-        self.change(Call::Defragment, async move |mut etcd| etcd.maintenance.defragment().await).await
+        self.change(Call::Defragment, async move |mut etcd| etcd.maintenance.defragment().await)
+            .await
     }
 
     /// Compacts the history before `revision`, and waits until this member has finished.
@@ -33,7 +34,8 @@ impl MemberClient {
     /// Returns a classified [`Failure`](crate::Failure).
     pub async fn compact(&self, revision: i64) -> Result<()> {
         let options = CompactionOptions::new().with_physical();
-        self.change(Call::Compact, async move |mut etcd| etcd.kv.compact(revision, Some(options)).await).await
+        self.change(Call::Compact, async move |mut etcd| etcd.kv.compact(revision, Some(options)).await)
+            .await
     }
 
     /// Appends raft entries without changing any key or the revision. It lists the alarms repeatedly, because
@@ -74,7 +76,9 @@ impl MemberClient {
                 *sizes.entry(prefix(pair.key())).or_default() += size;
                 bytes += size;
             }
-            let Some(last) = page.kvs().last().filter(|_| page.more()) else { return Ok(largest(sizes, 3)) };
+            let Some(last) = page.kvs().last().filter(|_| page.more()) else {
+                return Ok(largest(sizes, 3));
+            };
             from = [last.key(), &[0]].concat();
             limit = (limit * PAGE_BYTES / bytes).clamp(1, (limit * 2).min(1000));
             if sizes.len() > 2 * TRACKED_PREFIXES {
@@ -94,7 +98,10 @@ fn largest(sizes: BTreeMap<String, i64>, count: usize) -> Vec<(String, i64)> {
 /// Returns up to two leading segments of a key. The last segment is never included, because it may be secret.
 fn prefix(key: &[u8]) -> String {
     let slashes = key.iter().take(64).enumerate().filter(|(_, byte)| **byte == b'/');
-    let end = slashes.take(2 + usize::from(key.starts_with(b"/"))).last().map_or(0, |(at, _)| at + 1);
+    let end = slashes
+        .take(2 + usize::from(key.starts_with(b"/")))
+        .last()
+        .map_or(0, |(at, _)| at + 1);
     String::from_utf8_lossy(key.get(..end).unwrap_or_default()).into_owned()
 }
 

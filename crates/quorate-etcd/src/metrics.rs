@@ -51,13 +51,17 @@ impl<'a> Metrics<'a> {
 
     /// Returns the value of a series. `name` must include all of its labels.
     pub(super) fn value(&self, name: &str) -> Option<f64> {
-        self.0.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
+        self.0
+            .lines()
+            .find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
     }
 
     /// Returns the sum of the series of a metric whose labels contain `label`.
     pub(super) fn sum(&self, name: &str, label: &str) -> f64 {
-        let lines =
-            self.0.lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix('{')?.rsplit_once(' '));
+        let lines = self
+            .0
+            .lines()
+            .filter_map(|line| line.strip_prefix(name)?.strip_prefix('{')?.rsplit_once(' '));
         lines
             .filter(|(labels, _)| labels.contains(label))
             .filter_map(|(_, value)| value.parse::<f64>().ok())
@@ -90,7 +94,11 @@ impl<'a> Metrics<'a> {
         let number = |name| self.value(name).unwrap_or_default();
         let holds = |name| number(name) == 1.0;
         let id = MemberId(u64::from_str_radix(self.label("etcd_server_id")?, 16).ok()?);
-        let leader = if holds("etcd_server_is_leader") { id } else { MemberId(0) };
+        let leader = if holds("etcd_server_is_leader") {
+            id
+        } else {
+            MemberId(0)
+        };
         Some(Report {
             id,
             cluster_id: ClusterId(0),

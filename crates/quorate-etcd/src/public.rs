@@ -23,7 +23,8 @@ impl MemberClient {
             (200, Err(error)) => Err(error.to_string()),
             (status, _) => Err(format!("HTTP status {status}")),
         };
-        self.get(Call::Hearsay, Side::Peer, &self.inner.endpoint.peer_url, "members", read).await
+        self.get(Call::Hearsay, Side::Peer, &self.inner.endpoint.peer_url, "members", read)
+            .await
     }
 
     /// Returns the cluster version according to this member.
@@ -42,7 +43,8 @@ impl MemberClient {
                 None => "the response has no cluster version".to_owned(),
             })
         };
-        self.get(Call::Version, Side::Client, &self.inner.endpoint.client_url, "version", read).await
+        self.get(Call::Version, Side::Client, &self.inner.endpoint.client_url, "version", read)
+            .await
     }
 
     /// Returns whether the member serves the v2 API, as etcd 3.5 does with `--enable-v2`.
@@ -52,7 +54,8 @@ impl MemberClient {
     pub async fn serves_v2(&self) -> Result<bool> {
         // Unlike most of the v2 API, this path needs no v2 user and adds nothing to the raft log.
         let (base_url, path) = (&self.inner.endpoint.client_url, "v2/stats/self");
-        self.get(Call::Status, Side::Client, base_url, path, |reply| Ok(reply.status == 200)).await
+        self.get(Call::Status, Side::Client, base_url, path, |reply| Ok(reply.status == 200))
+            .await
     }
 
     /// Returns the number of raft snapshots that the member's process has taken since it started.
@@ -62,9 +65,12 @@ impl MemberClient {
     pub async fn raft_snapshots(&self) -> Result<u64> {
         let read = |reply: &Reply| {
             let count = Metrics::read(&reply.body).value(RAFT_SNAPSHOTS);
-            count.map(|count| count as u64).ok_or_else(|| format!("metric {RAFT_SNAPSHOTS} is missing"))
+            count
+                .map(|count| count as u64)
+                .ok_or_else(|| format!("metric {RAFT_SNAPSHOTS} is missing"))
         };
-        self.get(Call::RaftSnapshots, Side::Client, self.metrics_url(), "metrics", read).await
+        self.get(Call::RaftSnapshots, Side::Client, self.metrics_url(), "metrics", read)
+            .await
     }
 
     /// Returns whether the member has a leader. This works even before the first election, when the client
@@ -81,7 +87,9 @@ impl MemberClient {
     /// # Errors
     /// Fails if the metric is unavailable.
     pub async fn defragments(&self) -> Result<bool> {
-        self.values(["etcd_disk_defrag_inflight"]).await.map(|[inflight]| inflight == 1.0)
+        self.values(["etcd_disk_defrag_inflight"])
+            .await
+            .map(|[inflight]| inflight == 1.0)
     }
 
     /// Returns the member's compaction revision.
@@ -89,7 +97,9 @@ impl MemberClient {
     /// # Errors
     /// Fails if the metric is unavailable.
     pub async fn compacted(&self) -> Result<i64> {
-        self.values(["etcd_debugging_mvcc_compact_revision"]).await.map(|[revision]| revision as i64)
+        self.values(["etcd_debugging_mvcc_compact_revision"])
+            .await
+            .map(|[revision]| revision as i64)
     }
 
     /// Returns the number of WAL fsyncs since the process started, and how many took longer than 512 ms.
@@ -101,7 +111,9 @@ impl MemberClient {
             "etcd_disk_wal_fsync_duration_seconds_count",
             r#"etcd_disk_wal_fsync_duration_seconds_bucket{le="0.512"}"#,
         ];
-        self.values(names).await.map(|[all, quick]| Syncs { all: all as u64, slow: (all - quick) as u64 })
+        self.values(names)
+            .await
+            .map(|[all, quick]| Syncs { all: all as u64, slow: (all - quick) as u64 })
     }
 
     /// Returns whether the member has ever reached `peer` at its peer URL. etcd probes every few seconds.
@@ -126,8 +138,9 @@ impl MemberClient {
         let read = |reply: &Reply| {
             let metrics = Metrics::read(&reply.body);
             let received = |service| metrics.sum("grpc_server_msg_received_total", service) as u64;
-            let watches =
-                metrics.value("etcd_debugging_mvcc_watcher_total").ok_or("the watcher metric is missing")?;
+            let watches = metrics
+                .value("etcd_debugging_mvcc_watcher_total")
+                .ok_or("the watcher metric is missing")?;
             Ok((received("etcdserverpb.KV") + received("etcdserverpb.Lease"), watches as u64))
         };
         self.get(Call::Metrics, Side::Client, self.metrics_url(), "metrics", read).await
@@ -170,8 +183,9 @@ impl MemberClient {
     /// Returns the cluster ID from the response to an empty transaction, which needs no permissions. A
     /// learner rejects transactions, so the fallback is a response header of the peer URL.
     async fn cluster_id(&self) -> Result<ClusterId> {
-        if let Ok(response) =
-            self.grpc(Call::Status, async move |mut etcd| etcd.kv.txn(Txn::new()).await).await
+        if let Ok(response) = self
+            .grpc(Call::Status, async move |mut etcd| etcd.kv.txn(Txn::new()).await)
+            .await
         {
             return self.identity(Call::Status, response.header()).map(|(id, ..)| id);
         }
@@ -179,7 +193,8 @@ impl MemberClient {
             let id = reply.cluster_id.as_ref().and_then(|id| u64::from_str_radix(id, 16).ok());
             id.map(ClusterId).ok_or_else(|| "the response has no cluster ID".to_owned())
         };
-        self.get(Call::Hearsay, Side::Peer, &self.inner.endpoint.peer_url, "members", read).await
+        self.get(Call::Hearsay, Side::Peer, &self.inner.endpoint.peer_url, "members", read)
+            .await
     }
 
     /// Returns the alarm in a `/health` response such as `{"health":"false","reason":"ALARM NOSPACE"}`.
@@ -193,7 +208,9 @@ impl MemberClient {
             let alarm = text.split_once("ALARM ").and_then(|(_, rest)| rest.split('"').next());
             Ok(alarm.map(str::to_owned))
         };
-        self.get(Call::Alarms, Side::Client, self.metrics_url(), "health", read).await.unwrap_or_default()
+        self.get(Call::Alarms, Side::Client, self.metrics_url(), "health", read)
+            .await
+            .unwrap_or_default()
     }
 
     /// Returns whether the member is a voter that serves linearizable reads. A failed request counts as
@@ -203,7 +220,10 @@ impl MemberClient {
     /// corrupt member could then never be replaced.
     pub(super) async fn ready(&self) -> bool {
         let (base_url, path) = (self.metrics_url(), "readyz?exclude=data_corruption");
-        match self.get(Call::Ready, Side::Client, base_url, path, |reply| Ok(reply.status)).await {
+        match self
+            .get(Call::Ready, Side::Client, base_url, path, |reply| Ok(reply.status))
+            .await
+        {
             // The path is missing before etcd 3.5.11, and at a client URL that serves the v2 API. Listing the
             // members is a linearizable read too, and etcd checks permissions only after that read.
             Ok(404) => {

@@ -134,7 +134,9 @@ impl Failure {
 
     /// Returns whether the request or its response exceeds a limit, so that a smaller request may succeed.
     pub fn is_too_large(&self) -> bool {
-        ["too large", "too many operations", "larger than max"].iter().any(|sign| self.message.contains(sign))
+        ["too large", "too many operations", "larger than max"]
+            .iter()
+            .any(|sign| self.message.contains(sign))
     }
 
     /// Returns whether a key was to be attached to a lease that does not exist.

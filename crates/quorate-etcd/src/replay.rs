@@ -23,8 +23,9 @@ impl MemberClient {
     /// # Errors
     /// Returns a classified [`Failure`](super::Failure).
     pub async fn lease_time(&self, id: i64) -> Result<Option<i64>> {
-        let response =
-            self.grpc(Call::LeaseTime, async move |mut etcd| etcd.lease.time_to_live(id, None).await).await?;
+        let response = self
+            .grpc(Call::LeaseTime, async move |mut etcd| etcd.lease.time_to_live(id, None).await)
+            .await?;
         Ok((response.ttl() >= 0).then(|| response.granted_ttl()))
     }
 
@@ -43,7 +44,8 @@ impl MemberClient {
     /// Returns a classified [`Failure`](super::Failure).
     pub async fn grant(&self, id: i64, time: i64) -> Result<()> {
         let options = LeaseGrantOptions::new().with_id(id);
-        self.change(Call::Replay, async move |mut etcd| etcd.lease.grant(time, Some(options)).await).await
+        self.change(Call::Replay, async move |mut etcd| etcd.lease.grant(time, Some(options)).await)
+            .await
     }
 
     /// Like [`Self::grant`], but succeeds if the lease exists, so that the call can be repeated.
@@ -61,7 +63,8 @@ impl MemberClient {
     pub async fn forget_lease(&self, id: i64) -> Result<()> {
         done_if(
             Code::NotFound,
-            self.change(Call::Replay, async move |mut etcd| etcd.lease.revoke(id).await).await,
+            self.change(Call::Replay, async move |mut etcd| etcd.lease.revoke(id).await)
+                .await,
         )
     }
 
@@ -81,7 +84,8 @@ impl MemberClient {
     /// # Errors
     /// Returns a classified [`Failure`](super::Failure).
     pub async fn renew(&self, id: i64) -> Result<()> {
-        self.change(Call::Replay, async move |mut etcd| etcd.lease.keep_alive(id).await).await
+        self.change(Call::Replay, async move |mut etcd| etcd.lease.keep_alive(id).await)
+            .await
     }
 
     /// Applies the changes of one revision in a transaction, and returns the resulting revision.
@@ -123,7 +127,13 @@ impl MemberClient {
 
 /// Treats a failure with this code as success.
 fn done_if(code: Code, result: Result<()>) -> Result<()> {
-    result.or_else(|failure| if failure.code == Some(code) { Ok(()) } else { Err(failure) })
+    result.or_else(|failure| {
+        if failure.code == Some(code) {
+            Ok(())
+        } else {
+            Err(failure)
+        }
+    })
 }
 
 /// Builds the transaction that reproduces one revision if a condition holds.
@@ -149,6 +159,14 @@ fn transaction(changes: &[Change], condition: Vec<Compare>) -> Txn {
             }
         });
     }
-    let wrap = |operation| if nested { TxnOp::txn(Txn::new().and_then([operation])) } else { operation };
-    Txn::new().when(condition).and_then(operations.into_iter().rev().map(wrap).collect::<Vec<_>>())
+    let wrap = |operation| {
+        if nested {
+            TxnOp::txn(Txn::new().and_then([operation]))
+        } else {
+            operation
+        }
+    };
+    Txn::new()
+        .when(condition)
+        .and_then(operations.into_iter().rev().map(wrap).collect::<Vec<_>>())
 }

@@ -91,11 +91,16 @@ impl Snapshot {
         let failed = |error| Failure::of_client(Call::Snapshot, client_url, &error);
         let mut connection = Connection::logged_in(client_url, credentials).await.map_err(failed)?;
         let result = tokio::time::timeout(Call::Snapshot.deadline(), connection.maintenance.snapshot()).await;
-        let stream = result.map_err(|_| Failure::timed_out(Call::Snapshot, client_url))?.map_err(failed)?;
+        let stream = result
+            .map_err(|_| Failure::timed_out(Call::Snapshot, client_url))?
+            .map_err(failed)?;
         let (member, sum) = (client_url.to_owned(), Checksum::default());
         let mut snapshot = Self { member, stream, first: None, size: 0, sum };
         snapshot.first = snapshot.receive().await?;
-        let database = snapshot.first.as_ref().map(|part| part.blob().len() as u64 + part.remaining_bytes());
+        let database = snapshot
+            .first
+            .as_ref()
+            .map(|part| part.blob().len() as u64 + part.remaining_bytes());
         snapshot.size = database.unwrap_or_default() + HASH as u64;
         Ok(snapshot)
     }
@@ -207,7 +212,9 @@ async fn write(client_url: &str, credentials: &Credentials, path: &Path) -> Resu
         file.write_all(part.blob()).map_err(write_failed)?;
     }
     let synced = tokio::task::spawn_blocking(move || file.sync_all()).await;
-    synced.unwrap_or_else(|_| Err(io::ErrorKind::Interrupted.into())).map_err(write_failed)?;
+    synced
+        .unwrap_or_else(|_| Err(io::ErrorKind::Interrupted.into()))
+        .map_err(write_failed)?;
     Ok(snapshot.size())
 }
 
@@ -228,7 +235,9 @@ pub fn private(path: &Path) -> io::Result<File> {
 /// # Errors
 /// Returns [`SnapshotError::NoRoom`] if there is not enough space.
 pub fn check_free_space(dir: &Path, needed: u64) -> Result<(), SnapshotError> {
-    let Ok(stat) = rustix::fs::statvfs(dir) else { return Ok(()) };
+    let Ok(stat) = rustix::fs::statvfs(dir) else {
+        return Ok(());
+    };
     let free = stat.f_bavail.saturating_mul(stat.f_frsize);
     if free >= needed.saturating_mul(2) {
         return Ok(());

@@ -58,7 +58,13 @@ impl IdleStream {
             .header("X-Server-Version", self.version.to_string())
             .body(Full::default())
             .map_err(|_| HttpError::Url(url))?;
-        match follower.inner.http.send_with_deadline(Side::Peer, request, DEADLINE).await?.status {
+        match follower
+            .inner
+            .http
+            .send_with_deadline(Side::Peer, request, DEADLINE)
+            .await?
+            .status
+        {
             200 => Ok(()),
             status => Err(ReopenError::Rejected(status)),
         }

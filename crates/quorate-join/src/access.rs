@@ -82,7 +82,11 @@ impl Access {
 
     /// Returns the CA file names for `side`. Peers use the client CA unless `peer-ca.crt` is provided.
     fn files(&self, side: Side) -> [&'static str; 2] {
-        authority_files(if self.0.contains_key("peer-ca.crt") { side } else { Side::Client })
+        authority_files(if self.0.contains_key("peer-ca.crt") {
+            side
+        } else {
+            Side::Client
+        })
     }
 
     /// Returns whether the certificate of the peer or client CA is provided.
@@ -120,9 +124,13 @@ impl Access {
         let config = |side| {
             let authorities = Authorities::of(&self.authorities(side).ok()?);
             let request = Request { common_name: OPERATOR.to_owned(), names: Vec::new() };
-            let issued =
-                authorities.issuer()?.issue(&request, Timestamp::now(), Duration::from_secs(3600)).ok()?;
-            tls_config(&authorities.bundle(), Some((&issued.certificate, &issued.key))).ok().map(Arc::new)
+            let issued = authorities
+                .issuer()?
+                .issue(&request, Timestamp::now(), Duration::from_secs(3600))
+                .ok()?;
+            tls_config(&authorities.bundle(), Some((&issued.certificate, &issued.key)))
+                .ok()
+                .map(Arc::new)
         };
         Credentials { client: config(Side::Client), peer: config(Side::Peer), ..Credentials::default() }
     }

@@ -63,8 +63,9 @@ impl Joiner<'_> {
             return Err(JoinError(obstacles.join("; ")));
         };
         let secured = Side::ALL.into_iter().filter(|side| *old.tls.get(*side));
-        let taken: BTreeMap<_, _> =
-            secured.map(|side| Ok((side, access.authorities(side)?))).collect::<Result<_, JoinError>>()?;
+        let taken: BTreeMap<_, _> = secured
+            .map(|side| Ok((side, access.authorities(side)?)))
+            .collect::<Result<_, JoinError>>()?;
         let join = Join {
             cluster_id: old.cluster_id,
             phase: JoinPhase::Joining,
@@ -195,7 +196,9 @@ impl Joiner<'_> {
     async fn create_admin(&self, old: &Inspection, access: &Access) -> Result<(), JoinError> {
         let password = Some(self.password.clone());
         if !old.auth.users.contains_key(ADMIN) {
-            old.client.change_auth(AuthChange::UserAddWithPassword(ADMIN.into()), password.clone()).await?;
+            old.client
+                .change_auth(AuthChange::UserAddWithPassword(ADMIN.into()), password.clone())
+                .await?;
         }
         let admin = MemberClient::new(
             old.client.endpoint().clone(),
@@ -213,7 +216,10 @@ impl Joiner<'_> {
         if old.auth.enabled {
             self.check_tokens(admin.signs_tokens().await.ok_or_else(refused)?)?;
         }
-        Ok(old.client.change_auth(AuthChange::UserGrant(ADMIN.into(), ROOT.into()), None).await?)
+        Ok(old
+            .client
+            .change_auth(AuthChange::UserGrant(ADMIN.into(), ROOT.into()), None)
+            .await?)
     }
 
     /// Checks that the source members and the new members use the same type of auth token.

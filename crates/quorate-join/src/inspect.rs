@@ -55,8 +55,10 @@ impl Inspection {
             .await
             .into_iter()
             .collect::<Result<Vec<_>, _>>()?;
-        let (client, first) =
-            responses.first().cloned().ok_or_else(|| JoinError("no endpoints were provided".into()))?;
+        let (client, first) = responses
+            .first()
+            .cloned()
+            .ok_or_else(|| JoinError("no endpoints were provided".into()))?;
         let url = &client.endpoint().client_url;
         if let Some((other, report)) =
             responses.iter().find(|(_, report)| report.cluster_id != first.cluster_id)
@@ -74,7 +76,11 @@ impl Inspection {
         })?;
         let advertised = client.client_urls().await?;
         // With fewer endpoints than members, an endpoint may be a Service that routes to any member.
-        let responses = if responses.len() >= list.len() { responses } else { Vec::new() };
+        let responses = if responses.len() >= list.len() {
+            responses
+        } else {
+            Vec::new()
+        };
         let members = join_all(
             list.into_iter()
                 .map(|listed| find_member(listed, &advertised, &responses, Scheme::of(url), &http)),
@@ -111,8 +117,10 @@ impl Inspection {
             .map(|(enabled, _)| enabled)
             .or_else(|failure| obstacles.first().and(Some(false)).ok_or(failure))?;
         let anonymous = Http::with(Credentials { client: access.anonymous(), ..Credentials::default() });
-        let takes_strangers =
-            MemberClient::new(Endpoint::at(url), anonymous, None).cluster_version().await.is_ok();
+        let takes_strangers = MemberClient::new(Endpoint::at(url), anonymous, None)
+            .cluster_version()
+            .await
+            .is_ok();
         let claim = client
             .key(cluster_id, CLAIM_KEY)
             .await?
@@ -122,13 +130,19 @@ impl Inspection {
 
     /// Returns the status of each member that responded.
     pub fn reports(&self) -> impl Iterator<Item = &Report> {
-        self.members.iter().filter_map(|member| member.answer.as_ref().map(|(_, report)| report))
+        self.members
+            .iter()
+            .filter_map(|member| member.answer.as_ref().map(|(_, report)| report))
     }
 
     /// Returns whether all peer URLs use a loopback address.
     pub fn is_local(&self) -> bool {
         let mut urls = self.members.iter().flat_map(|member| &member.listed.peer_urls);
-        urls.all(|url| ["://127.", "://localhost:", "://[::1]:"].iter().any(|local| url.contains(local)))
+        urls.all(|url| {
+            ["://127.", "://localhost:", "://[::1]:"]
+                .iter()
+                .any(|local| url.contains(local))
+        })
     }
 }
 
@@ -185,7 +199,10 @@ fn obstacles(members: &[Inspected]) -> Vec<String> {
         } else if !report.ready {
             add("has no leader".into());
         }
-        report.alarms.iter().for_each(|alarm| add(format!("has an active {alarm} alarm: resolve it first")));
+        report
+            .alarms
+            .iter()
+            .for_each(|alarm| add(format!("has an active {alarm} alarm: resolve it first")));
     }
     found.extend(
         (minors.len() > 1)

@@ -123,8 +123,16 @@ impl Merge {
                 (None, Some(_)) => Ordering::Greater,
                 (None, None) => return Step::Done,
             };
-            let before = if order.is_le() { self.before.entries.pop_front() } else { None };
-            let after = if order.is_ge() { self.after.entries.pop_front() } else { None };
+            let before = if order.is_le() {
+                self.before.entries.pop_front()
+            } else {
+                None
+            };
+            let after = if order.is_ge() {
+                self.after.entries.pop_front()
+            } else {
+                None
+            };
             if let (Some(before), Some(after)) = (&before, &after)
                 && (&before.value, before.lease) == (&after.value, after.lease)
             {

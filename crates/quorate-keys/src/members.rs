@@ -105,7 +105,11 @@ impl Members {
 
     /// Fails if a response came from another cluster. A restored cluster can have the same addresses.
     pub(crate) fn check(&self, id: ClusterId) -> Result<(), KeysError> {
-        if id == self.id { Ok(()) } else { Err(KeysError::Replaced(id)) }
+        if id == self.id {
+            Ok(())
+        } else {
+            Err(KeysError::Replaced(id))
+        }
     }
 
     /// Makes a request, which must be safe to repeat.

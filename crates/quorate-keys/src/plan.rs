@@ -113,8 +113,9 @@ impl Summary {
     pub fn add(&mut self, action: Action, Difference { key, before, .. }: &Difference) {
         *self.counts.entry(action).or_default() += 1;
         if action.writes() {
-            self.put_bytes +=
-                before.as_ref().map_or(0, |version| version.size + (key.len() + OVERHEAD) as u64);
+            self.put_bytes += before
+                .as_ref()
+                .map_or(0, |version| version.size + (key.len() + OVERHEAD) as u64);
             self.touches_kubernetes |= key.starts_with(KUBERNETES);
         }
     }
@@ -126,7 +127,11 @@ impl Summary {
 
     /// Returns the number of keys that are changed.
     pub fn writes(&self) -> u64 {
-        self.counts.iter().filter(|(action, _)| action.writes()).map(|(_, count)| count).sum()
+        self.counts
+            .iter()
+            .filter(|(action, _)| action.writes())
+            .map(|(_, count)| count)
+            .sum()
     }
 
     /// Checks that the writes fit into the database of a member. Reaching the quota would stop all clients' writes.
@@ -215,7 +220,9 @@ mod tests {
                 let change = Change { key: b"a".to_vec(), value: Some(vec![0; size]), lease: 0 };
                 Ok::<_, ()>(GuardedChange { change, mod_revision: 0 })
             };
-            batches(sizes.into_iter().map(write)).map(|batch| batch.unwrap().len()).collect::<Vec<_>>()
+            batches(sizes.into_iter().map(write))
+                .map(|batch| batch.unwrap().len())
+                .collect::<Vec<_>>()
         };
         assert_eq!(lengths(vec![1; 300]), [128, 128, 44]);
         assert_eq!(lengths(vec![1, 1 << 20, 200 << 10, 200 << 10, 200 << 10]), [1, 1, 2, 1]);

@@ -26,7 +26,9 @@ pub fn pages<'m>(
     revision: i64,
 ) -> impl Stream<Item = Result<Page, KeysError>> + use<'m> {
     stream::try_unfold(Some((KeyRange::of_prefix(prefix), FIRST_LIMIT)), move |next| async move {
-        let Some((mut range, mut limit)) = next else { return Ok(None) };
+        let Some((mut range, mut limit)) = next else {
+            return Ok(None);
+        };
         let page = loop {
             match members.page(&range, revision, limit as i64).await {
                 Err(KeysError::Etcd(failure)) if failure.is_too_large() && limit > 1 => limit = 1,

@@ -67,7 +67,9 @@ struct Frame {
 /// Fails if the connection is broken.
 pub async fn send(connection: &mut (impl AsyncWrite + Unpin), message: Message) -> io::Result<()> {
     let bytes = Frame { message: Some(message) }.encode_to_vec();
-    connection.write_u32(u32::try_from(bytes.len()).map_err(io::Error::other)?).await?;
+    connection
+        .write_u32(u32::try_from(bytes.len()).map_err(io::Error::other)?)
+        .await?;
     connection.write_all(&bytes).await
 }
 
@@ -80,7 +82,9 @@ pub async fn receive(connection: &mut (impl AsyncRead + Unpin)) -> io::Result<Me
     if connection.take(length.into()).read_to_end(&mut bytes).await? as u64 != u64::from(length) {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
-    Frame::decode(&*bytes)?.message.ok_or_else(|| io::Error::other("unknown message"))
+    Frame::decode(&*bytes)?
+        .message
+        .ok_or_else(|| io::Error::other("unknown message"))
 }
 
 /// The secret that a command presents to its Pod. The Pod's arguments hold only the digest, so the permission to
@@ -99,7 +103,11 @@ impl Token {
 
     /// Returns the SHA-256 digest in hexadecimal.
     pub fn digest(&self) -> String {
-        digest(&SHA256, &self.0).as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+        digest(&SHA256, &self.0)
+            .as_ref()
+            .iter()
+            .map(|byte| format!("{byte:02x}"))
+            .collect()
     }
 
     /// Writes the token.

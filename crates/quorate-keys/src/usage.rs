@@ -81,7 +81,9 @@ impl Tally {
     }
 
     fn add(&mut self, key: &[u8], usage: Usage) {
-        let Some(rest) = key.strip_prefix(&*self.prefix) else { return };
+        let Some(rest) = key.strip_prefix(&*self.prefix) else {
+            return;
+        };
         // A leading slash ends no segment. The last segment is never part of a group, because it may be secret.
         let slashes = rest.iter().enumerate().filter(|(_, byte)| **byte == b'/');
         let count = self.depth.saturating_add(usize::from(rest.starts_with(b"/")));
@@ -124,7 +126,11 @@ mod tests {
         ] {
             let mut tally = Tally::new(prefix.as_bytes(), depth, 10, |usage| usage.keys);
             tally.add_write(key.as_bytes());
-            let group = tally.finish().prefixes.pop().map(|(group, _)| String::from_utf8(group).unwrap());
+            let group = tally
+                .finish()
+                .prefixes
+                .pop()
+                .map(|(group, _)| String::from_utf8(group).unwrap());
             assert_eq!(group.as_deref(), expected, "{prefix} {depth} {key}");
         }
     }

@@ -36,7 +36,10 @@ pub async fn apply(
     });
     let mut applied = std::pin::pin!(applying.buffered(CONCURRENCY));
     while let Some((batch, outcomes)) = applied.try_next().await? {
-        batch.iter().zip(outcomes).for_each(|(write, outcome)| on_write(&write.change.key, outcome));
+        batch
+            .iter()
+            .zip(outcomes)
+            .for_each(|(write, outcome)| on_write(&write.change.key, outcome));
     }
     Ok(())
 }

@@ -51,7 +51,8 @@ impl ApiWriter {
         status: &ClusterStatus,
         old: Option<&ClusterStatus>,
     ) -> Result<(), CallError> {
-        self.write_status(cluster, &status.clone().into(), old.cloned().map(Into::into).as_ref()).await
+        self.write_status(cluster, &status.clone().into(), old.cloned().map(Into::into).as_ref())
+            .await
     }
 }
 
@@ -96,7 +97,12 @@ pub async fn ensure(platform: &KubernetesPlatform) -> Result<Vec<String>, Kubern
     }
     let mut unapplied = platform.ensure().await?;
     if !cluster.spec.paused {
-        unapplied.extend(Box::pin(platform.update_all_in_place()).await.err().map(|error| error.to_string()));
+        unapplied.extend(
+            Box::pin(platform.update_all_in_place())
+                .await
+                .err()
+                .map(|error| error.to_string()),
+        );
     }
     Ok(unapplied)
 }
@@ -111,8 +117,9 @@ pub fn data_request(cluster: &EtcdCluster) -> Option<Result<DataRequest, serde_j
 pub fn restore_notes(description: &str) -> Vec<(Option<&str>, String)> {
     let mut notes: Vec<(_, String)> = Vec::new();
     for sentence in description.split(". ") {
-        let labeled =
-            sentence.split_once(": ").filter(|(label, _)| label.chars().all(|c| c.is_ascii_lowercase()));
+        let labeled = sentence
+            .split_once(": ")
+            .filter(|(label, _)| label.chars().all(|c| c.is_ascii_lowercase()));
         match (labeled, notes.last_mut()) {
             (Some((label, note)), _) => notes.push((Some(label), note.to_owned())),
             (None, Some((_, note))) => note.extend([". ", sentence]),

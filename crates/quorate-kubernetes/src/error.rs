@@ -110,7 +110,9 @@ impl ExceededQuota {
         let (requested, rest) = rest.split_once(", used: ")?;
         let (used, limits) = rest.split_once(", limited: ")?;
         let amount = |list: &str, resource: &str| {
-            let text = list.split(',').find_map(|entry| entry.strip_prefix(resource)?.strip_prefix('='))?;
+            let text = list
+                .split(',')
+                .find_map(|entry| entry.strip_prefix(resource)?.strip_prefix('='))?;
             Quantity(text.to_owned()).parse()
         };
         let usage = |entry: &str| {
@@ -140,7 +142,11 @@ pub struct CallError {
 impl CallError {
     /// Returns the status from the API server's response, if there was one.
     fn status(&self) -> Option<&Status> {
-        if let kube::Error::Api(status) = &*self.source { Some(status) } else { None }
+        if let kube::Error::Api(status) = &*self.source {
+            Some(status)
+        } else {
+            None
+        }
     }
 
     /// Returns whether the object does not exist.
@@ -185,7 +191,8 @@ impl CallError {
 
     /// Returns whether OpenShift's security context constraints rejected a Pod, for example for its user ID.
     pub(crate) fn breaks_constraints(&self) -> bool {
-        self.status().is_some_and(|status| status.message.contains("any security context constraint"))
+        self.status()
+            .is_some_and(|status| status.message.contains("any security context constraint"))
     }
 
     /// Returns whether a container's requests or limits were rejected. A request above a LimitRange's default limit

@@ -72,7 +72,9 @@ async fn serve(
     }
     server.writes.lock().push(format!("{method} {}", uri.path()));
     if let Some(stores) = server.discarding.get() {
-        stores.members.learn(MemberEntry::of(Ok(serde_json::from_value(member(2, true)).unwrap())));
+        stores
+            .members
+            .learn(MemberEntry::of(Ok(serde_json::from_value(member(2, true)).unwrap())));
     }
     match uri.path().contains("/pods/") {
         true => failure(StatusCode::INTERNAL_SERVER_ERROR, "InternalError", "failed calling webhook"),
@@ -97,10 +99,16 @@ async fn operator(objects: BTreeMap<&'static str, Value>, pod: Identity) -> (Arc
     let client = Client::try_from(Config::new(address.parse().unwrap())).unwrap();
 
     let stores = Arc::new(Stores::default());
-    stores.clusters.learn(ClusterView::of(Ok(serde_json::from_value(cluster()).unwrap())));
-    stores.members.learn(MemberEntry::of(Ok(serde_json::from_value(member(1, false)).unwrap())));
+    stores
+        .clusters
+        .learn(ClusterView::of(Ok(serde_json::from_value(cluster()).unwrap())));
+    stores
+        .members
+        .learn(MemberEntry::of(Ok(serde_json::from_value(member(1, false)).unwrap())));
     let pod = Identity { namespace: "ns".into(), name: "demo-a".into(), uid: "p".into(), ..pod };
-    stores.pods.learn(PodView { identity: pod, owner: Some("m".into()), ..PodView::default() });
+    stores
+        .pods
+        .learn(PodView { identity: pod, owner: Some("m".into()), ..PodView::default() });
     assert!(server.client.set(client.clone()).is_ok());
     let writer = ApiWriter::new(client, stores);
     let shared = Shared {
@@ -163,7 +171,9 @@ async fn a_failing_pod_webhook_is_reported_and_does_not_stop_the_pass() {
     assert_eq!(platform.ensure_objects().await.unwrap(), [""; 0]);
     let member = platform.observe_cluster().await.unwrap().incarnations.remove(0);
     assert!(member.in_place.due.is_some());
-    quorate_engine::Platform::update_in_place(&platform, &member.name).await.unwrap_err();
+    quorate_engine::Platform::update_in_place(&platform, &member.name)
+        .await
+        .unwrap_err();
     // Other steps get their turn before the next attempt.
     let observed = platform.observe_cluster().await.unwrap();
     assert_eq!(observed.incarnations[0].in_place.due, None);
@@ -307,12 +317,16 @@ async fn a_restored_cluster_adopts_only_its_own_volumes_and_never_starts_empty()
             "annotations": { "quorate.dev/formed": "old/1a", "quorate.dev/origin": origin },
         });
         let stores = Arc::new(Stores::default());
-        stores.clusters.learn(ClusterView::of(Ok(serde_json::from_value(restored).unwrap())));
+        stores
+            .clusters
+            .learn(ClusterView::of(Ok(serde_json::from_value(restored).unwrap())));
         for (serial, uid) in pvcs.iter().enumerate() {
             let (name, cluster) = (format!("demo-{serial}"), Some("demo".into()));
             let identity =
                 Identity { namespace: "ns".into(), uid: name.clone(), name, cluster, ..Identity::default() };
-            stores.claims.learn(PvcView { identity, cluster_uid: Some((*uid).into()), ..PvcView::default() });
+            stores
+                .claims
+                .learn(PvcView { identity, cluster_uid: Some((*uid).into()), ..PvcView::default() });
         }
         let mut writer = shared.writer.clone();
         writer.stores = stores;

@@ -34,9 +34,11 @@ fn first_line(output: Option<impl Read + Send + 'static>, mut child: Child) -> i
         let read = output.map(|output| BufReader::new(output.take(MAX_LINE)).read_until(b'\n', &mut line));
         sender.send(read.transpose().map(|_| String::from_utf8_lossy(&line).trim().to_owned()))
     };
-    let line = thread::Builder::new()
-        .spawn(read)
-        .and_then(|_| receiver.recv_timeout(VERSION_TIMEOUT).unwrap_or(Err(io::ErrorKind::TimedOut.into())));
+    let line = thread::Builder::new().spawn(read).and_then(|_| {
+        receiver
+            .recv_timeout(VERSION_TIMEOUT)
+            .unwrap_or(Err(io::ErrorKind::TimedOut.into()))
+    });
     // The program has usually exited already.
     let _ = child.kill();
     let _ = child.wait();

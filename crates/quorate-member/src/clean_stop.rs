@@ -41,7 +41,9 @@ pub fn record(data: &Path) {
 /// Returns whether the member was stopped cleanly a moment ago, and its database is unchanged. A stop counts for only
 /// one start.
 pub fn take(data: &Path) -> bool {
-    let Ok(stop) = read_and_remove(data) else { return false };
+    let Ok(stop) = read_and_remove(data) else {
+        return false;
+    };
 
     let is_recent = stop.at.elapsed().is_ok_and(|age| age <= MAX_AGE);
     let is_unchanged = database_version(data).is_ok_and(|version| version == stop.database);

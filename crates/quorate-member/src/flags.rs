@@ -125,8 +125,11 @@ fn managed_flags(launch: &Launch<'_>) -> Vec<String> {
         ClusterState::New if *first_start => "new",
         ClusterState::New | ClusterState::Existing => "existing",
     };
-    let peers: Vec<_> =
-        admission.initial_cluster.iter().map(|peer| [&*peer.name, &*peer.url].join("=")).collect();
+    let peers: Vec<_> = admission
+        .initial_cluster
+        .iter()
+        .map(|peer| [&*peer.name, &*peer.url].join("="))
+        .collect();
     let mut flags = vec![
         flag("name", name),
         flag("data-dir", data_dir),
@@ -155,7 +158,9 @@ fn managed_flags(launch: &Launch<'_>) -> Vec<String> {
 /// Returns the TLS flags. With `is_mutual`, they require a client certificate from a trusted CA. No flag sets the
 /// minimum version, because Go servers default to TLS 1.2.
 fn certificates(prefix: &str, files: Option<&CertificateFiles>, is_mutual: bool) -> Vec<String> {
-    let Some(CertificateFiles { certificate, key, authorities }) = files else { return Vec::new() };
+    let Some(CertificateFiles { certificate, key, authorities }) = files else {
+        return Vec::new();
+    };
     let mut flags =
         vec![flag(&format!("{prefix}cert-file"), certificate), flag(&format!("{prefix}key-file"), key)];
     if is_mutual {
@@ -189,7 +194,10 @@ mod tests {
             max_request_bytes: Some(10 << 20),
             log_level: Some("warn".into()),
             initial_corruption_check: extra.contains(&UNCHECKED).then_some(false),
-            extra_args: extra.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect(),
+            extra_args: extra
+                .iter()
+                .map(|(name, value)| (name.to_string(), value.to_string()))
+                .collect(),
             ..EtcdOptions::default()
         };
         render(&Launch {
@@ -288,8 +296,10 @@ mod tests {
             ("3.7.3", &[UNCHECKED, other], Some("--feature-gates=CompactHashCheck=true")),
         ] {
             let flags = rendered(version, ClusterState::New, true, extra);
-            let found: Vec<_> =
-                flags.iter().filter(|flag| flag.contains("orrupt") || flag.contains("gates")).collect();
+            let found: Vec<_> = flags
+                .iter()
+                .filter(|flag| flag.contains("orrupt") || flag.contains("gates"))
+                .collect();
             assert_eq!(found, expected.iter().collect::<Vec<_>>(), "{version} {extra:?}");
         }
     }

@@ -80,7 +80,11 @@ impl Snapshots {
     pub(crate) fn expire(&self) {
         // The lock keeps a new snapshot from taking the place of an expired one meanwhile.
         let attempts = self.attempts.lock();
-        for path in Minor::ALL.into_iter().filter(|to| !attempts.contains_key(to)).map(|to| self.path(to)) {
+        for path in Minor::ALL
+            .into_iter()
+            .filter(|to| !attempts.contains_key(to))
+            .map(|to| self.path(to))
+        {
             let age = fs::metadata(&path).and_then(|meta| meta.modified()).map(|at| at.elapsed());
             if matches!(age, Ok(Ok(age)) if age > RETENTION) {
                 match fs::remove_file(&path) {

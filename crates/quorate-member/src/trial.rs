@@ -231,5 +231,7 @@ async fn execute(subject: Subject, working_dir: PathBuf, parent: Option<PathBuf>
 
 fn lacks_memory() -> bool {
     let free = |cgroup: Cgroup| Some(cgroup.memory_limit()?.saturating_sub(cgroup.unreclaimable_memory()?));
-    Cgroup::of(std::process::id()).and_then(free).is_some_and(|free| free < MEMORY_BYTES)
+    Cgroup::of(std::process::id())
+        .and_then(free)
+        .is_some_and(|free| free < MEMORY_BYTES)
 }

@@ -51,8 +51,10 @@ pub struct Precheck {
 impl Precheck {
     /// Returns the check for a member that runs the binary `etcd`, or `None` if its version needs none.
     pub fn of(version: EtcdVersion, options: &EtcdOptions, etcd: &Path, data: PathBuf) -> Option<Self> {
-        let ignores_keys =
-            options.extra_args.get("v2-deprecation").is_some_and(|stage| stage == "write-only-skip-check");
+        let ignores_keys = options
+            .extra_args
+            .get("v2-deprecation")
+            .is_some_and(|stage| stage == "write-only-skip-check");
         (version.minor() == Minor::V3_5).then(|| Self {
             etcdutl: etcd.with_file_name("etcdutl"),
             data,
@@ -64,8 +66,9 @@ impl Precheck {
     /// stops at the first member anyway.
     pub(crate) async fn obstacle(&self, scratch: &Path) -> Option<&'static str> {
         let found = check(&self.etcdutl, &self.data, scratch).await;
-        let found =
-            found.inspect_err(|error| tracing::warn!(%error, "skipped the check for v2 data")).ok()?;
+        let found = found
+            .inspect_err(|error| tracing::warn!(%error, "skipped the check for v2 data"))
+            .ok()?;
         (found.requests || (found.keys && !self.ignores_keys)).then_some(V2_DATA)
     }
 }

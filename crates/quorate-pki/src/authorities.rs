@@ -46,10 +46,15 @@ impl Authorities {
             }
         }
         let newest = entries.get(NEWEST).map(|text| text.trim());
-        found.trusted.sort_by_key(|(facts, _)| (newest == Some(&*facts.id.0), facts.since, facts.id.clone()));
+        found
+            .trusted
+            .sort_by_key(|(facts, _)| (newest == Some(&*facts.id.0), facts.since, facts.id.clone()));
         let id = |(facts, _): &(Certificate, String)| facts.id.0.clone();
         let appointed = entries.get(ISSUER).map(|text| text.trim().to_owned());
-        match appointed.or_else(|| found.trusted.first().map(id)).map(|id| found.load(entries, &id)) {
+        match appointed
+            .or_else(|| found.trusted.first().map(id))
+            .map(|id| found.load(entries, &id))
+        {
             Some(Ok(authority)) => found.issuer = Some(authority),
             Some(Err(error)) => problems.push(error),
             None => problems.push("no CA certificate found".to_owned()),
@@ -78,7 +83,9 @@ impl Authorities {
     /// Also trusts these PEM certificates, which are listed after the others.
     pub fn also_trusting<'p>(mut self, certificates: impl IntoIterator<Item = &'p String>) -> Self {
         for pem in certificates {
-            let new = Certificate::read(pem).ok().filter(|facts| self.certificate(&facts.id).is_none());
+            let new = Certificate::read(pem)
+                .ok()
+                .filter(|facts| self.certificate(&facts.id).is_none());
             self.trusted.extend(new.map(|facts| (facts, pem.clone())));
         }
         self
@@ -140,7 +147,10 @@ impl Authorities {
 
     /// Returns the PEM certificate of the trusted CA with the given ID.
     pub fn certificate(&self, id: &AuthorityId) -> Option<&str> {
-        self.trusted.iter().find(|(facts, _)| facts.id == *id).map(|(_, pem)| pem.as_str())
+        self.trusted
+            .iter()
+            .find(|(facts, _)| facts.id == *id)
+            .map(|(_, pem)| pem.as_str())
     }
 
     /// Returns the certificates of all trusted CAs as one PEM bundle.
@@ -151,7 +161,11 @@ impl Authorities {
     /// Returns the observed state for the planner. The caller adds the certificates that members use.
     pub fn observed(&self) -> Certificates {
         Certificates {
-            authorities: self.trusted.iter().map(|(facts, _)| certificates::Authority::from(facts)).collect(),
+            authorities: self
+                .trusted
+                .iter()
+                .map(|(facts, _)| certificates::Authority::from(facts))
+                .collect(),
             issuer: self.issuer.as_ref().map(|issuer| issuer.id().clone()),
             leaves: Vec::new(),
             problem: self.problem.clone(),

@@ -104,8 +104,11 @@ impl Authority {
         let pair = Signer::of(&self.key).ok_or(PkiError::NoKey)?;
         let left = Duration::try_from(self.facts.until.duration_since(now)).unwrap_or_default();
         let mut params = params(&request.common_name, now, lifetime.min(left));
-        params.subject_alt_names =
-            request.names.iter().map(|name| subject_alt_name(name)).collect::<Result<_, _>>()?;
+        params.subject_alt_names = request
+            .names
+            .iter()
+            .map(|name| subject_alt_name(name))
+            .collect::<Result<_, _>>()?;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = match request.names.is_empty() {
             true => vec![ExtendedKeyUsagePurpose::ClientAuth],
@@ -127,7 +130,9 @@ fn params(common_name: &str, now: Timestamp, lifetime: Duration) -> CertificateP
     params.distinguished_name = DistinguishedName::new();
     match common_name {
         // A subject must not be empty.
-        "" => params.distinguished_name.push(DnType::OrganizationName, "Quorate password login"),
+        "" => params
+            .distinguished_name
+            .push(DnType::OrganizationName, "Quorate password login"),
         name => params.distinguished_name.push(DnType::CommonName, name),
     }
     params

@@ -106,7 +106,10 @@ fn entry<'a>(entries: &'a BTreeMap<String, String>, name: &str) -> Result<&'a st
 /// Splits a bundle into certificates, each parsed and as PEM.
 fn blocks(pem: &str) -> Result<Vec<(Certificate, String)>, PkiError> {
     read::bundle(pem)?;
-    read::blocks(pem).into_iter().map(|block| Ok((Certificate::read(&block)?, block))).collect()
+    read::blocks(pem)
+        .into_iter()
+        .map(|block| Ok((Certificate::read(&block)?, block)))
+        .collect()
 }
 
 /// Loads `tls.crt` and `tls.key` as a signing CA.
@@ -166,7 +169,9 @@ mod tests {
 
     fn leaf(authority: &Authority) -> Issued {
         let names = ["*.demo-peers.ns.svc.cluster.local", "127.0.0.1"].map(str::to_owned).to_vec();
-        authority.issue(&Request { common_name: "demo".into(), names }, now(), YEAR).unwrap()
+        authority
+            .issue(&Request { common_name: "demo".into(), names }, now(), YEAR)
+            .unwrap()
     }
 
     fn entries(ca: &str, certificate: &str, key: &SecretKey) -> BTreeMap<String, String> {
@@ -188,7 +193,9 @@ mod tests {
         assert_eq!(external.leaf.as_ref().unwrap().0.issuer, *new.id());
         let names = ["demo-a.demo-peers.ns.svc.cluster.local", "127.0.0.1"].map(str::to_owned);
         assert_eq!(external.lacks(&names, true, true), None);
-        let message = external.lacks(&["demo-peers.ns.svc.cluster.local".to_owned()], true, true).unwrap();
+        let message = external
+            .lacks(&["demo-peers.ns.svc.cluster.local".to_owned()], true, true)
+            .unwrap();
         assert!(message.contains("is not valid for demo-peers.ns.svc.cluster.local:"), "{message}");
     }
 

@@ -26,7 +26,9 @@ pub(super) fn sign(
     let [body, algorithm, _]: [Vec<u8>; 3] =
         fields(draft.der())?.try_into().map_err(|_| Error::CouldNotParseCertificate)?;
     let mut body = fields(&body)?;
-    body.get_mut(ISSUER_FIELD).ok_or(Error::CouldNotParseCertificate)?.clone_from(&authority.subject);
+    body.get_mut(ISSUER_FIELD)
+        .ok_or(Error::CouldNotParseCertificate)?
+        .clone_from(&authority.subject);
     let body = sequence(&body);
     let signature = signer.sign(&body)?;
     let signature = yasna::construct_der(|writer| writer.write_bitvec_bytes(&signature, signature.len() * 8));

@@ -48,7 +48,11 @@ impl Password {
 
     /// Derives the password of `user` from this admin password.
     pub fn of_user(&self, user: &str) -> Self {
-        if user == ADMIN { self.clone() } else { Self(self.derived(user, 16)) }
+        if user == ADMIN {
+            self.clone()
+        } else {
+            Self(self.derived(user, 16))
+        }
     }
 
     /// Returns a short identifier that does not reveal the password. It cannot collide with a derived

@@ -54,7 +54,10 @@ impl Certificate {
     /// # Errors
     /// Returns an error if the bundle has no certificate or a malformed one.
     pub fn read(pem: &str) -> Result<Self, PkiError> {
-        bundle(pem)?.into_iter().next().ok_or_else(|| PkiError::NoCertificate("the input is empty".into()))
+        bundle(pem)?
+            .into_iter()
+            .next()
+            .ok_or_else(|| PkiError::NoCertificate("the input is empty".into()))
     }
 
     /// Returns whether `authority` issued this certificate, by comparing names and key identifiers.
@@ -71,8 +74,9 @@ impl Certificate {
 
     /// A signature whose algorithm is not supported does not count as wrong.
     fn has_wrong_signature(&self, public_key: &[u8]) -> bool {
-        let parsed =
-            X509Certificate::from_der(&self.der).ok().zip(SubjectPublicKeyInfo::from_der(public_key).ok());
+        let parsed = X509Certificate::from_der(&self.der)
+            .ok()
+            .zip(SubjectPublicKeyInfo::from_der(public_key).ok());
         parsed.is_some_and(|((_, certificate), (_, key))| {
             certificate.verify_signature(Some(&key)) == Err(X509Error::SignatureVerificationError)
         })
@@ -83,7 +87,8 @@ impl Certificate {
     pub fn fits(&self, key: &SecretKey) -> bool {
         let key = PrivateKeyDer::from_pem_slice(key.reveal().as_bytes()).ok();
         let key = key.and_then(|key| any_supported_type(&key).ok());
-        key.and_then(|key| Some(key.public_key()?.as_ref() == self.public_key)).unwrap_or(false)
+        key.and_then(|key| Some(key.public_key()?.as_ref() == self.public_key))
+            .unwrap_or(false)
     }
 }
 
@@ -102,14 +107,20 @@ pub fn bundle(pem: &str) -> Result<Vec<Certificate>, PkiError> {
         let parsed = block.parse_x509().map_err(|error| broken(&error))?;
         found.push(facts(&parsed, &block.contents)?);
     }
-    if found.is_empty() { Err(broken(&"the input has no BEGIN CERTIFICATE line")) } else { Ok(found) }
+    if found.is_empty() {
+        Err(broken(&"the input has no BEGIN CERTIFICATE line"))
+    } else {
+        Ok(found)
+    }
 }
 
 /// Splits a PEM bundle into one PEM string per certificate.
 pub fn blocks(pem: &str) -> Vec<String> {
     const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
     const END: &str = "-----END CERTIFICATE-----";
-    let parts = pem.split_inclusive(END).filter_map(|part| part.find(BEGIN).and_then(|at| part.get(at..)));
+    let parts = pem
+        .split_inclusive(END)
+        .filter_map(|part| part.find(BEGIN).and_then(|at| part.get(at..)));
     parts.map(|part| format!("{}\n", part.trim())).collect()
 }
 
@@ -188,8 +199,9 @@ mod tests {
             samples::{YEAR, now},
         };
         let [one, other] = [(); 2].map(|()| Authority::generate("ours", now(), YEAR).unwrap());
-        let issued =
-            one.issue(&Request { common_name: "app".into(), names: Vec::new() }, now(), YEAR).unwrap();
+        let issued = one
+            .issue(&Request { common_name: "app".into(), names: Vec::new() }, now(), YEAR)
+            .unwrap();
         let leaf = Certificate { issuer_key_id: None, ..Certificate::read(&issued.certificate).unwrap() };
         assert!(leaf.is_signed_by(one.facts()) && !leaf.is_signed_by(other.facts()));
     }

@@ -26,13 +26,16 @@ pub fn unseal(shared: &str, purpose: &str, sealed: &str) -> Option<String> {
     let byte = |digits| u8::from_str_radix(str::from_utf8(digits).ok()?, 16).ok();
     let mut bytes: Vec<_> = sealed.as_bytes().chunks(2).map(byte).collect::<Option<_>>()?;
     let (nonce, rest) = bytes.split_first_chunk_mut::<NONCE_LEN>()?;
-    let text =
-        key(shared, purpose)?.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::empty(), rest).ok()?;
+    let text = key(shared, purpose)?
+        .open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::empty(), rest)
+        .ok()?;
     String::from_utf8(text.to_vec()).ok()
 }
 
 fn key(shared: &str, purpose: &str) -> Option<LessSafeKey> {
-    UnboundKey::new(&CHACHA20_POLY1305, derive(shared, &["key", purpose]).as_ref()).ok().map(LessSafeKey::new)
+    UnboundKey::new(&CHACHA20_POLY1305, derive(shared, &["key", purpose]).as_ref())
+        .ok()
+        .map(LessSafeKey::new)
 }
 
 /// The input starts with a colon, so that it differs from the user names from which passwords are derived.

@@ -14,7 +14,9 @@ pub fn stored_certificate(
     pair: Option<(&str, &SecretKey)>,
     authorities: &[Certificate],
 ) -> StoredCertificate {
-    let Some((certificate, key)) = pair else { return StoredCertificate::Missing };
+    let Some((certificate, key)) = pair else {
+        return StoredCertificate::Missing;
+    };
     let facts = match Certificate::read(certificate) {
         Ok(facts) => facts,
         Err(error) => return StoredCertificate::Unreadable { why: error.to_string() },
@@ -57,7 +59,12 @@ pub fn first_expiring_ca(pem: &str, authorities: &[Certificate]) -> Option<Certi
     let roots = authorities.chunks(1).filter_map(|ca| issuer(pem, leaf, ca));
     let root = roots.max_by_key(|ca| ca.until)?;
     let is_needed = |ca: &&Certificate| ca.subject != root.subject && !leaf.is_signed_by(root);
-    intermediates.iter().filter(is_needed).chain([root]).min_by_key(|ca| ca.until).cloned()
+    intermediates
+        .iter()
+        .filter(is_needed)
+        .chain([root])
+        .min_by_key(|ca| ca.until)
+        .cloned()
 }
 
 /// Returns the CA in `authorities` that signed `leaf`, directly or through the intermediates in `pem`.

@@ -69,9 +69,14 @@ impl Authorities {
         lifetime: Duration,
     ) -> Result<BTreeMap<String, String>, PkiError> {
         let data = |file: &str| data.get(user.name_of(file)).map(String::as_str);
-        let mut files: BTreeMap<_, _> =
-            USER_FILES.into_iter().filter_map(|file| Some((file, data(file)?.to_owned()))).collect();
-        let hosts = user.endpoints.split(',').map(|url| url.split_once("://").map_or(url, |(_, host)| host));
+        let mut files: BTreeMap<_, _> = USER_FILES
+            .into_iter()
+            .filter_map(|file| Some((file, data(file)?.to_owned())))
+            .collect();
+        let hosts = user
+            .endpoints
+            .split(',')
+            .map(|url| url.split_once("://").map_or(url, |(_, host)| host));
         files.insert("hosts", Vec::from_iter(hosts).join(","));
         files.insert("endpoints", user.endpoints.to_owned());
         files.insert("username", user.name.to_owned());
@@ -83,8 +88,11 @@ impl Authorities {
             None if held_name.as_deref() == Some("") => _ = files.remove("password"),
             None => {}
         }
-        files
-            .extend(Some(self.bundle()).filter(|bundle| !bundle.is_empty()).map(|bundle| ("ca.crt", bundle)));
+        files.extend(
+            Some(self.bundle())
+                .filter(|bundle| !bundle.is_empty())
+                .map(|bundle| ("ca.crt", bundle)),
+        );
         if let Some(issuer) = self.issuer() {
             let stored = stored_certificate(Some((certificate, &SecretKey::new(key))), &self.candidates());
             let request =
@@ -98,7 +106,10 @@ impl Authorities {
         } else if user.password.is_none() {
             return Err(PkiError::Unmade("the key of the client CA is not available".into()));
         }
-        Ok(files.into_iter().map(|(file, text)| (user.name_of(file).to_owned(), text)).collect())
+        Ok(files
+            .into_iter()
+            .map(|(file, text)| (user.name_of(file).to_owned(), text))
+            .collect())
     }
 
     /// Returns a fingerprint of the trusted CAs and the signing CA. When it changes, user files need an

@@ -61,10 +61,12 @@ pub enum Rejection {
 /// # Errors
 /// Returns an error only if etcd would reject the certificate for one of `usages`.
 pub fn verify(chain: &str, trusted: &str, usages: &[Usage], now: Timestamp) -> Result<(), Rejection> {
-    usages.iter().try_for_each(|usage| match verify_strictly(chain, trusted, &[*usage], now) {
-        Err(Rejection::Unsupported(_)) => Ok(()),
-        verdict => verdict,
-    })
+    usages
+        .iter()
+        .try_for_each(|usage| match verify_strictly(chain, trusted, &[*usage], now) {
+            Err(Rejection::Unsupported(_)) => Ok(()),
+            verdict => verdict,
+        })
 }
 
 /// Like [`verify`], for a certificate that Quorate's own clients and servers must accept too.
@@ -99,10 +101,16 @@ pub fn verify_strictly(
 /// not permit invalidates a whole certificate.
 pub fn may_certify(authority: &Certificate, name: &str) -> bool {
     let matches = |subtrees: &Option<Vec<GeneralSubtree<'_>>>| -> Vec<bool> {
-        subtrees.iter().flatten().filter_map(|subtree| is_within(name, &subtree.base)).collect()
+        subtrees
+            .iter()
+            .flatten()
+            .filter_map(|subtree| is_within(name, &subtree.base))
+            .collect()
     };
     !has_extension(authority, |extension| {
-        let ParsedExtension::NameConstraints(constraints) = extension else { return false };
+        let ParsedExtension::NameConstraints(constraints) = extension else {
+            return false;
+        };
         let permitted = matches(&constraints.permitted_subtrees);
         matches(&constraints.excluded_subtrees).contains(&true)
             || !(permitted.is_empty() || permitted.contains(&true))
@@ -157,9 +165,12 @@ fn verify_against(
     if has_extension(authority, forbids_signing) {
         return Err(Rejection::KeyUsage(authority.common_name.clone(), "keyCertSign"));
     }
-    let Err(error) = outcome else { return Ok(()) };
-    let has_other_names =
-        chain().chain([authority]).any(|certificate| has_extension(certificate, has_unsupported_names));
+    let Err(error) = outcome else {
+        return Ok(());
+    };
+    let has_other_names = chain()
+        .chain([authority])
+        .any(|certificate| has_extension(certificate, has_unsupported_names));
     match error {
         Error::UnknownIssuer | Error::InvalidSignatureForPublicKey => return Err(Rejection::Untrusted),
         Error::EndEntityUsedAsCa | Error::PathLenConstraintViolated => {
@@ -169,7 +180,9 @@ fn verify_against(
             return Err(Rejection::NameConstraints(leaf.names.clone()));
         }
         Error::CertExpired { .. } | Error::CertNotValidYet { .. } | Error::RequiredEkuNotFoundContext(_) => {
-            intermediates.iter().try_for_each(|intermediate| allows(intermediate, usage, now))?;
+            intermediates
+                .iter()
+                .try_for_each(|intermediate| allows(intermediate, usage, now))?;
         }
         _ => {}
     }

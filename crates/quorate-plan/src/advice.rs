@@ -28,7 +28,9 @@ enum Remedy<'a> {
 /// Adds the remedy to the reason of a wait. Whatever a rule is waiting for, a silent machine or a member that stays
 /// out of service holds it up.
 pub fn add(world: &World, view: Option<&View<'_>>, decision: &mut Decision) {
-    let Decision::Wait { on, reason, .. } = decision else { return };
+    let Decision::Wait { on, reason, .. } = decision else {
+        return;
+    };
     let advice = match remedy(world, view) {
         Some(Remedy::Machine(message)) => Some(message.to_owned()),
         Some(Remedy::Replace(_)) if *on == WaitingOn::Backoff => None,
@@ -67,10 +69,18 @@ fn remedy<'a>(world: &'a World, view: Option<&View<'a>>) -> Option<Remedy<'a>> {
     }
     let member = overdue(view.filter(|view| replacement_helps(view))?)?;
     // The member may hold one of the last copies that can be read again.
-    if world.incarnations.iter().any(|other| other.name != member.name && other.data.is_unreadable()) {
+    if world
+        .incarnations
+        .iter()
+        .any(|other| other.name != member.name && other.data.is_unreadable())
+    {
         return None;
     }
-    Some(if member.replace_requested { Remedy::Fix(member) } else { Remedy::Replace(member) })
+    Some(if member.replace_requested {
+        Remedy::Fix(member)
+    } else {
+        Remedy::Replace(member)
+    })
 }
 
 /// Returns whether a stopped member's PVC returns I/O errors. A file system does so until it is unmounted, even if the disk

@@ -84,18 +84,25 @@ pub const ADVISORIES: &[Advisory] = &[
 impl Advisory {
     /// Returns the release to upgrade to, or `None` if `version` is not affected.
     pub fn fix_for(&self, version: EtcdVersion) -> Option<EtcdVersion> {
-        self.fixed.iter().copied().find(|fixed| fixed.minor() == version.minor() && version < *fixed)
+        self.fixed
+            .iter()
+            .copied()
+            .find(|fixed| fixed.minor() == version.minor() && version < *fixed)
     }
 }
 
 /// Returns the advisories that affect `version`, each with the release that fixes it.
 fn affecting(version: EtcdVersion) -> impl Iterator<Item = (&'static Advisory, EtcdVersion)> {
-    ADVISORIES.iter().filter_map(move |advisory| Some((advisory, advisory.fix_for(version)?)))
+    ADVISORIES
+        .iter()
+        .filter_map(move |advisory| Some((advisory, advisory.fix_for(version)?)))
 }
 
 /// Returns the advisory that opens `version` to clients without a login, and the release that fixes it.
 pub(crate) fn anonymous_access(version: EtcdVersion) -> Option<(&'static Advisory, EtcdVersion)> {
-    affecting(version).filter(|(advisory, _)| advisory.threat == Threat::AnonymousAccess).last()
+    affecting(version)
+        .filter(|(advisory, _)| advisory.threat == Threat::AnonymousAccess)
+        .last()
 }
 
 /// Parses the version that a member reports. A custom build counts as the release that it is named after.
@@ -110,7 +117,10 @@ pub fn warning(versions: impl IntoIterator<Item = EtcdVersion>, has_auth: bool) 
         matches!(advisory.threat, Threat::AnonymousAccess | Threat::ExcessAccess)
     };
     let relevant = |version| affecting(version).filter(|found| has_auth || !is_bypass(found));
-    let version = versions.into_iter().filter(|version| relevant(*version).next().is_some()).min()?;
+    let version = versions
+        .into_iter()
+        .filter(|version| relevant(*version).next().is_some())
+        .min()?;
     let found = Vec::from_iter(relevant(version));
     let problem = match found.iter().any(is_bypass) {
         true => format!("authentication in etcd {version} can be bypassed"),

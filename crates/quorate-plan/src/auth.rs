@@ -192,7 +192,9 @@ impl AuthStore {
     /// Returns the times at which access was revoked, each with the role that records it. A record is kept
     /// until all members have restarted.
     pub(super) fn revocations(&self) -> impl Iterator<Item = (Timestamp, &String)> {
-        self.roles.keys().filter_map(|role| Some((role.strip_prefix(REVOKED)?.parse().ok()?, role)))
+        self.roles
+            .keys()
+            .filter_map(|role| Some((role.strip_prefix(REVOKED)?.parse().ok()?, role)))
     }
 
     /// Returns whether a user needs a password and is not known to have the current one.
@@ -213,7 +215,10 @@ impl AuthStore {
                 granted.push(permission);
             }
             AuthChange::RoleRevoke(role, permission) => {
-                self.roles.entry(role).or_default().retain(|existing| !existing.has_range_of(&permission));
+                self.roles
+                    .entry(role)
+                    .or_default()
+                    .retain(|existing| !existing.has_range_of(&permission));
             }
             AuthChange::RoleDelete(role) => {
                 self.roles.remove(&role);

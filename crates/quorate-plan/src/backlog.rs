@@ -57,10 +57,14 @@ impl Backlog {
     /// Takes account of a backup that the recorder may not have seen yet. The remaining size is an estimate.
     #[must_use]
     pub fn after(self, backup: Option<Base>) -> Self {
-        let Some(base) = backup.filter(|base| base.revision > self.base.revision) else { return self };
+        let Some(base) = backup.filter(|base| base.revision > self.base.revision) else {
+            return self;
+        };
         let rest = Self { base, ..self };
         Self {
-            bytes: self.bytes.map(|bytes| (bytes / self.revisions().max(1)).saturating_mul(rest.revisions())),
+            bytes: self
+                .bytes
+                .map(|bytes| (bytes / self.revisions().max(1)).saturating_mul(rest.revisions())),
             ..rest
         }
     }
@@ -149,7 +153,9 @@ mod tests {
     fn the_interval_counts_from_the_last_attempt_and_grows_with_failures() {
         let due = |ended: Option<i64>, failures| {
             let attempts = Attempts { ended: ended.map(at), failures };
-            (0..).find(|second| DEFAULT.is_due(&backlog(REVISIONS, 0, 0), attempts, at(*second))).unwrap()
+            (0..)
+                .find(|second| DEFAULT.is_due(&backlog(REVISIONS, 0, 0), attempts, at(*second)))
+                .unwrap()
         };
         assert_eq!(
             [due(None, 0), due(Some(50), 0), due(Some(50), 1), due(Some(50), 99)],

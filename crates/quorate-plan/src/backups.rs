@@ -81,12 +81,16 @@ impl Backups {
     pub fn checked(self, cluster_id: Option<ClusterId>, check: Option<&StoreCheck>) -> Self {
         let current = |backup: &VerifiedBackup| cluster_id.is_none_or(|id| backup.is_of(id));
         let known = self.newest.filter(current);
-        let Some(check) = check else { return Self { newest: known, ..self } };
+        let Some(check) = check else {
+            return Self { newest: known, ..self };
+        };
         let found = check.newest.clone().filter(current);
         let restorable = found.as_ref().and_then(|backup| backup.restorable.clone());
         // A backup that finished after the check began supersedes the check's complaint.
         // It does not settle a choice among several histories.
-        let outdated = known.as_ref().is_some_and(|backup| Some(&backup.place) != check.expected.as_ref())
+        let outdated = known
+            .as_ref()
+            .is_some_and(|backup| Some(&backup.place) != check.expected.as_ref())
             && restorable.as_ref().is_none_or(|range| range.other_timelines.is_empty());
         let newest = newest(known.into_iter().chain(found));
         Self {
@@ -107,7 +111,10 @@ pub fn newest(backups: impl IntoIterator<Item = VerifiedBackup>) -> Option<Verif
         (cluster_id.to_owned(), number.parse::<u64>().ok(), backup.revision)
     };
     let (cluster_id, ..) = position(backups.last()?);
-    backups.into_iter().filter(|backup| position(backup).0 == cluster_id).max_by_key(position)
+    backups
+        .into_iter()
+        .filter(|backup| position(backup).0 == cluster_id)
+        .max_by_key(position)
 }
 
 impl VerifiedBackup {

@@ -65,7 +65,10 @@ pub fn due(world: &World, now: Timestamp) -> Option<Comparison> {
     members.sort_by_key(|(_, report)| report.leader == Some(report.id));
     Some(Comparison {
         revision: members.iter().map(|(_, report)| report.revision).min()?,
-        members: members.into_iter().map(|(member, report)| (member.name.clone(), report.id)).collect(),
+        members: members
+            .into_iter()
+            .map(|(member, report)| (member.name.clone(), report.id))
+            .collect(),
         voters: voters.len(),
     })
 }
@@ -89,7 +92,9 @@ fn takes_down_healthy_voter(view: &View<'_>, step: &Step) -> bool {
 
 /// Returns whether a member is about to be taken down, or is on its way back.
 fn is_in_planned_stop(view: &View<'_>, member: &Incarnation) -> bool {
-    let Some(drained) = member.draining_since() else { return false };
+    let Some(drained) = member.draining_since() else {
+        return false;
+    };
     if waited(drained, view.now) >= MAX_POSTPONEMENT {
         return false;
     }
@@ -132,7 +137,9 @@ fn have_voters_changed(view: &View<'_>, last: &Divergence, voters: &BTreeSet<Mem
 }
 
 fn has_just_returned(view: &View<'_>, member: &Incarnation) -> bool {
-    let Some(returned) = member.returned else { return false };
+    let Some(returned) = member.returned else {
+        return false;
+    };
     if member.closed.is_none() {
         return waited(returned, view.now) < ROLLING_UPDATE_PAUSE;
     }
@@ -147,10 +154,13 @@ fn is_old(view: &View<'_>, last: &Divergence) -> bool {
 
 /// Returns the time of the last comparison, if all current voters took part in it and their hashes matched.
 pub fn last_match(world: &World) -> Option<Timestamp> {
-    let Membership::Known(list) = &world.membership else { return None };
+    let Membership::Known(list) = &world.membership else {
+        return None;
+    };
     let last = world.divergence.as_ref().filter(|last| last.outcome == Outcome::Agree)?;
-    let all =
-        View::new(world, list, last.at).managed_voters().all(|entry| last.voters.contains(&entry.listed.id));
+    let all = View::new(world, list, last.at)
+        .managed_voters()
+        .all(|entry| last.voters.contains(&entry.listed.id));
     all.then_some(last.at)
 }
 

@@ -30,7 +30,11 @@ pub(crate) fn is_fragmented(world: &World, member: &Incarnation, report: &Report
     world.desired.maintenance.defragment
         && report.db_size >= MIN_FILE_SIZE
         && free(report) >= MIN_FREE_PERCENT
-        && world.findings.defragmented.get(&member.name).is_none_or(|(at, _)| waited(*at, now) >= PAUSE)
+        && world
+            .findings
+            .defragmented
+            .get(&member.name)
+            .is_none_or(|(at, _)| waited(*at, now) >= PAUSE)
 }
 
 /// Returns whether defragmenting a member may help to clear the NOSPACE alarm.
@@ -51,7 +55,9 @@ pub(crate) fn may_reclaim_space(
 
 /// Returns the percentage of the database file that is not in use.
 pub(crate) fn free(report: &Report) -> i64 {
-    ((report.db_size - report.db_size_in_use) * 100).checked_div(report.db_size).unwrap_or_default()
+    ((report.db_size - report.db_size_in_use) * 100)
+        .checked_div(report.db_size)
+        .unwrap_or_default()
 }
 
 /// Returns whether the database file has reached 90% of the member's quota.

@@ -112,8 +112,10 @@ pub fn describe(hashes: &[(MemberName, u32)]) -> String {
     }
     let mut groups: Vec<_> = groups.into_iter().collect();
     groups.sort_by_key(|(_, names)| names.len());
-    let parts: Vec<_> =
-        groups.iter().map(|(hash, names)| format!("{} ({hash:08x})", names.join(", "))).collect();
+    let parts: Vec<_> = groups
+        .iter()
+        .map(|(hash, names)| format!("{} ({hash:08x})", names.join(", ")))
+        .collect();
     format!("the members have different data at the same revision: {}", parts.join(" vs. "))
 }
 

@@ -59,7 +59,9 @@ pub(crate) fn damage_in_files(is_truncated: bool, integrity: Option<Integrity>) 
 /// Describes the one loss that the files cannot show. A log that has lost its end is a valid, shorter log. Only the leader
 /// knows that the member had acknowledged more, and raft panics when the leader refers to those entries.
 fn of_lost_entries(log: &str) -> Option<String> {
-    let line = log.lines().rfind(|line| is_fatal(line) && line.contains("is out of range [lastIndex("))?;
+    let line = log
+        .lines()
+        .rfind(|line| is_fatal(line) && line.contains("is out of range [lastIndex("))?;
     Some(format!("its raft log lost entries that it had acknowledged ({})", shorten(line)))
 }
 
@@ -94,7 +96,11 @@ pub(crate) fn of_v2_data(log: &str) -> bool {
 /// Returns the log line that best explains an exit: the last panic, fatal error or usage error, or else the
 /// last line. If etcd 3.6 rejected v2 data, returns the cause and the remedy instead.
 pub fn exit_cause(log: &str) -> Option<&str> {
-    if of_v2_data(log) { Some(V2_DATA) } else { last_relevant_line(log) }
+    if of_v2_data(log) {
+        Some(V2_DATA)
+    } else {
+        last_relevant_line(log)
+    }
 }
 
 /// Returns whether a line of etcd's output states why etcd ends. A stack trace of any length may follow.
@@ -137,7 +143,9 @@ fn last_relevant_line(log: &str) -> Option<&str> {
 
 /// Returns up to two log lines before the [`exit_cause`], as context.
 pub fn lines_before(log: &str) -> Vec<&str> {
-    let Some(cause) = last_relevant_line(log) else { return Vec::new() };
+    let Some(cause) = last_relevant_line(log) else {
+        return Vec::new();
+    };
     let lines: Vec<_> = log.lines().filter(|line| !line.trim().is_empty()).collect();
     let index = lines.iter().rposition(|line| *line == cause).unwrap_or_default();
     lines.into_iter().take(index).skip(index.saturating_sub(2)).collect()

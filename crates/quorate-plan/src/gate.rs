@@ -26,7 +26,10 @@ pub fn may_take_down(world: &World, members: &[MemberName], now: Timestamp) -> R
     // A drained voter is about to be taken down by the reconciler.
     let doubt = |entry: &ListedMember<'_>| {
         let member = entry.incarnation?;
-        let cause = member.data.risk().or_else(|| member.draining.map(|_| "it is being drained".into()))?;
+        let cause = member
+            .data
+            .risk()
+            .or_else(|| member.draining.map(|_| "it is being drained".into()))?;
         (!leaves(entry)).then(|| format!("; {} may go down too: {cause}", member.name))
     };
     view.may_lose_all(|entry| leaves(entry) || doubt(entry).is_some())

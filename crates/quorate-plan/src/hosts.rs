@@ -24,11 +24,13 @@ pub struct Host {
 /// Returns a message if no spare host is available.
 pub fn choose(hosts: &[Host]) -> Result<&Host, String> {
     let spares = || hosts.iter().filter(|host| !host.occupied && !host.leaving);
-    let chosen =
-        spares().filter(|host| host.trouble.is_none()).min_by_key(|host| members_in(hosts, &host.zone));
+    let chosen = spares()
+        .filter(|host| host.trouble.is_none())
+        .min_by_key(|host| members_in(hosts, &host.zone));
     chosen.ok_or_else(|| {
-        let problems: String =
-            spares().filter_map(|host| Some(format!(" ({})", host.trouble.as_ref()?))).collect();
+        let problems: String = spares()
+            .filter_map(|host| Some(format!(" ({})", host.trouble.as_ref()?)))
+            .collect();
         format!("no spare host is available{problems}; add a host with `quorate host add NAME=ADDRESS`")
     })
 }

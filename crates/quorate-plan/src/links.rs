@@ -32,7 +32,9 @@ const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Returns the members whose [`crate::Incarnation::active_peers`] the next decision needs.
 pub fn due(world: &World, now: Timestamp) -> Vec<MemberName> {
-    let Some(view) = view_of(world, now) else { return Vec::new() };
+    let Some(view) = view_of(world, now) else {
+        return Vec::new();
+    };
     let matters = |entry: &ListedMember<'_>| {
         (entry.is_drained() && is_leader(&view, entry))
             || (entry.serving(world) && is_returning(&view, entry))
@@ -40,16 +42,24 @@ pub fn due(world: &World, now: Timestamp) -> Vec<MemberName> {
     if !view.voters.iter().any(matters) {
         return Vec::new();
     }
-    followers(&view).filter_map(|entry| Some(entry.incarnation?.name.clone())).collect()
+    followers(&view)
+        .filter_map(|entry| Some(entry.incarnation?.name.clone()))
+        .collect()
 }
 
 /// Returns the voters that do not enter service yet.
 pub fn withheld(world: &World, now: Timestamp) -> Vec<MemberName> {
-    let Some(view) = view_of(world, now) else { return Vec::new() };
+    let Some(view) = view_of(world, now) else {
+        return Vec::new();
+    };
     let waits = |entry: &&ListedMember<'_>| {
         is_returning(&view, entry) && (!entry.serving(world) || missing(&view, entry).is_some())
     };
-    view.voters.iter().filter(waits).filter_map(|entry| Some(entry.incarnation?.name.clone())).collect()
+    view.voters
+        .iter()
+        .filter(waits)
+        .filter_map(|entry| Some(entry.incarnation?.name.clone()))
+        .collect()
 }
 
 /// The name of the rule that [reconnects](reconnection) a follower.
@@ -80,7 +90,11 @@ pub(crate) fn reconnect(view: &View<'_>, decision: &Decision) -> Option<Decision
 
 /// Returns why a voter that is serving does not enter service yet.
 pub(crate) fn hold(view: &View<'_>, entry: &ListedMember<'_>) -> Option<String> {
-    if entry.serving(view.world) && is_returning(view, entry) { missing(view, entry) } else { None }
+    if entry.serving(view.world) && is_returning(view, entry) {
+        missing(view, entry)
+    } else {
+        None
+    }
 }
 
 /// Waits while a voter does not enter service. No watch reports a new connection.
@@ -143,7 +157,9 @@ fn is_new(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
 
 /// Returns how long a member's process has been running.
 fn age(view: &View<'_>, entry: &ListedMember<'_>) -> Option<Duration> {
-    let Process::Running { since } = entry.incarnation?.process else { return None };
+    let Process::Running { since } = entry.incarnation?.process else {
+        return None;
+    };
     Some(waited(since, view.now))
 }
 
@@ -152,12 +168,19 @@ fn is_leader(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
 }
 
 fn followers<'v, 'a>(view: &'v View<'a>) -> impl Iterator<Item = &'v ListedMember<'a>> {
-    view.voters.iter().filter(|entry| entry.serving(view.world) && !is_leader(view, entry))
+    view.voters
+        .iter()
+        .filter(|entry| entry.serving(view.world) && !is_leader(view, entry))
 }
 
 /// Returns whether a voter is about to enter service while both its address and that of another voter may be new.
 fn is_returning(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
-    entry.incarnation.is_some_and(|member| member.awaits_service && member.draining.is_none())
+    entry
+        .incarnation
+        .is_some_and(|member| member.awaits_service && member.draining.is_none())
         && is_new(view, entry)
-        && view.voters.iter().any(|other| other.listed.id != entry.listed.id && is_new(view, other))
+        && view
+            .voters
+            .iter()
+            .any(|other| other.listed.id != entry.listed.id && is_new(view, other))
 }

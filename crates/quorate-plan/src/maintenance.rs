@@ -130,7 +130,9 @@ impl Findings {
         // The minimum of each half approximates the size that remains after compaction.
         let least = |half: &[Sample]| half.iter().map(|sample| sample.in_use).min();
         let grown = least(late)? - least(early)?;
-        let daily = grown.saturating_mul(DAY).checked_div(middle.at.duration_since(first.at).as_secs())?;
+        let daily = grown
+            .saturating_mul(DAY)
+            .checked_div(middle.at.duration_since(first.at).as_secs())?;
         let left = (limit - last.in_use).max(0).saturating_mul(DAY).checked_div(daily.max(0))?;
         Some((daily, Duration::from_secs(left.cast_unsigned())))
     }

@@ -41,7 +41,10 @@ impl MemberName {
 
     /// Returns whether `text` has the form of a member name of `cluster`.
     pub fn is_of(cluster: &str, text: &str) -> bool {
-        let suffix = text.strip_prefix(cluster).and_then(|rest| rest.strip_prefix('-')).unwrap_or_default();
+        let suffix = text
+            .strip_prefix(cluster)
+            .and_then(|rest| rest.strip_prefix('-'))
+            .unwrap_or_default();
         suffix.len() == SUFFIX_LENGTH as usize && suffix.bytes().all(|letter| ALPHABET.contains(&letter))
     }
 

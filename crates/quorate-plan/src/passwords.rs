@@ -18,12 +18,19 @@ use crate::{
 
 /// Returns whether a member accepts TLS clients without a certificate.
 pub fn has_server_only_member(world: &World) -> bool {
-    world.incarnations.iter().any(|member| !member.data.is_absent() && member.server_only)
+    world
+        .incarnations
+        .iter()
+        .any(|member| !member.data.is_absent() && member.server_only)
 }
 
 /// Returns whether the admin user can take over from the operator's certificate, provided that its password works.
 pub fn admin_is_ready(store: &AuthStore) -> bool {
-    store.enabled && store.users.get(ADMIN).is_some_and(|roles| roles.iter().any(|role| role == ROOT))
+    store.enabled
+        && store
+            .users
+            .get(ADMIN)
+            .is_some_and(|roles| roles.iter().any(|role| role == ROOT))
 }
 
 /// Returns why a certificate without a common name would give access to a client that has not logged in.
@@ -38,8 +45,10 @@ pub(crate) fn gateway_hazard(world: &World, store: &AuthStore) -> Option<String>
     }
     // An earlier release created managed users for members, and those are deleted before any user is added.
     let is_managed = |user: &str| store.roles.contains_key(&format!("{ROLE_PREFIX}{user}"));
-    let (user, _) =
-        store.users.iter().find(|(user, roles)| is_member(user) && !roles.is_empty() && !is_managed(user))?;
+    let (user, _) = store
+        .users
+        .iter()
+        .find(|(user, roles)| is_member(user) && !roles.is_empty() && !is_managed(user))?;
     Some(format!(
         "the etcd user {user} is named after a member, so users with spec.password could use its roles without \
          logging in; run `etcdctl user delete {user}`"
@@ -52,8 +61,10 @@ pub(crate) fn feasible<'u>(world: &World, store: &AuthStore, users: &'u Users) -
     let mut feasible = Cow::Borrowed(users);
     let unusable = [Permission::unknown_password(), Permission::overlong_password()];
     let is_unusable = |desired: &[Permission]| unusable.iter().any(|mark| desired.contains(mark));
-    let mut with_password =
-        users.iter().filter(|(_, desired)| !password_marks(desired).is_empty()).peekable();
+    let mut with_password = users
+        .iter()
+        .filter(|(_, desired)| !password_marks(desired).is_empty())
+        .peekable();
     let is_hazardous = with_password.peek().is_some() && gateway_hazard(world, store).is_some();
     for (user, desired) in with_password.filter(|(_, desired)| is_hazardous || is_unusable(desired)) {
         match store.roles.get(&role_of(user)).filter(|_| store.users.contains_key(user)) {

@@ -143,7 +143,11 @@ pub fn losses(world: &World) -> Result<Losses, Refusal> {
     }
 
     // A recovery removes the survivor's Pod before it reads the volume, which would complete the deletion of the PVC.
-    for member in world.incarnations.iter().filter(|member| member.data.contents == Contents::Terminating) {
+    for member in world
+        .incarnations
+        .iter()
+        .filter(|member| member.data.contents == Contents::Terminating)
+    {
         let terminating = survivors.extract_if(.., |name| *name == member.name);
         lost.extend(terminating.map(|name| format!("{name} (its PVC is being deleted)")));
     }

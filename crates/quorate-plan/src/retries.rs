@@ -48,7 +48,10 @@ pub fn after(world: &World, decision: &Decision, now: Timestamp) -> Option<Attem
 
 /// Returns why a failed member is kept and what ends that, or `None` if the member may be given up.
 pub(crate) fn hold(world: &World, member: &Incarnation, failure: Failure, now: Timestamp) -> Option<String> {
-    let attempts = world.attempts.as_ref().filter(|attempts| is_next(world, attempts, &member.name))?;
+    let attempts = world
+        .attempts
+        .as_ref()
+        .filter(|attempts| is_next(world, attempts, &member.name))?;
     // An ephemeral member loses its data with every Pod, and has no volume.
     if member.replace_requested || (member.ephemeral && failure == Failure::Data) {
         return None;

@@ -51,7 +51,11 @@ pub fn review(world: &World, now: Timestamp) -> Review {
 
     let known_good = next_known_good(world);
     let is_complete = known_good.as_deref() == Some(&candidate(world));
-    let pending = if is_complete { None } else { recorded_candidate(world).cloned().map(Box::new) };
+    let pending = if is_complete {
+        None
+    } else {
+        recorded_candidate(world).cloned().map(Box::new)
+    };
     let record = ConfigurationRecord { known_good, candidate: pending };
     if record != world.configurations {
         return Review::Record(record);
@@ -121,7 +125,11 @@ fn member_failure(world: &World, member: &Incarnation, now: Timestamp) -> Option
     }
 
     let is_bound_to_volume = member.blocker == Some(Blocker::Unschedulable) && member.data.started;
-    let kind = if is_bound_to_volume { FailureKind::Placement } else { FailureKind::Member };
+    let kind = if is_bound_to_volume {
+        FailureKind::Placement
+    } else {
+        FailureKind::Member
+    };
     Some((kind, stall::unready_reason(member, "not becoming ready")))
 }
 
@@ -226,7 +234,10 @@ fn reconsider(world: &World, now: Timestamp) -> Option<Review> {
 /// fails without the candidate may need it, and overrides this.
 fn would_delay_repair(world: &World, now: Timestamp) -> bool {
     let members = &world.incarnations;
-    if members.iter().any(|member| member.data_loss_evidence().is_none() && has_failed(world, member, now)) {
+    if members
+        .iter()
+        .any(|member| member.data_loss_evidence().is_none() && has_failed(world, member, now))
+    {
         return false;
     }
 
@@ -279,8 +290,11 @@ fn accept(world: &World) -> Review {
 }
 
 fn reject(world: &World, kind: FailureKind, member: &Incarnation, message: String, now: Timestamp) -> Review {
-    let Backoff { first, factor, limit } =
-        if kind == FailureKind::Trial { SHORT_BACKOFF } else { LONG_BACKOFF };
+    let Backoff { first, factor, limit } = if kind == FailureKind::Trial {
+        SHORT_BACKOFF
+    } else {
+        LONG_BACKOFF
+    };
     let previous = last_failure(world).map_or(Duration::ZERO, |failure| failure.backoff);
     let backoff = previous.saturating_mul(factor).clamp(first, limit);
 

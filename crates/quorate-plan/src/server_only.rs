@@ -41,7 +41,10 @@ pub fn restrict(world: &mut World) {
         Verdict::Refuse(reason) => {
             world.desired.server_only = false;
             world.desired.rejected.push(reason.clone());
-            world.desired.not_applied.push(format!("{reason}, so members require client certificates"));
+            world
+                .desired
+                .not_applied
+                .push(format!("{reason}, so members require client certificates"));
         }
         Verdict::KeepVersion(reason) => {
             let reason = format!("spec.version is not applied: {reason}");
@@ -70,7 +73,10 @@ fn verdict(world: &World) -> Verdict {
     let is_updated = |member: &Incarnation| member.version == desired.version && member.drift.is_none();
     let is_affected = |version: EtcdVersion| anonymous_access(version).is_some();
     // What an updated member reports is what the spec's image contains.
-    let found = members().filter(|member| is_updated(member)).filter_map(reported).find_map(refusal);
+    let found = members()
+        .filter(|member| is_updated(member))
+        .filter_map(reported)
+        .find_map(refusal);
     let open = members().filter(|member| member.server_only).count();
     if open > 0 && open == members().count() {
         let is_safe = |member: &Incarnation| reported(member).is_some_and(|version| !is_affected(version));
@@ -92,7 +98,11 @@ fn verdict(world: &World) -> Verdict {
         template::drift(world, member).is_none()
             && reported(member).map_or(open > 0, |version| !is_affected(version))
     };
-    if members().all(is_safe) { Verdict::Allow } else { Verdict::Defer }
+    if members().all(is_safe) {
+        Verdict::Allow
+    } else {
+        Verdict::Defer
+    }
 }
 
 fn members(world: &World) -> impl Iterator<Item = &Incarnation> {

@@ -25,8 +25,12 @@ fn is_nearly_full(member: &Incarnation) -> bool {
 
 /// Returns the warning for the `AtRisk` condition. It has no measurements, which would cause status updates.
 pub fn warning(world: &World) -> Option<String> {
-    let affected =
-        Vec::from_iter(world.incarnations.iter().filter(|member| is_full(member) || is_nearly_full(member)));
+    let affected = Vec::from_iter(
+        world
+            .incarnations
+            .iter()
+            .filter(|member| is_full(member) || is_nearly_full(member)),
+    );
     let remedy = remedy(world, affected.first()?);
     let names = Vec::from_iter(affected.iter().map(|member| member.name.0.as_str())).join(", ");
     Some(format!("the volume of {names} is at least 80% full, and etcd exits on a full volume: {remedy}"))

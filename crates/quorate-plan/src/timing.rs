@@ -93,13 +93,19 @@ mod tests {
     }
 
     fn others(members: &[EtcdOptions], not: usize) -> impl Iterator<Item = &EtcdOptions> {
-        members.iter().enumerate().filter(move |(at, _)| *at != not).map(|(_, member)| member)
+        members
+            .iter()
+            .enumerate()
+            .filter(move |(at, _)| *at != not)
+            .map(|(_, member)| member)
     }
 
     /// Returns whether every member can be the leader of every other member.
     fn all_compatible(members: &[EtcdOptions]) -> bool {
         let times: Vec<_> = members.iter().map(Timing::of).collect();
-        times.iter().all(|timing| times.iter().all(|other| timing.is_compatible_with(*other)))
+        times
+            .iter()
+            .all(|timing| times.iter().all(|other| timing.is_compatible_with(*other)))
     }
 
     /// Updates the next member that can move closer to `desired`, and returns whether there was such a member.
@@ -155,8 +161,10 @@ mod tests {
             (&[(100, 5000), (500, 5000)], (500, 5000), (500, 5000)),
         ];
         for (present, desired, expected) in table {
-            let present: Vec<_> =
-                present.iter().map(|(heartbeat, election)| options(*heartbeat, *election)).collect();
+            let present: Vec<_> = present
+                .iter()
+                .map(|(heartbeat, election)| options(*heartbeat, *election))
+                .collect();
             let joined = joining(present.iter(), &options(desired.0, desired.1));
             assert_eq!(joined, options(expected.0, expected.1), "{present:?} {desired:?}");
         }

@@ -129,7 +129,11 @@ pub fn joining_url<'a>(world: &World, member: &'a Incarnation) -> &'a str {
         Some(goal) => scheme(goal.listen),
         None => listed_members.urls.first().copied().unwrap_or(Scheme::Http),
     };
-    let chosen = if listed_members.peers_have(desired) { desired } else { desired.other() };
+    let chosen = if listed_members.peers_have(desired) {
+        desired
+    } else {
+        desired.other()
+    };
     member.peer_url_under(chosen).unwrap_or(&member.peer_url)
 }
 
@@ -142,7 +146,11 @@ pub fn difference(running: &Transport, desired: &Transport) -> Option<String> {
         }
         let names = |channel: &Channel| {
             let names: Vec<_> = channel.trust.iter().map(|id| id.0.as_str()).collect();
-            if names.is_empty() { "none".to_owned() } else { names.join(" + ") }
+            if names.is_empty() {
+                "none".to_owned()
+            } else {
+                names.join(" + ")
+            }
         };
         (own.trust != next.trust).then(|| format!("trusted {side} CAs: {} → {}", names(own), names(next)))
     })
@@ -150,7 +158,11 @@ pub fn difference(running: &Transport, desired: &Transport) -> Option<String> {
 
 /// Returns the URL scheme to use once all members listen as `listen`.
 fn scheme(listen: Listen) -> Scheme {
-    if listen == Listen::Plain { Scheme::Http } else { Scheme::Https }
+    if listen == Listen::Plain {
+        Scheme::Http
+    } else {
+        Scheme::Https
+    }
 }
 
 /// The members in etcd's member list, and the schemes of their peer URLs. Empty unless a quorum confirmed the
@@ -168,7 +180,11 @@ impl<'a> ListedMembers<'a> {
         };
         Self {
             members: list.iter().filter_map(|listed| member_for(world, listed)).collect(),
-            urls: list.iter().flat_map(|member| &member.peer_urls).map(|url| Scheme::of(url)).collect(),
+            urls: list
+                .iter()
+                .flat_map(|member| &member.peer_urls)
+                .map(|url| Scheme::of(url))
+                .collect(),
         }
     }
 

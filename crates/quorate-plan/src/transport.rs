@@ -150,7 +150,11 @@ impl Scheme {
 
     /// Returns the scheme of an etcd URL.
     pub fn of(url: &str) -> Self {
-        if url.starts_with("https://") { Self::Https } else { Self::Http }
+        if url.starts_with("https://") {
+            Self::Https
+        } else {
+            Self::Http
+        }
     }
 }
 

@@ -36,8 +36,12 @@ pub fn obstacle(world: &World, side: Side) -> Option<Obstacle> {
     if let Some(problem) = &certificates.problem {
         return stands(Reason::NotUsable, format!("{side} certificates: {problem}"));
     }
-    let ends_user_certificates =
-        world.desired.ca_changes.get(side).as_ref().is_some_and(|change| change.ends_user_certificates);
+    let ends_user_certificates = world
+        .desired
+        .ca_changes
+        .get(side)
+        .as_ref()
+        .is_some_and(|change| change.ends_user_certificates);
     if ends_user_certificates
         && !world.desired.server_only
         && world.desired.users.as_ref().is_none_or(|users| !users.is_empty())
@@ -80,8 +84,10 @@ fn lost_secrets(world: &World, side: Side) -> Option<String> {
     }
     let lacks_leaf =
         |member: &&Incarnation| certificates.leaves.iter().all(|leaf| leaf.holder != member.name.0);
-    let secrets: Vec<_> =
-        listeners(world, side).filter(lacks_leaf).map(|member| format!("{}-tls", member.name)).collect();
+    let secrets: Vec<_> = listeners(world, side)
+        .filter(lacks_leaf)
+        .map(|member| format!("{}-tls", member.name))
+        .collect();
     if secrets.is_empty() {
         return None;
     }
@@ -136,7 +142,9 @@ fn listeners(world: &World, side: Side) -> impl Iterator<Item = &Incarnation> {
 
 /// Returns every CA that at least one member trusts.
 pub fn trust(world: &World, side: Side) -> BTreeSet<AuthorityId> {
-    listeners(world, side).flat_map(|member| member.transport.get(side).trust.clone()).collect()
+    listeners(world, side)
+        .flat_map(|member| member.transport.get(side).trust.clone())
+        .collect()
 }
 
 fn names(ids: &BTreeSet<AuthorityId>) -> String {

@@ -40,7 +40,9 @@ impl Minor {
     pub fn of(text: &str) -> Option<Self> {
         let mut parts = text.splitn(3, '.');
         let (major, minor) = (parts.next()?, parts.next()?);
-        Self::ALL.into_iter().find(|known| known.to_string() == format!("{major}.{minor}"))
+        Self::ALL
+            .into_iter()
+            .find(|known| known.to_string() == format!("{major}.{minor}"))
     }
 }
 
@@ -183,13 +185,20 @@ pub fn transition(from: EtcdVersion, to: EtcdVersion) -> Result<(), TransitionEr
         return Err(TransitionError::SkipsMinor { from, to, between: Minor::V3_6 });
     }
     let floor = floor(older.minor);
-    if older < floor { Err(TransitionError::BelowFloor { from, to, floor }) } else { Ok(()) }
+    if older < floor {
+        Err(TransitionError::BelowFloor { from, to, floor })
+    } else {
+        Ok(())
+    }
 }
 
 /// Returns the version for a new cluster whose spec does not set one, where only the `offered` binaries can run: the
 /// newest release of the default minor version.
 pub fn default_among(offered: impl IntoIterator<Item = EtcdVersion>) -> Option<EtcdVersion> {
-    offered.into_iter().filter(|version| Some(version.minor) == Minor::of(DEFAULT_VERSION)).max()
+    offered
+        .into_iter()
+        .filter(|version| Some(version.minor) == Minor::of(DEFAULT_VERSION))
+        .max()
 }
 
 /// Returns whether to query a member's cluster version. To save requests, that happens only during a minor

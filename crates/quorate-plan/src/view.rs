@@ -106,7 +106,11 @@ impl<'a> View<'a> {
         Err(format!(
             "only {left} of {} voters would remain healthy, and quorum needs {needed}{}",
             self.voters.len(),
-            if names.is_empty() { String::new() } else { format!("; unhealthy: {}", names.join(", ")) }
+            if names.is_empty() {
+                String::new()
+            } else {
+                format!("; unhealthy: {}", names.join(", "))
+            }
         ))
     }
 
@@ -214,7 +218,9 @@ impl<'a> ListedMember<'a> {
 
 /// Returns the confirmed member list of a cluster that has formed.
 pub(super) fn view_of(world: &World, now: Timestamp) -> Option<View<'_>> {
-    let Membership::Known(list) = &world.membership else { return None };
+    let Membership::Known(list) = &world.membership else {
+        return None;
+    };
     world.record.cluster_id.map(|_| View::new(world, list, now))
 }
 
@@ -233,7 +239,10 @@ pub(super) fn member_for<'a>(world: &'a World, listed: &Listed) -> Option<&'a In
     let named = |member: &&Incarnation| !listed.name.is_empty() && member.name.0 == listed.name;
     let addressed = |member: &&Incarnation| listed.name.is_empty() && member.is_at(&listed.peer_urls);
     let all = &world.incarnations;
-    all.iter().find(recorded).or_else(|| all.iter().find(named)).or_else(|| all.iter().find(addressed))
+    all.iter()
+        .find(recorded)
+        .or_else(|| all.iter().find(named))
+        .or_else(|| all.iter().find(addressed))
 }
 
 impl World {
@@ -241,11 +250,14 @@ impl World {
     /// of a migration.
     pub(super) fn desired_size(&self) -> usize {
         let size = self.desired.size.get();
-        let Some(join) = self.record.join() else { return size };
+        let Some(join) = self.record.join() else {
+            return size;
+        };
         let old = match &self.membership {
-            Membership::Known(list) => {
-                list.iter().filter(|member| !member.learner && is_unmanaged(self, member)).count()
-            }
+            Membership::Known(list) => list
+                .iter()
+                .filter(|member| !member.learner && is_unmanaged(self, member))
+                .count(),
             Membership::Unknown { .. } => join.endpoints.len(),
         };
         join.desired_size(size, old, self.desired.join_request)

@@ -39,8 +39,11 @@ pub fn voters<'a>(world: &'a World, unconfirmed_members: &[Listed]) -> Voters<'a
         .iter()
         .filter_map(|member| member.data_loss_evidence().map(|evidence| (*member, evidence)))
         .collect();
-    let intact: Vec<_> =
-        here.iter().filter(|member| member.data_loss_evidence().is_none()).copied().collect();
+    let intact: Vec<_> = here
+        .iter()
+        .filter(|member| member.data_loss_evidence().is_none())
+        .copied()
+        .collect();
     let those = |presence| intact.iter().copied().filter(move |member| world.presence(member) == presence);
     Voters {
         count: if unconfirmed > 0 { unconfirmed } else { here.len() },

@@ -168,7 +168,10 @@ fn routed_address<'a>(
 
 /// Returns the name and value of the `-useIpFromLabel` label, if the container sets it.
 fn label<'a>(container: &'a Container, rules: &Rules) -> Option<(&'a String, &'a String)> {
-    container.labels.get_key_value(rules.ip_label.as_ref()?).filter(|(_, value)| !value.is_empty())
+    container
+        .labels
+        .get_key_value(rules.ip_label.as_ref()?)
+        .filter(|(_, value)| !value.is_empty())
 }
 
 /// Returns the address that clients use for a port.
@@ -226,7 +229,11 @@ fn host_address<'a>(bound: &'a str, rules: &'a Rules, host: &'a Host) -> Result<
     if let (Some(family), Some(desired)) = (family, rules.family())
         && family != desired
     {
-        let flag = if rules.forced_ip().is_some() { "-ip" } else { "-ip-family" };
+        let flag = if rules.forced_ip().is_some() {
+            "-ip"
+        } else {
+            "-ip-family"
+        };
         return Err(format!(
             "published on {family}, but {flag} selects {desired}; publish it on {desired} too"
         ));
@@ -256,7 +263,9 @@ fn lan_network<'a>(container: &'a Container, port: &Port) -> Option<&'a Network>
     let is_in_lan = |(name, network): &(&String, &Network)| {
         // If the network's driver is unknown, infer it: Docker lists unpublished ports only behind a bridge.
         let behind_bridge = *name == "bridge" || container.ports.contains_key(port);
-        network.in_lan.unwrap_or(!behind_bridge && container.was_started_in(name, network))
+        network
+            .in_lan
+            .unwrap_or(!behind_bridge && container.was_started_in(name, network))
     };
     let (_, network) = container.networks.iter().find(is_in_lan)?;
     Some(network).filter(|network| !network.ip.is_empty() || !network.ip6.is_empty())
@@ -297,6 +306,8 @@ fn internal_address(container: &Container, rules: &Rules) -> String {
 /// Returns the container's address in a network: that of the preferred family, or else any that `-ip-family`
 /// allows.
 fn container_address<'a>(network: &'a Network, preferred: Family, rules: &Rules) -> Option<&'a str> {
-    let mut allowed = [preferred, Family::V4, Family::V6].into_iter().filter(|family| rules.allows(*family));
+    let mut allowed = [preferred, Family::V4, Family::V6]
+        .into_iter()
+        .filter(|family| rules.allows(*family));
     allowed.find_map(|family| network.address(family))
 }

@@ -32,7 +32,13 @@ impl AddressMode {
         rules: &Rules,
         published_only: bool,
     ) -> Result<Self, Ignored> {
-        let label = |name| container.labels.get(name).map(|text| text.trim()).filter(|text| !text.is_empty());
+        let label = |name| {
+            container
+                .labels
+                .get(name)
+                .map(|text| text.trim())
+                .filter(|text| !text.is_empty())
+        };
         let network = label(NETWORK_LABEL);
         let (internal, published_only) = match label(MODE_LABEL) {
             None => (rules.internal || network.is_some(), published_only),

@@ -34,7 +34,10 @@ impl<'a> Attempts<'a> {
     }
 
     pub(super) fn announce(&self) {
-        let limit = self.settings.retry_attempts.map_or("infinity".to_owned(), |limit| limit.to_string());
+        let limit = self
+            .settings
+            .retry_attempts
+            .map_or("infinity".to_owned(), |limit| limit.to_string());
         tracing::info!("Connecting to backend ({}/{limit})", self.retries);
     }
 

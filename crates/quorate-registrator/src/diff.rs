@@ -156,7 +156,9 @@ pub(crate) fn plan(
 
 /// Returns the service and the address that each put registers.
 fn instances(puts: &[Operation]) -> BTreeSet<(&str, String)> {
-    puts.iter().filter_map(|put| Some((service_in(&put.key), target_in(put.value.as_ref()?)))).collect()
+    puts.iter()
+        .filter_map(|put| Some((service_in(&put.key), target_in(put.value.as_ref()?))))
+        .collect()
 }
 
 fn batches(operations: Vec<Operation>) -> Vec<Vec<Operation>> {
@@ -196,5 +198,6 @@ pub fn applied(seen: &mut Mirror, batch: &[Operation], revision: i64) {
 
 /// Returns whether `key` was last observed with `value` and belongs to this host.
 pub fn has_value(seen: &Mirror, key: &str, value: &str) -> bool {
-    seen.get(key).is_some_and(|current| current.owner == Owner::Mine && *current.value == *value)
+    seen.get(key)
+        .is_some_and(|current| current.owner == Owner::Mine && *current.value == *value)
 }

@@ -15,8 +15,10 @@ use crate::{
 
 /// Runs the registrator with the arguments and the environment of this process.
 pub fn main() -> ExitCode {
-    let arguments: Vec<String> =
-        std::env::args_os().skip(1).map(|arg| arg.to_string_lossy().into_owned()).collect();
+    let arguments: Vec<String> = std::env::args_os()
+        .skip(1)
+        .map(|arg| arg.to_string_lossy().into_owned())
+        .collect();
     match cli::parse(&arguments, &|name| std::env::var(name).ok()) {
         Ok(Invocation::Version) => {
             println!("quorate-registrator {}", env!("CARGO_PKG_VERSION"));

@@ -37,7 +37,12 @@ pub enum HostError {
 
 /// Returns the value of `-host-name`, or the system's host name as Go's `os.Hostname` reads it.
 pub(super) fn name(settings: &Settings) -> String {
-    let of_system = || fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default().trim().to_owned();
+    let of_system = || {
+        fs::read_to_string("/proc/sys/kernel/hostname")
+            .unwrap_or_default()
+            .trim()
+            .to_owned()
+    };
     settings.host_name.clone().unwrap_or_else(of_system)
 }
 
@@ -93,7 +98,9 @@ pub(super) fn is_local(host: &Host) -> bool {
 
 /// Returns whether the host's address is assigned to this machine, and is not one that every machine has.
 pub(super) fn holds_address(host: &Host) -> bool {
-    host.address().and_then(family::ip).is_some_and(|ip| usable(&ip) && is_assigned(&ip))
+    host.address()
+        .and_then(family::ip)
+        .is_some_and(|ip| usable(&ip) && is_assigned(&ip))
 }
 
 /// Returns whether a value holds the IP address of another machine. Always returns `false` with `-internal`

@@ -54,7 +54,9 @@ impl Metadata {
     }
 
     fn add(&mut self, key: &str, text: &str, port: &Port) {
-        let Some(rest) = key.strip_prefix("SERVICE_") else { return };
+        let Some(rest) = key.strip_prefix("SERVICE_") else {
+            return;
+        };
         let rest = rest.to_lowercase();
         let (first, behind) = rest.split_once('_').unwrap_or((&rest, ""));
         let (scope, applies, key) = match range(first) {
@@ -87,7 +89,10 @@ impl Metadata {
 
     /// Returns the value of a key, unless it is empty.
     pub(super) fn get(&self, key: &str) -> Option<&str> {
-        self.values.get(key).map(|value| value.text.as_str()).filter(|text| !text.is_empty())
+        self.values
+            .get(key)
+            .map(|value| value.text.as_str())
+            .filter(|text| !text.is_empty())
     }
 
     /// Returns whether `SERVICE_IGNORE` excludes the port.
@@ -120,7 +125,10 @@ pub(super) fn named_ports(container: &Container) -> BTreeSet<Port> {
         (is_named && port.number.parse::<u16>().is_ok() && PROTOCOLS.contains(&&*port.protocol))
             .then_some(port)
     };
-    variables.chain(container.labels.keys().map(String::as_str)).filter_map(port).collect()
+    variables
+        .chain(container.labels.keys().map(String::as_str))
+        .filter_map(port)
+        .collect()
 }
 
 /// Returns whether `text` has the syntax that Go's `strconv.Atoi` accepts.

@@ -176,8 +176,11 @@ impl Metrics {
     /// # Errors
     /// Returns an error if a metric cannot be encoded.
     pub fn render(&self) -> Result<String, fmt::Error> {
-        let left =
-            self.health.lock().lease_until.map(|until| until.saturating_duration_since(Instant::now()));
+        let left = self
+            .health
+            .lock()
+            .lease_until
+            .map(|until| until.saturating_duration_since(Instant::now()));
         let left = left.map_or(0, |left| left.as_secs());
         self.lease.set(i64::try_from(left).unwrap_or(i64::MAX));
         let mut text = String::new();

@@ -12,7 +12,9 @@ pub(super) fn container_id() -> Option<String> {
 /// Returns a digest of the kernel's boot ID and of the directory in which the engine keeps its containers. All
 /// containers of one engine get the same result until the machine reboots.
 pub(super) fn engine_run() -> Option<u64> {
-    let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok().filter(|id| !id.is_empty())?;
+    let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id")
+        .ok()
+        .filter(|id| !id.is_empty())?;
     container_directory().map(|(parent, _)| digest(&format!("{boot}{parent}")))
 }
 

@@ -222,7 +222,9 @@ async fn begin(settings: &Settings, attempts: &mut Attempts<'_>) -> Result<(Sour
     }
     let failed_container_ttl = settings.on_success.then(|| {
         // Without a lease, keep the keys of failed containers forever, as gliderlabs/registrator does.
-        settings.lease_ttl.map_or(u64::MAX, |ttl| ttl.unsigned_abs().saturating_mul(1000))
+        settings
+            .lease_ttl
+            .map_or(u64::MAX, |ttl| ttl.unsigned_abs().saturating_mul(1000))
     });
     let frame = Frame {
         rules: settings.rules.clone(),

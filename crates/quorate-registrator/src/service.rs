@@ -67,7 +67,12 @@ pub(crate) struct TooLarge;
 
 fn metadata_size(service: &Service) -> usize {
     let attributes = service.attributes.iter().flat_map(|(name, value)| [name, value]);
-    [&service.name, &service.id].into_iter().chain(&service.tags).chain(attributes).map(String::len).sum()
+    [&service.name, &service.id]
+        .into_iter()
+        .chain(&service.tags)
+        .chain(attributes)
+        .map(String::len)
+        .sum()
 }
 
 /// Returns the services of a container.
@@ -111,7 +116,9 @@ pub(crate) fn services(
     for port in ports {
         match address::reach(container, port, owner, rules, host) {
             Ok(_) if mode.published_only && attached.ports.get(port).is_none_or(Vec::is_empty) => {
-                found.ignored.push(Ignored::info(format!("port {} not published on host", port.number)));
+                found
+                    .ignored
+                    .push(Ignored::info(format!("port {} not published on host", port.number)));
             }
             Ok(reach) => reached.push((port, reach)),
             Err(error) => found.ignored.push(error),
@@ -122,7 +129,11 @@ pub(crate) fn services(
     let others = reached.iter().filter(|(_, reach)| !reach.is_only_routed).count();
     let mut room = METADATA_LIMIT;
     for (port, reach) in &reached {
-        let group = if reach.is_only_routed { reached.len() > 1 } else { others > 1 };
+        let group = if reach.is_only_routed {
+            reached.len() > 1
+        } else {
+            others > 1
+        };
         match service(container, port, reach, group, rules, host) {
             Ok(service) => {
                 room = room.checked_sub(metadata_size(&service)).ok_or(TooLarge)?;
@@ -161,7 +172,11 @@ fn missing_ports(
         let mut named = metadata::named_ports(container);
         named.retain(|port| !ports.iter().any(|known| known.number == port.number));
         for Port { number, protocol } in named {
-            let port = if protocol == "tcp" { number } else { format!("{number}/{protocol}") };
+            let port = if protocol == "tcp" {
+                number
+            } else {
+                format!("{number}/{protocol}")
+            };
             reasons.push(Ignored::warning(format!(
                 "port {port} has a service name but is not exposed; add --expose {port}, or \
                  \"expose: [{port}]\" in Compose"
@@ -244,7 +259,9 @@ fn default_name(container: &Container) -> String {
 /// distinguishes them. gliderlabs/registrator writes both to one key, and map iteration order decides which
 /// one is kept.
 fn deduplicate_ids(found: &mut Services) {
-    found.services.sort_by_key(|service| (service.protocol != "tcp", service.exposed_port));
+    found
+        .services
+        .sort_by_key(|service| (service.protocol != "tcp", service.exposed_port));
     let mut taken = BTreeSet::new();
     for mut service in std::mem::take(&mut found.services) {
         if taken.contains(&(service.name.clone(), service.id.clone())) {

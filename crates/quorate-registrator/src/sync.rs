@@ -151,7 +151,12 @@ impl SyncLoop {
             let list = Instant::now() >= full;
             let mut list_ok = true;
             if list {
-                full = Instant::now() + if subscribed { SECOND_LIST_DELAY } else { self.settings.resync };
+                full = Instant::now()
+                    + if subscribed {
+                        SECOND_LIST_DELAY
+                    } else {
+                        self.settings.resync
+                    };
                 list_ok = self.list(first).await;
                 first &= !list_ok;
                 self.is_listed = list_ok;
@@ -209,7 +214,8 @@ impl SyncLoop {
     /// Applies the exits that no inspection has confirmed or disproved. Returns whether keys may have changed.
     fn apply_unconfirmed_exits(&mut self, is_responding: bool) -> bool {
         let now = self.now();
-        self.signaled.retain(|id, deadline| *deadline > now && self.containers.container(id).is_some());
+        self.signaled
+            .retain(|id, deadline| *deadline > now && self.containers.container(id).is_some());
         if !is_responding {
             // A daemon that shuts down may exit before it has sent the last `die` events.
             for id in std::mem::take(&mut self.signaled).into_keys() {
@@ -378,8 +384,13 @@ impl SyncLoop {
         };
         self.failed_inspections.remove(&id);
         self.exits.remove(&id);
-        let Some(container) = found else { return self.containers.remove(&id) };
-        let before = self.containers.container(&container.id).map(|container| &container.state.started_at);
+        let Some(container) = found else {
+            return self.containers.remove(&id);
+        };
+        let before = self
+            .containers
+            .container(&container.id)
+            .map(|container| &container.state.started_at);
         let again = before == Some(&container.state.started_at);
         let running = container.state.running;
         let id = container.id.clone();
@@ -396,7 +407,11 @@ impl SyncLoop {
             return;
         }
         let desired = self.containers.desired_keys();
-        for duplicate in desired.duplicates.iter().filter(|duplicate| !self.duplicates.contains(duplicate)) {
+        for duplicate in desired
+            .duplicates
+            .iter()
+            .filter(|duplicate| !self.duplicates.contains(duplicate))
+        {
             tracing::warn!(
                 "two services on this host have the same key, and only the first is registered: {duplicate}"
             );
@@ -425,8 +440,11 @@ pub(super) async fn inspect(
         let found = engine.inspect(&id).await;
         (id, found)
     };
-    let mut all: Vec<_> =
-        stream::iter(ids).map(inspect_one).buffer_unordered(MAX_CONCURRENT_INSPECTIONS).collect().await;
+    let mut all: Vec<_> = stream::iter(ids)
+        .map(inspect_one)
+        .buffer_unordered(MAX_CONCURRENT_INSPECTIONS)
+        .collect()
+        .await;
     all.sort_by_key(|(_, found)| matches!(found, Ok(Some(container)) if container.network_owner().is_some()));
     all
 }

@@ -128,7 +128,9 @@ impl TrackedContainers {
             Some(project) if !container.serves_project(project) => Ok(Services::default()),
             _ => service::services(&container, owner, rules, self.options.published_only, host),
         };
-        let found = found.inspect_err(|error| update.refused.push(error.to_string())).unwrap_or_default();
+        let found = found
+            .inspect_err(|error| update.refused.push(error.to_string()))
+            .unwrap_or_default();
         update.ignored = found.ignored;
         // A registrator is not expected to have ports.
         if self.own.as_ref() == Some(&container.id) || container.image_name() == "quorate-registrator" {
@@ -152,7 +154,8 @@ impl TrackedContainers {
         };
         let refused = update.refused.len();
         let run = digest(&format!("{} {}", container.id, container.state.started_at));
-        self.tracked.insert(container.id.clone(), Tracked { container, run, entries, refused, until: None });
+        self.tracked
+            .insert(container.id.clone(), Tracked { container, run, entries, refused, until: None });
         update
     }
 
@@ -220,8 +223,11 @@ impl TrackedContainers {
 
     /// Returns the next time at which [`Self::expire`] has something to drop.
     pub fn next_expiry(&self) -> Option<u64> {
-        let all =
-            self.tracked.values().filter_map(|tracked| tracked.until).chain(self.stopping.values().copied());
+        let all = self
+            .tracked
+            .values()
+            .filter_map(|tracked| tracked.until)
+            .chain(self.stopping.values().copied());
         // `u64::MAX` means never.
         all.filter(|until| *until < u64::MAX).min()
     }
@@ -234,17 +240,27 @@ impl TrackedContainers {
 
     /// Returns a tracked container, unless it has exited.
     pub fn container(&self, id: &str) -> Option<&Container> {
-        self.tracked.get(id).filter(|tracked| tracked.until.is_none()).map(|tracked| &tracked.container)
+        self.tracked
+            .get(id)
+            .filter(|tracked| tracked.until.is_none())
+            .map(|tracked| &tracked.container)
     }
 
     /// Returns the IDs of the tracked containers that have not exited.
     pub(super) fn running(&self) -> impl Iterator<Item = &str> {
-        self.tracked.iter().filter(|(_, tracked)| tracked.until.is_none()).map(|(id, _)| id.as_str())
+        self.tracked
+            .iter()
+            .filter(|(_, tracked)| tracked.until.is_none())
+            .map(|(id, _)| id.as_str())
     }
 
     /// Returns a digest of the ID and the start time of each running container.
     pub(super) fn runs(&self) -> Vec<u64> {
-        self.tracked.values().filter(|tracked| tracked.until.is_none()).map(|tracked| tracked.run).collect()
+        self.tracked
+            .values()
+            .filter(|tracked| tracked.until.is_none())
+            .map(|tracked| tracked.run)
+            .collect()
     }
 
     /// Returns a port of a registered container on the host network whose service name has a port suffix.
@@ -257,7 +273,10 @@ impl TrackedContainers {
     /// ask for that.
     pub(super) fn on_loopback(&self, id: &str) -> BTreeSet<&str> {
         let tracked = self.tracked.get(id).filter(|_| self.frame.rules.forced_ip().is_none());
-        let all = tracked.into_iter().flat_map(|tracked| &tracked.entries).map(|(_, desired)| desired);
+        let all = tracked
+            .into_iter()
+            .flat_map(|tracked| &tracked.entries)
+            .map(|(_, desired)| desired);
         let local = all.filter(|desired| address_in(&desired.value).is_some_and(|ip| is_loopback(&ip)));
         local.map(|desired| &*desired.service).collect()
     }
@@ -300,8 +319,12 @@ impl TrackedContainers {
             let owner = tracked.container.network_owner();
             tracked.until.is_none() && owner.is_some_and(|owner| owner == id || Some(owner) == name)
         };
-        let all: Vec<Container> =
-            self.tracked.values().filter(depends).map(|tracked| tracked.container.clone()).collect();
+        let all: Vec<Container> = self
+            .tracked
+            .values()
+            .filter(depends)
+            .map(|tracked| tracked.container.clone())
+            .collect();
         let mut changed = false;
         for container in all {
             changed |= self.track(container).changed;

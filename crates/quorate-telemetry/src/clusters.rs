@@ -75,7 +75,8 @@ impl Facts {
 
     /// Like [`Self::awake`], and only if the state of the members is known.
     fn observed(&self) -> Option<&ClusterStatus> {
-        self.awake().filter(|status| status.reason(ConditionType::Available) != Some(Reason::NotObserved))
+        self.awake()
+            .filter(|status| status.reason(ConditionType::Available) != Some(Reason::NotObserved))
     }
 }
 
@@ -131,7 +132,10 @@ impl Collector for Clusters {
     fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
         let clusters = self.all();
         let facts: Vec<_> = clusters.iter().map(|(name, cluster)| (name, cluster.facts.lock())).collect();
-        let known = facts.iter().filter_map(|(name, facts)| Some((*name, facts.as_ref()?))).collect();
+        let known = facts
+            .iter()
+            .filter_map(|(name, facts)| Some((*name, facts.as_ref()?)))
+            .collect();
         let mut page = Page { encoder: &mut encoder, known };
         page.cluster("cluster_size_wanted", "Desired number of members", |facts| {
             facts.observed().and(facts.desired)
@@ -248,7 +252,10 @@ impl Page<'_, '_> {
             let Some(CertificatesStatus { peer, client }) = &facts.status.certificates else {
                 return Vec::new();
             };
-            [(Side::Peer, peer), (Side::Client, client)].into_iter().filter_map(of).collect()
+            [(Side::Peer, peer), (Side::Client, client)]
+                .into_iter()
+                .filter_map(of)
+                .collect()
         })
     }
 

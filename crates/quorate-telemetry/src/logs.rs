@@ -49,7 +49,10 @@ impl<'a> MakeWriter<'a> for LogWriter {
 /// Whether stderr is connected to systemd's journal. The variable alone does not show that, because a process whose
 /// stderr is redirected inherits it too.
 static IS_JOURNAL: LazyLock<bool> = LazyLock::new(|| {
-    let stderr = io::stderr().as_fd().try_clone_to_owned().and_then(|copy| File::from(copy).metadata());
+    let stderr = io::stderr()
+        .as_fd()
+        .try_clone_to_owned()
+        .and_then(|copy| File::from(copy).metadata());
     let stream = stderr.map(|stderr| format!("{}:{}", stderr.dev(), stderr.ino()));
     stream.is_ok_and(|stream| std::env::var("JOURNAL_STREAM") == Ok(stream))
 });
@@ -114,10 +117,11 @@ impl<'w> FormatFields<'w> for EscapedFields {
     fn format_fields<R: RecordFields>(&self, mut writer: Writer<'w>, fields: R) -> std::fmt::Result {
         let mut text = String::new();
         DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
-        text.chars().try_for_each(|character| match character.is_control() && character != '\n' {
-            true => write!(writer, "{}", character.escape_default()),
-            false => writer.write_char(character),
-        })
+        text.chars()
+            .try_for_each(|character| match character.is_control() && character != '\n' {
+                true => write!(writer, "{}", character.escape_default()),
+                false => writer.write_char(character),
+            })
     }
 }
 
@@ -126,8 +130,9 @@ const FILTER: &str = "info";
 
 /// Starts logging. `RUST_LOG` selects what is logged; the default is `info`.
 pub fn init(format: LogFormat, above: LogWriter) {
-    let requested =
-        std::env::var(EnvFilter::DEFAULT_ENV).ok().filter(|text| EnvFilter::try_new(text).is_ok());
+    let requested = std::env::var(EnvFilter::DEFAULT_ENV)
+        .ok()
+        .filter(|text| EnvFilter::try_new(text).is_ok());
     let filter = EnvFilter::new(directives(requested.as_deref().unwrap_or(FILTER)));
     let is_terminal = io::stderr().is_terminal();
     let colors = is_terminal && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
@@ -144,14 +149,23 @@ pub fn init(format: LogFormat, above: LogWriter) {
 /// Returns the effective directives for a `RUST_LOG` value. bollard is always silenced, because it logs the
 /// environment variables of containers.
 fn directives(filter: &str) -> String {
-    let requested = filter.split(',').map(str::trim).filter(|directive| !directive.starts_with("bollard"));
-    requested.map(with_crate_name).chain(["bollard=off".to_owned()]).collect::<Vec<_>>().join(",")
+    let requested = filter
+        .split(',')
+        .map(str::trim)
+        .filter(|directive| !directive.starts_with("bollard"));
+    requested
+        .map(with_crate_name)
+        .chain(["bollard=off".to_owned()])
+        .collect::<Vec<_>>()
+        .join(",")
 }
 
 /// Translates a public module path such as `quorate::engine` to its log target, which starts with the crate
 /// name (`quorate_engine`).
 fn with_crate_name(directive: &str) -> String {
-    let Some(path) = directive.strip_prefix("quorate::") else { return directive.to_owned() };
+    let Some(path) = directive.strip_prefix("quorate::") else {
+        return directive.to_owned();
+    };
     match path.split([':', '=', '[']).next() {
         Some("cli") => directive.to_owned(),
         Some("hosts" | "process") => format!("quorate_hosts::{path}"),

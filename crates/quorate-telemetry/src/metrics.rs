@@ -231,9 +231,15 @@ impl Metrics {
     pub fn call_observer(self: Arc<Self>) -> Observer {
         Arc::new(move |call: Call, elapsed, class| {
             let call = call.name();
-            self.counted.calls.get_or_create(&[("call", call)]).observe(elapsed.as_secs_f64());
+            self.counted
+                .calls
+                .get_or_create(&[("call", call)])
+                .observe(elapsed.as_secs_f64());
             if let Some(class) = class {
-                self.counted.errors.get_or_create(&[("call", call), ("class", class.name())]).inc();
+                self.counted
+                    .errors
+                    .get_or_create(&[("call", call), ("class", class.name())])
+                    .inc();
             }
         })
     }

@@ -59,7 +59,9 @@ impl OperatorMetrics {
 
     /// Counts a reconcile pass of a controller. `result` is `done`, `failed` or another short, stable word.
     pub fn reconciled(&self, controller: &'static str, result: &'static str) {
-        self.reconciles.get_or_create(&[("controller", controller), ("result", result)]).inc();
+        self.reconciles
+            .get_or_create(&[("controller", controller), ("result", result)])
+            .inc();
     }
 
     /// Counts an object as queued for a controller until the returned guard is dropped.
@@ -70,7 +72,9 @@ impl OperatorMetrics {
 
     /// Records a request to the API server. `code` is the HTTP status, or a word if there was no response.
     pub fn called(&self, verb: &'static str, kind: String, code: String, elapsed: Duration) {
-        self.calls.get_or_create(&[("verb", verb.to_owned()), ("kind", kind), ("code", code)]).inc();
+        self.calls
+            .get_or_create(&[("verb", verb.to_owned()), ("kind", kind), ("code", code)])
+            .inc();
         self.call_times.get_or_create(&[("verb", verb)]).observe(elapsed.as_secs_f64());
     }
 
@@ -92,6 +96,9 @@ impl Drop for Waiting<'_> {
     fn drop(&mut self) {
         let labels = [("controller", self.controller)];
         self.metrics.queued.get_or_create(&labels).dec();
-        self.metrics.waits.get_or_create(&labels).observe(self.since.elapsed().as_secs_f64());
+        self.metrics
+            .waits
+            .get_or_create(&labels)
+            .observe(self.since.elapsed().as_secs_f64());
     }
 }

@@ -71,8 +71,9 @@ mod tests {
             (["Degraded", "Ready", "Progressing"], true),
             (["Ready", "Progressing", "Ready"], false),
         ] {
-            let last =
-                statuses.iter().fold(Disruption::None, |before, holds| before.after(&status(holds), now));
+            let last = statuses
+                .iter()
+                .fold(Disruption::None, |before, holds| before.after(&status(holds), now));
             assert_eq!(
                 (last.is_planned(now), last.is_planned(now + LIMIT)),
                 (expected, false),

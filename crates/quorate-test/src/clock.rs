@@ -20,8 +20,10 @@ pub struct Clock {
 impl Clock {
     /// Locates libfaketime and returns a clock without an offset.
     pub fn find() -> Self {
-        let library =
-            LIBRARY_DIRS.iter().map(|dir| PathBuf::from(dir).join(LIBRARY)).find(|item| item.exists());
+        let library = LIBRARY_DIRS
+            .iter()
+            .map(|dir| PathBuf::from(dir).join(LIBRARY))
+            .find(|item| item.exists());
         let library = library.expect("this test needs libfaketime (Debian: faketime)");
         let clock = Self { library, temp_dir: tempfile::tempdir().unwrap() };
         clock.set(0);

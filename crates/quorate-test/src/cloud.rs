@@ -106,8 +106,13 @@ impl Cloud {
     /// Runs MinIO's client, in which this server has the alias `store`.
     pub fn mc(&self, arguments: &str) -> String {
         let (mut command, home) = (Command::new(tool("mc")), tempfile::tempdir().unwrap());
-        command.env("MC_HOST_store", self.url.replace("://", "://test:testtest@")).env("NO_PROXY", LOOPBACK);
-        command.env("MC_CONFIG_DIR", home.path()).arg("--quiet").args(arguments.split(' '));
+        command
+            .env("MC_HOST_store", self.url.replace("://", "://test:testtest@"))
+            .env("NO_PROXY", LOOPBACK);
+        command
+            .env("MC_CONFIG_DIR", home.path())
+            .arg("--quiet")
+            .args(arguments.split(' '));
         output_text(&command.output().unwrap()).unwrap_or_else(|error| panic!("mc {arguments}: {error}"))
     }
 

@@ -9,7 +9,11 @@ pub const WRITTEN: &str = "this-value-is-what-was-written";
 
 /// Overwrites the start of [`WRITTEN`], or of a corrupt copy, with `mark`.
 pub fn corrupt(data_dir: &Path, mark: &str) {
-    let file = File::options().read(true).write(true).open(data_dir.join("member/snap/db")).unwrap();
+    let file = File::options()
+        .read(true)
+        .write(true)
+        .open(data_dir.join("member/snap/db"))
+        .unwrap();
     let (mark, rest) = (mark.as_bytes(), &WRITTEN.as_bytes()[mark.len()..]);
     let overwrite = || {
         // The rest of the file is preallocated.
@@ -29,7 +33,12 @@ pub fn corrupt_log(data_dir: &Path, mark: &str) {
     let path = data_dir.join("member/wal/0000000000000000-0000000000000000.wal");
     let bytes = std::fs::read(&path).unwrap();
     let offset = bytes.windows(mark.len()).position(|part| part == mark.as_bytes()).unwrap();
-    File::options().write(true).open(path).unwrap().write_all_at(&[!bytes[offset]], offset as u64).unwrap();
+    File::options()
+        .write(true)
+        .open(path)
+        .unwrap()
+        .write_all_at(&[!bytes[offset]], offset as u64)
+        .unwrap();
 }
 
 /// Returns the page size of a database.

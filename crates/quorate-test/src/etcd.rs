@@ -49,7 +49,10 @@ pub fn binaries() -> &'static [Binary] {
             Some(paths) => std::env::split_paths(&paths).collect(),
             None => cached(),
         };
-        paths.into_iter().map(|path| Binary { version: version_of(&path), path }).collect()
+        paths
+            .into_iter()
+            .map(|path| Binary { version: version_of(&path), path })
+            .collect()
     })
 }
 
@@ -65,8 +68,10 @@ pub fn cached_programs() -> PathBuf {
 fn cached() -> Vec<PathBuf> {
     let dirs = std::fs::read_dir(cached_programs()).into_iter().flatten().flatten();
     let named = dirs.filter(|dir| dir.file_name().to_string_lossy().starts_with("etcd-"));
-    let mut paths: Vec<_> =
-        named.map(|item| item.path().join("etcd")).filter(|path| path.is_file()).collect();
+    let mut paths: Vec<_> = named
+        .map(|item| item.path().join("etcd"))
+        .filter(|path| path.is_file())
+        .collect();
     paths.sort();
     paths
 }
@@ -182,8 +187,11 @@ impl Etcd {
     /// Restarts the process with its previous flags. Its output is appended to [`Etcd::output_path`].
     pub fn restart(&mut self) {
         self.kill();
-        let output =
-            File::options().create(true).append(true).open(self.output_path()).expect("an output file");
+        let output = File::options()
+            .create(true)
+            .append(true)
+            .open(self.output_path())
+            .expect("an output file");
         let child = Command::new(&self.binary.path)
             .args(&self.arguments)
             .stdin(Stdio::null())
@@ -285,7 +293,10 @@ pub struct Cluster {
 impl Cluster {
     /// Starts `size` members with `extra` flags and waits until all are ready.
     pub fn start(binary: &Binary, size: usize, extra: &[&str]) -> Self {
-        let dir = tempfile::Builder::new().prefix("quorate-test-").tempdir().expect("a temporary directory");
+        let dir = tempfile::Builder::new()
+            .prefix("quorate-test-")
+            .tempdir()
+            .expect("a temporary directory");
         let names = (0..size).map(|index| format!("m{index}"));
         let mut members: Vec<_> = names.map(|name| Etcd::prepare(binary, &name, dir.path())).collect();
         let peers: Vec<_> = members.iter().map(Etcd::peer).collect();

@@ -54,7 +54,11 @@ impl Gateway {
                 "Accept:",
             ])
             .args(["--write-out", "\n%{http_code}", "--data", &body.to_string()])
-            .args(token.iter().flat_map(|token| ["--header".into(), format!("Authorization: {token}")]));
+            .args(
+                token
+                    .iter()
+                    .flat_map(|token| ["--header".into(), format!("Authorization: {token}")]),
+            );
         if self.files.path().join("tls.crt").exists() {
             curl.args(["--cert", "tls.crt", "--key", "tls.key"]);
         }
@@ -79,7 +83,8 @@ impl Gateway {
 
     /// Returns whether a user can log in and put a key.
     pub fn can_put(&self, address: &str, login: (&str, &str), key: &str) -> bool {
-        self.log_in(address, login).is_some_and(|token| self.put(address, &token, key) == 200)
+        self.log_in(address, login)
+            .is_some_and(|token| self.put(address, &token, key) == 200)
     }
 
     /// Makes a call as the admin user, which must succeed.

@@ -195,7 +195,10 @@ impl Guard {
         self.child.take().unwrap().wait().unwrap();
         wait_until("the guard's processes have exited", || {
             // A process may have exited since it was listed.
-            self.etcd().and_then(Pid::from_raw).map(|pid| kill_process(pid, Signal::KILL)).is_none()
+            self.etcd()
+                .and_then(Pid::from_raw)
+                .map(|pid| kill_process(pid, Signal::KILL))
+                .is_none()
         });
     }
 

@@ -116,7 +116,8 @@ impl History {
             let (_, created, _, version, _) =
                 self.keys.remove(key).unwrap_or((Vec::new(), self.revision, 0, 0, 0));
             if let Some(value) = value {
-                self.keys.insert(key.clone(), (value.clone(), created, self.revision, version + 1, *lease));
+                self.keys
+                    .insert(key.clone(), (value.clone(), created, self.revision, version + 1, *lease));
             }
         }
     }
@@ -159,14 +160,19 @@ pub fn restore(
         (EtcdBinaries::locate(&binary(minor).path).unwrap(), MemberName(member.name.clone()));
     let seed = Seed { name: &name, peer_url: &member.peer_url, token: "restored", folder: &member.dir };
     runtime().block_on(async {
-        Origin::find(&source, &[]).await?.restore(&binaries, &seed, None, on_progress).await
+        Origin::find(&source, &[])
+            .await?
+            .restore(&binaries, &seed, None, on_progress)
+            .await
     })
 }
 
 /// Returns the files below a directory.
 pub fn files_below(dir: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
-    entries.flat_map(|path| if path.is_dir() { files_below(&path) } else { vec![path] }).collect()
+    entries
+        .flat_map(|path| if path.is_dir() { files_below(&path) } else { vec![path] })
+        .collect()
 }
 
 fn absolute(key: &str) -> PathBuf {

@@ -97,7 +97,11 @@ impl Hosts {
         // Remove the hosts that a killed test may have left behind.
         hosts.script(&["down"]);
         succeeded(
-            hosts.prepared(&["up", &count.to_string()]).envs(variables.iter().copied()).output().unwrap(),
+            hosts
+                .prepared(&["up", &count.to_string()])
+                .envs(variables.iter().copied())
+                .output()
+                .unwrap(),
         );
         let (dir, shown, stop) = (hosts.dir(), Arc::clone(&hosts.reported), Arc::clone(&hosts.stop));
         hosts.follower = Some(std::thread::spawn(move || runtime().block_on(follow(&dir, &shown, &stop))));
@@ -144,8 +148,9 @@ impl Hosts {
         } else {
             format!(", version: {}", self.binary.version)
         };
-        let hosts: String =
-            (1..=count).map(|n| format!("- {{name: host{n}, address: {}}}\n", self.address(n))).collect();
+        let hosts: String = (1..=count)
+            .map(|n| format!("- {{name: host{n}, address: {}}}\n", self.address(n)))
+            .collect();
         let text = format!(
             "apiVersion: quorate.dev/v1alpha1\nkind: EtcdCluster\nmetadata: {{name: demo}}\nspec: {{{spec}{version}}}\n---\n\
              apiVersion: quorate.dev/v1alpha1\nkind: EtcdHosts\nhosts:\n{hosts}"
@@ -217,7 +222,12 @@ impl Hosts {
     /// Runs `quorate` on the admin's machine.
     pub fn command(&self, arguments: &[&str]) -> Output {
         let mut command = Command::new(&self.quorate);
-        command.args(arguments).env("QUORATE_DIR", self.dir()).env_remove("QUORATE_ETCD").output().unwrap()
+        command
+            .args(arguments)
+            .env("QUORATE_DIR", self.dir())
+            .env_remove("QUORATE_ETCD")
+            .output()
+            .unwrap()
     }
 
     pub fn succeed(&self, arguments: &[&str]) -> String {
@@ -387,7 +397,8 @@ impl Hosts {
             last.clone()
         };
         endpoints();
-        self.load.replace(Some(Load::secured(Arc::new(endpoints), self.dir().join("tls"), rate)));
+        self.load
+            .replace(Some(Load::secured(Arc::new(endpoints), self.dir().join("tls"), rate)));
     }
 
     /// Starts counting the voters at the endpoints of the running load.
@@ -421,7 +432,11 @@ impl Drop for Hosts {
 
 /// Returns the paths of all etcd binaries as a value for `--etcd`.
 pub fn etcds() -> String {
-    binaries().iter().map(|binary| binary.path.display().to_string()).collect::<Vec<_>>().join(":")
+    binaries()
+        .iter()
+        .map(|binary| binary.path.display().to_string())
+        .collect::<Vec<_>>()
+        .join(":")
 }
 
 /// Asserts that a command succeeded, and returns its stdout.
@@ -450,7 +465,12 @@ pub fn number(host: &str) -> usize {
 }
 
 fn ready(status: &ClusterStatus) -> Vec<String> {
-    status.members.iter().filter(|member| member.ready).map(|member| member.client_url.clone()).collect()
+    status
+        .members
+        .iter()
+        .filter(|member| member.ready)
+        .map(|member| member.client_url.clone())
+        .collect()
 }
 
 /// Polls the cluster status in the same way as `quorate status`.

@@ -36,7 +36,10 @@ pub async fn engine(up: &Up, policy: Policy) -> Engine<ProcessPlatform> {
 /// Returns the etcd binaries of a cluster. They are cached, because a test can start hundreds of reconcilers.
 async fn etcd_binaries(up: &Up) -> Binaries {
     static FOUND: Mutex<BTreeMap<Vec<PathBuf>, Binaries>> = Mutex::new(BTreeMap::new());
-    let paths: Vec<_> = std::iter::once(&up.binary).chain(&up.others).map(|item| item.path.clone()).collect();
+    let paths: Vec<_> = std::iter::once(&up.binary)
+        .chain(&up.others)
+        .map(|item| item.path.clone())
+        .collect();
     let known = FOUND.lock().unwrap().get(&paths).cloned();
     if let Some(known) = known {
         return known;

@@ -39,7 +39,10 @@ pub fn lead(up: &Up, name: &str) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
         let client = MemberClient::new(endpoint, Http::new(), None);
-        client.move_leader(MemberId(u64::from_str_radix(&id, 16).unwrap())).await.unwrap();
+        client
+            .move_leader(MemberId(u64::from_str_radix(&id, 16).unwrap()))
+            .await
+            .unwrap();
     });
     up.wait("the chosen member is the leader", crate::HANG_TIMEOUT, |status| {
         status.leader.as_deref() == Some(name)

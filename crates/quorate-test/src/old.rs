@@ -117,6 +117,8 @@ impl Watcher {
 
 impl Drop for Watcher {
     fn drop(&mut self) {
-        self.children.iter_mut().for_each(|child| _ = child.kill().and_then(|()| child.wait()));
+        self.children
+            .iter_mut()
+            .for_each(|child| _ = child.kill().and_then(|()| child.wait()));
     }
 }

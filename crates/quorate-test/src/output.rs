@@ -30,6 +30,9 @@ pub fn undo(output: &str) -> Output {
     let line = output.lines().find_map(|line| line.strip_prefix("undo      ")).expect(output);
     let path = format!("{}:{}", quorate_path().parent().unwrap().display(), std::env::var("PATH").unwrap());
     let mut shell = std::process::Command::new("bash");
-    shell.args(["-c", &format!("{line} --yes")]).env("PATH", path).env_remove("QUORATE_DIR");
+    shell
+        .args(["-c", &format!("{line} --yes")])
+        .env("PATH", path)
+        .env_remove("QUORATE_DIR");
     shell.current_dir("/").output().unwrap()
 }

@@ -34,7 +34,9 @@ impl PortRange {
         });
         for _ in 0..RANGES {
             let first = FIRST + next.fetch_add(1, Ordering::Relaxed) % RANGES * (WIDTH + 1);
-            let Ok(claim) = listen(first + WIDTH) else { continue };
+            let Ok(claim) = listen(first + WIDTH) else {
+                continue;
+            };
             if (first..first + WIDTH).all(|port| listen(port).is_ok()) {
                 return Self { first, _reservation: claim };
             }
@@ -53,5 +55,8 @@ pub fn free_port() -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let mine = RESERVED.get_or_init(PortRange::claim);
     let ports = (0..WIDTH).map(|_| mine.first + NEXT.fetch_add(1, Ordering::Relaxed) % WIDTH);
-    ports.into_iter().find(|port| listen(*port).is_ok()).expect("a free port of the range")
+    ports
+        .into_iter()
+        .find(|port| listen(*port).is_ok())
+        .expect("a free port of the range")
 }

@@ -32,7 +32,13 @@ pub struct Prometheus {
 /// Returns a job of the example configuration.
 pub fn job(name: &str) -> Value {
     let example: Value = yaml::from_str(&tree::read("examples/monitoring/prometheus.yaml")).unwrap();
-    example["scrape_configs"].as_array().unwrap().iter().find(|job| job["job_name"] == name).unwrap().clone()
+    example["scrape_configs"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .find(|job| job["job_name"] == name)
+        .unwrap()
+        .clone()
 }
 
 /// Returns a job of the example configuration with other targets.
@@ -45,7 +51,10 @@ pub fn static_job(name: &str, targets: &[String]) -> Value {
 /// Returns the rules that the manual selects for hosts and for local mode.
 pub fn rules_without_operator() -> Value {
     let mut rules: Value = yaml::from_str(&tree::read("charts/quorate/files/rules.yaml")).unwrap();
-    rules["groups"].as_array_mut().unwrap().retain(|group| group["name"] != "quorate-operator");
+    rules["groups"]
+        .as_array_mut()
+        .unwrap()
+        .retain(|group| group["name"] != "quorate-operator");
     rules
 }
 
@@ -189,7 +198,12 @@ impl Prometheus {
     /// Returns the titles of the tiles that have this color now.
     fn tiles(&self, color: &str) -> Vec<String> {
         let mut titles = Vec::new();
-        for tile in dashboard()["panels"].as_array().unwrap().iter().filter(|panel| panel["type"] == "stat") {
+        for tile in dashboard()["panels"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .filter(|panel| panel["type"] == "stat")
+        {
             let series = self.query(tile["targets"][0]["expr"].as_str().unwrap());
             let value = series.first().map(|first| first["value"][1].as_str().unwrap().parse().unwrap());
             if tile_color(tile, value) == color {
@@ -206,8 +220,10 @@ impl Prometheus {
         all.retain(|query| select(query));
         assert!(all.len() > 10, "{all:?}");
         all.retain(|query| {
-            let query =
-                query.replace("$__rate_interval", "1m").replace("$namespace", ".*").replace("$cluster", ".+");
+            let query = query
+                .replace("$__rate_interval", "1m")
+                .replace("$namespace", ".*")
+                .replace("$cluster", ".+");
             self.query(&format!("count_over_time((({query}) > -Inf)[20m:15s])")).is_empty()
         });
         assert!(all.is_empty(), "these queries return no data: {all:#?}");
@@ -216,9 +232,11 @@ impl Prometheus {
 
 fn queries(value: &Value) -> Vec<String> {
     match value {
-        Value::Object(fields) => {
-            fields.values().flat_map(queries).chain(value["expr"].as_str().map(str::to_owned)).collect()
-        }
+        Value::Object(fields) => fields
+            .values()
+            .flat_map(queries)
+            .chain(value["expr"].as_str().map(str::to_owned))
+            .collect(),
         Value::Array(items) => items.iter().flat_map(queries).collect(),
         _ => Vec::new(),
     }

@@ -54,8 +54,10 @@ impl Secrets {
     pub fn add(&mut self, secret: &str) {
         let before = self.0.len();
         // The last line of PEM can be short enough to occur by chance.
-        let lines =
-            secret.lines().map(str::trim).filter(|line| line.len() >= 12 && !line.starts_with("-----"));
+        let lines = secret
+            .lines()
+            .map(str::trim)
+            .filter(|line| line.len() >= 12 && !line.starts_with("-----"));
         self.0.extend(lines.map(str::to_owned));
         assert!(self.0.len() > before, "too short to search for: {secret:?}");
     }
@@ -70,10 +72,14 @@ impl Secrets {
         self.add(login.token().split('.').next().unwrap());
         root.auth_client().authenticate(password, name).await.unwrap_err();
         root.put(&*key, &*value, None).await.unwrap();
-        root.put(&*key, &*value, Some(PutOptions::new().with_lease(404))).await.unwrap_err();
+        root.put(&*key, &*value, Some(PutOptions::new().with_lease(404)))
+            .await
+            .unwrap_err();
         root.get(&*key, None).await.unwrap();
         let compare = [Compare::value(&*key, CompareOp::Equal, compared)];
-        root.txn(Txn::new().when(compare).or_else([TxnOp::put(&*key, value, None)])).await.unwrap();
+        root.txn(Txn::new().when(compare).or_else([TxnOp::put(&*key, value, None)]))
+            .await
+            .unwrap();
     }
 
     /// Returns the first line of a text that contains a secret, plainly or encoded. grep searches for hundreds of
@@ -83,9 +89,17 @@ impl Secrets {
         std::fs::write(&file, text).unwrap();
         let forms = Vec::from_iter(self.0.iter().flat_map(|secret| encodings(secret.as_bytes()))).join("\n");
         let mut grep = Command::new("grep");
-        let output = grep.env("LC_ALL", "C").args(["-aFm1", "-e", &forms]).arg(file.path()).output().unwrap();
+        let output = grep
+            .env("LC_ALL", "C")
+            .args(["-aFm1", "-e", &forms])
+            .arg(file.path())
+            .output()
+            .unwrap();
         assert!(matches!(output.status.code(), Some(0 | 1)), "{output:?}");
-        output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
+        output
+            .status
+            .success()
+            .then(|| String::from_utf8_lossy(&output.stdout).into_owned())
     }
 }
 
@@ -120,7 +134,10 @@ impl Report {
         assert!(output.status.success(), "{terminal}");
         assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
         let files = unpack(&path);
-        for (name, text) in files.iter().map(|(name, text)| (&**name, text)).chain([("terminal", &terminal)])
+        for (name, text) in files
+            .iter()
+            .map(|(name, text)| (&**name, text))
+            .chain([("terminal", &terminal)])
         {
             assert_eq!(secrets.find(&format!("{name}\n{text}")), None, "{name} contains a secret");
         }
@@ -129,7 +146,10 @@ impl Report {
 
     #[track_caller]
     pub fn assert_has(&self, file: &str, expected: &str) {
-        let text = self.files.get(file).unwrap_or_else(|| panic!("{file} is missing:\n{}", self.terminal));
+        let text = self
+            .files
+            .get(file)
+            .unwrap_or_else(|| panic!("{file} is missing:\n{}", self.terminal));
         assert!(text.contains(expected), "{file} lacks {expected:?}:\n{text:.4000}");
     }
 
@@ -174,7 +194,13 @@ fn unpack(path: &Path) -> BTreeMap<String, String> {
     for entry in archive.entries().unwrap() {
         let (mut entry, mut text) = (entry.unwrap(), String::new());
         entry.read_to_string(&mut text).unwrap();
-        let name = entry.path().unwrap().strip_prefix("quorate-report").unwrap().display().to_string();
+        let name = entry
+            .path()
+            .unwrap()
+            .strip_prefix("quorate-report")
+            .unwrap()
+            .display()
+            .to_string();
         files.insert(name, text);
     }
     files

@@ -35,8 +35,14 @@ impl RowCoverage {
                 && row.class == failure.class
                 && fits(row)
         });
-        let requested = if failure.member == FOREIGN { "another call, classed as" } else { "the call" };
-        let code = failure.code.map_or("no status from etcd".to_owned(), |code| format!("{code:?}"));
+        let requested = if failure.member == FOREIGN {
+            "another call, classed as"
+        } else {
+            "the call"
+        };
+        let code = failure
+            .code
+            .map_or("no status from etcd".to_owned(), |code| format!("{code:?}"));
         let words = format!("{requested} {}: {} ({code})", failure.call.name(), failure.message);
         self.rows.entry(row.expect("a row of the table")).or_insert(words);
         failure.class
@@ -44,7 +50,9 @@ impl RowCoverage {
 
     /// Records the error of a raw etcd-client call as if `call` had returned it.
     pub fn record_raw(&mut self, call: Call, error: &etcd_client::Error) -> Class {
-        let etcd_client::Error::GRpcStatus(status) = error else { panic!("{error}") };
+        let etcd_client::Error::GRpcStatus(status) = error else {
+            panic!("{error}")
+        };
         if std::error::Error::source(status).is_some() {
             // This is a transport error, not a response from etcd.
             return Class::Ambiguous;

@@ -39,7 +39,10 @@ impl Shell {
         let mut path = self.path_dirs.clone();
         path.extend(std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()));
         let mut child = Command::new("setsid");
-        child.args(["--wait", "bash", "-euo", "pipefail"]).arg(&script).current_dir(&self.dir);
+        child
+            .args(["--wait", "bash", "-euo", "pipefail"])
+            .arg(&script)
+            .current_dir(&self.dir);
         child.env("PATH", std::env::join_paths(path).unwrap());
         let etcdctl = ["ETCDCTL_ENDPOINTS", "ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY"];
         for name in ["QUORATE_DIR", "QUORATE_ETCD", "RUST_LOG"].into_iter().chain(etcdctl) {
@@ -81,7 +84,9 @@ impl Shell {
     }
 
     fn replaced(&self, text: &str) -> String {
-        self.replacements.iter().fold(text.to_owned(), |text, (from, to)| text.replace(from, to))
+        self.replacements
+            .iter()
+            .fold(text.to_owned(), |text, (from, to)| text.replace(from, to))
     }
 
     /// Kills the processes that the page left running.
@@ -109,8 +114,11 @@ impl Shell {
             let begin = format!("{MARK}{}\n", block.line);
             let printed = transcript.split(&begin).nth(1).unwrap().split(MARK).next().unwrap();
             let lines: Vec<String> = printed.lines().map(normalize_spaces).collect();
-            for expected in
-                self.replaced(&shown.text).lines().map(normalize_spaces).filter(|item| !item.is_empty())
+            for expected in self
+                .replaced(&shown.text)
+                .lines()
+                .map(normalize_spaces)
+                .filter(|item| !item.is_empty())
             {
                 let found = lines.iter().any(|line| matches_pattern(line, &expected));
                 assert!(found, "{}:{}: {expected:?} is not in\n{printed}", page.path.display(), shown.line);

@@ -10,7 +10,9 @@ use crate::hosts::{Hosts, succeeded};
 
 /// Returns the package to test instead of the binary that cargo built.
 pub fn package() -> Option<PathBuf> {
-    std::env::var_os("QUORATE_TEST_PACKAGE").filter(|path| !path.is_empty()).map(PathBuf::from)
+    std::env::var_os("QUORATE_TEST_PACKAGE")
+        .filter(|path| !path.is_empty())
+        .map(PathBuf::from)
 }
 
 impl Hosts {
@@ -24,7 +26,13 @@ impl Hosts {
         let mut hosts = Self::create("scripts/systemd-hosts", &[("DEBIAN", release)], 140..200, count);
         if let Some(package) = package() {
             let files = hosts.temp_dir.path().join("package");
-            succeeded(Command::new("dpkg-deb").arg("--extract").args([&package, &files]).output().unwrap());
+            succeeded(
+                Command::new("dpkg-deb")
+                    .arg("--extract")
+                    .args([&package, &files])
+                    .output()
+                    .unwrap(),
+            );
             hosts.quorate = files.join("usr/bin/quorate");
         }
         hosts

@@ -160,7 +160,10 @@ impl Terminal {
             let shown = blocks.get(at + 1).filter(|next| next.info == "text output");
             return (blocks[at].code(), shown.map(|block| block.text.clone()).unwrap_or_default());
         }
-        let mut inline = page.prose().into_iter().flat_map(|(_, line)| line.split('`').skip(1).step_by(2));
+        let mut inline = page
+            .prose()
+            .into_iter()
+            .flat_map(|(_, line)| line.split('`').skip(1).step_by(2));
         let code = inline.find(|code| code.contains(text));
         (code.unwrap_or_else(|| panic!("{name} has no code with {text:?}")).to_owned(), String::new())
     }

@@ -160,7 +160,10 @@ impl Up {
     /// Runs another `quorate` command on the cluster directory.
     pub fn command(&self, arguments: &[&str]) -> Output {
         let mut command = prepared(arguments, Some(&self.dir()));
-        command.envs(self.environment.iter().map(|(name, value)| (name, value))).output().unwrap()
+        command
+            .envs(self.environment.iter().map(|(name, value)| (name, value)))
+            .output()
+            .unwrap()
     }
 
     /// Returns a command on the cluster directory without running it, for long-running commands.

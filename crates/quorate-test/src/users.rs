@@ -14,7 +14,9 @@ pub fn app(name: &str, fields: &str) -> String {
 
 /// Returns the manifests of `count` users, each with its own prefix.
 pub fn many(count: usize) -> String {
-    (0..count).map(|n| user(&format!("user{n}"), &format!("{{prefix: /{n}/, may: ReadWrite}}"))).collect()
+    (0..count)
+        .map(|n| user(&format!("user{n}"), &format!("{{prefix: /{n}/, may: ReadWrite}}")))
+        .collect()
 }
 
 /// Returns users that both Quorate and the API server reject, each with a fragment of the error.

@@ -51,7 +51,9 @@ impl VoterWatch {
                 if let Some(url) = urls.get(turn % urls.len().max(1)).filter(|_| connection.is_none()) {
                     connection = connect_with(url, &tls).await.map(|client| (url.clone(), client));
                 }
-                let Some((_, client)) = &mut connection else { continue };
+                let Some((_, client)) = &mut connection else {
+                    continue;
+                };
                 match tokio::time::timeout(TIMEOUT, client.member_list()).await {
                     Ok(Ok(list)) => {
                         let voters = list.members().iter().filter(|member| !member.is_learner()).count();
@@ -63,7 +65,11 @@ impl VoterWatch {
             samples
         };
         let thread = std::thread::spawn(|| {
-            tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(sample)
+            tokio::runtime::Builder::new_current_thread()
+                .enable_all()
+                .build()
+                .unwrap()
+                .block_on(sample)
         });
         Self { stop, thread }
     }
@@ -73,8 +79,15 @@ impl VoterWatch {
         self.stop.store(true, Ordering::Relaxed);
         let mut changes = self.thread.join().unwrap();
         changes.dedup_by_key(|(_, voters)| *voters);
-        let even = changes.windows(2).filter(|pair| pair[0].1 % 2 == 0).map(|pair| pair[1].0 - pair[0].0);
-        let fewest = changes.iter().map(|(_, voters)| *voters).min().expect("a member has listed the voters");
+        let even = changes
+            .windows(2)
+            .filter(|pair| pair[0].1 % 2 == 0)
+            .map(|pair| pair[1].0 - pair[0].0);
+        let fewest = changes
+            .iter()
+            .map(|(_, voters)| *voters)
+            .min()
+            .expect("a member has listed the voters");
         Voters { fewest, even: even.collect() }
     }
 }

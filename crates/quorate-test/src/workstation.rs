@@ -31,7 +31,14 @@ fn write_wrapper(dir: &Path, command: &str) -> PathBuf {
         let script = format!("#!/bin/sh\nexec {command} \"$@\"\n");
         // A file that this process writes cannot be executed while another thread's child still has it open.
         let write = r#"printf %s "$0" >"$1"; chmod +x "$1""#;
-        assert!(Command::new("sh").args(["-ec", write, &script]).arg(&wrapper).status().unwrap().success());
+        assert!(
+            Command::new("sh")
+                .args(["-ec", write, &script])
+                .arg(&wrapper)
+                .status()
+                .unwrap()
+                .success()
+        );
     }
     wrapper
 }

@@ -48,7 +48,9 @@ impl Cgroup {
 
     /// Returns the memory limit in bytes, or `None` if there is no limit.
     pub fn memory_limit(&self) -> Option<u64> {
-        let text = self.read_memory("memory.max").or_else(|| self.read_memory("memory.limit_in_bytes"))?;
+        let text = self
+            .read_memory("memory.max")
+            .or_else(|| self.read_memory("memory.limit_in_bytes"))?;
         text.trim().parse().ok().filter(|limit| *limit < UNLIMITED)
     }
 
@@ -64,7 +66,9 @@ impl Cgroup {
     /// Returns how many of the cgroup's processes were killed because the cgroup or the machine ran out of memory.
     pub fn oom_kills(&self) -> Option<u64> {
         field(
-            &self.read_memory("memory.events").or_else(|| self.read_memory("memory.oom_control"))?,
+            &self
+                .read_memory("memory.events")
+                .or_else(|| self.read_memory("memory.oom_control"))?,
             "oom_kill",
         )
     }
@@ -82,7 +86,8 @@ impl Cgroup {
 
 /// Returns the number in the line `NAME NUMBER`.
 fn field(text: &str, name: &str) -> Option<u64> {
-    text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
+    text.lines()
+        .find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
 }
 
 #[cfg(test)]

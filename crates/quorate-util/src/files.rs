@@ -140,7 +140,9 @@ fn write_with_mode(path: &Path, text: &str, mode: u32, owner: Option<&Metadata>)
 /// # Errors
 /// Returns an error if the rename or the sync of a parent directory fails.
 pub fn rename(from: &Path, to: &Path) -> Result<(), FileError> {
-    let renamed = fs::rename(from, to).and_then(|()| sync_parent(from)).and_then(|()| sync_parent(to));
+    let renamed = fs::rename(from, to)
+        .and_then(|()| sync_parent(from))
+        .and_then(|()| sync_parent(to));
     renamed.map_err(|error| FileError::io("renaming", from, error))
 }
 
@@ -213,7 +215,9 @@ pub fn read(path: &Path) -> Result<Option<String>, FileError> {
 pub fn names(dir: &Path) -> Result<Vec<String>, FileError> {
     let listed = || -> io::Result<Vec<String>> {
         let entries = fs::read_dir(dir)?;
-        entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
+        entries
+            .map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()))
+            .collect()
     };
     let mut names = match listed() {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -228,7 +232,9 @@ pub fn names(dir: &Path) -> Result<Vec<String>, FileError> {
 /// # Errors
 /// Returns an error if the file cannot be read or parsed.
 pub fn read_yaml<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, FileError> {
-    let Some(text) = read(path)? else { return Ok(None) };
+    let Some(text) = read(path)? else {
+        return Ok(None);
+    };
     let value =
         yaml::from_str(&text).map_err(|source| FileError::Content { path: path.to_owned(), source })?;
     Ok(Some(value))

@@ -35,7 +35,9 @@ fn inheriting(binary: &Path, flags: &[String], is_inherited: impl Fn(&str) -> bo
     let mut command = Command::new(binary);
     // With a separate process group, Ctrl-C reaches only the parent, which then stops etcd gracefully.
     command.args(flags).stdin(Stdio::null()).process_group(0);
-    command.env_clear().envs(std::env::vars_os().filter(|(name, _)| is_inherited(&name.to_string_lossy())));
+    command
+        .env_clear()
+        .envs(std::env::vars_os().filter(|(name, _)| is_inherited(&name.to_string_lossy())));
     command
 }
 
@@ -53,8 +55,17 @@ impl Watchdog {
     /// as in etcd's image, where the end of the container kills the program.
     pub fn over(command: &mut Command) -> Option<Self> {
         let mut shell = Command::new("/bin/sh");
-        shell.args(["-c", "read -r line; kill -s KILL 0"]).env_clear().current_dir("/").process_group(0);
-        let shell = shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().ok()?;
+        shell
+            .args(["-c", "read -r line; kill -s KILL 0"])
+            .env_clear()
+            .current_dir("/")
+            .process_group(0);
+        let shell = shell
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()
+            .ok()?;
         let group = i32::try_from(shell.id()?).ok()?;
         // Under QEMU, `spawn` can return before the shell has created its group, so the parent creates it too. The
         // call fails if the shell is already running, and then the group exists.
@@ -68,7 +79,11 @@ impl Watchdog {
 pub fn quoted(text: impl ToString) -> String {
     let text = text.to_string();
     let plain = !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_./:=,@".contains(c));
-    if plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
+    if plain {
+        text
+    } else {
+        format!("'{}'", text.replace('\'', r"'\''"))
+    }
 }
 
 #[cfg(test)]

@@ -38,7 +38,9 @@ impl FromStr for RestorePoint {
         let point = if text == "latest" {
             Ok(Self::Latest)
         } else if is_number(text) {
-            text.parse().map(Self::Revision).map_err(|_| format!("is too large for a revision: {EXAMPLE}"))
+            text.parse()
+                .map(Self::Revision)
+                .map_err(|_| format!("is too large for a revision: {EXAMPLE}"))
         } else if let Some(seconds) = text.strip_prefix('@').filter(|seconds| is_number(seconds)) {
             let time = seconds.parse().ok().and_then(|seconds| Timestamp::from_second(seconds).ok());
             time.map(Self::Time)

@@ -43,7 +43,10 @@ pub struct ChooseArgs {
 impl ChooseArgs {
     /// Returns the URL of a store that is used without a cluster, with the settings in the environment, and the name.
     pub fn direct(&self) -> Option<(&str, &str)> {
-        let url = self.url.as_deref().filter(|_| !self.store.has_secret() && self.which.cluster.is_none());
+        let url = self
+            .url
+            .as_deref()
+            .filter(|_| !self.store.has_secret() && self.which.cluster.is_none());
         url.zip(self.of.as_deref())
     }
 
@@ -95,7 +98,9 @@ pub async fn of_store(
         };
         CommandError::new(code, format!("{url}: {error}"))
     })?;
-    let rivals: String =
-        rivals.iter().map(|rival| format!("timeline {rival} now counts as a drill\n")).collect();
+    let rivals: String = rivals
+        .iter()
+        .map(|rival| format!("timeline {rival} now counts as a drill\n"))
+        .collect();
     exit::print(&format!("{rivals}a restore of cluster {owner} uses timeline {timeline}\n"))
 }

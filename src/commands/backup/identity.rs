@@ -84,5 +84,12 @@ pub fn check_for_pod(identity: Option<&BackupIdentity>) -> Result<(), CommandErr
 
 /// Converts an error of the store. A missing or wrong key is a refusal.
 pub fn store_error(error: StoreError) -> CommandError {
-    CommandError::new(if error.needs_key() { ExitCode::Refused } else { ExitCode::Failed }, error.to_string())
+    CommandError::new(
+        if error.needs_key() {
+            ExitCode::Refused
+        } else {
+            ExitCode::Failed
+        },
+        error.to_string(),
+    )
 }

@@ -76,7 +76,9 @@ fn backup_time(text: &str) -> Result<BackupTime, &'static str> {
 impl OneBackupArgs {
     /// Returns the URL of a store that is used without a cluster, with the settings in the environment.
     pub fn direct(&self) -> Option<&str> {
-        self.url.as_deref().filter(|_| !self.store.has_secret() && self.which.cluster.is_none())
+        self.url
+            .as_deref()
+            .filter(|_| !self.store.has_secret() && self.which.cluster.is_none())
     }
 
     /// Returns the store that the flags select, or else the store of `policy`.
@@ -93,8 +95,10 @@ impl OneBackupArgs {
             format!("--of={}", self.of.as_deref().unwrap_or(cluster_name)),
             format!("--backup={}", self.backup.0.map_or("latest".to_owned(), |time| time.to_string())),
         ];
-        arguments
-            .extend(hold.and_then(|hold| hold.reason.as_ref()).map(|reason| format!("--reason={reason}")));
+        arguments.extend(
+            hold.and_then(|hold| hold.reason.as_ref())
+                .map(|reason| format!("--reason={reason}")),
+        );
         arguments
     }
 }
@@ -146,6 +150,10 @@ pub async fn of_store(
         Some(hold) => store.hold(location, hold).await?,
         None => store.release(location).await?,
     }
-    let state = if hold.is_some() { "is kept until you release it" } else { "is subject to retention" };
+    let state = if hold.is_some() {
+        "is kept until you release it"
+    } else {
+        "is subject to retention"
+    };
     exit::print(&format!("backup {} {state}\n", store.address(location)))
 }

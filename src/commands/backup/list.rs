@@ -46,7 +46,9 @@ pub struct ListArgs {
 impl ListArgs {
     /// Returns the URL of a store that is read without a cluster, with the settings in the environment.
     pub fn direct(&self) -> Option<&str> {
-        self.url.as_deref().filter(|_| !self.store.has_secret() && self.which.cluster.is_none())
+        self.url
+            .as_deref()
+            .filter(|_| !self.store.has_secret() && self.which.cluster.is_none())
     }
 
     /// Returns the store that the flags select, or else the store of `policy`.
@@ -68,13 +70,20 @@ pub async fn of_store(url: &str, of: Option<&str>, output: Format) -> Result<(),
     let mut clusters = clusters_in(&store, url, of).await?;
     clusters.values_mut().flatten().for_each(StoredTimeline::exclude_damaged);
     let (mut backups, mut ranges) = (Vec::new(), Vec::new());
-    for (owner, all, timeline) in
-        clusters.iter().flat_map(|(owner, all)| all.iter().map(move |item| (owner, all, item)))
+    for (owner, all, timeline) in clusters
+        .iter()
+        .flat_map(|(owner, all)| all.iter().map(move |item| (owner, all, item)))
     {
         let readable = timeline.backups.iter().filter(|backup| !timeline.details(backup).archived);
-        readable.filter_map(|backup| backup.manifest.as_ref().err()).for_each(|reason| exit::note(reason));
-        backups
-            .extend(timeline.backups.iter().map(|backup| ListedBackup::new(&store, all, timeline, backup)));
+        readable
+            .filter_map(|backup| backup.manifest.as_ref().err())
+            .for_each(|reason| exit::note(reason));
+        backups.extend(
+            timeline
+                .backups
+                .iter()
+                .map(|backup| ListedBackup::new(&store, all, timeline, backup)),
+        );
         ranges.extend(ListedRange::all(owner, timeline));
     }
     if output == Format::Json {
@@ -109,7 +118,11 @@ pub(super) async fn clusters_in(
     let clusters = catalog(store, of.map(Owner::named).as_ref()).await?;
     if clusters.is_empty() {
         let of = of.map(|of| format!(" of cluster {of}")).unwrap_or_default();
-        let reason = if store.is_missing() { ", because the path does not exist" } else { "" };
+        let reason = if store.is_missing() {
+            ", because the path does not exist"
+        } else {
+            ""
+        };
         return Err(CommandError::new(ExitCode::NotFound, format!("no backups{of} found in {url}{reason}")));
     }
     Ok(clusters)
@@ -203,7 +216,11 @@ impl ListedBackup {
             table::or_dash(self.etcd_version),
             verified.to_owned(),
             self.timeline,
-            if self.encoding.is_empty() { "plain".to_owned() } else { self.encoding.join("+") },
+            if self.encoding.is_empty() {
+                "plain".to_owned()
+            } else {
+                self.encoding.join("+")
+            },
             table::or_dash(self.keys),
             if self.confirmed { "yes" } else { "no" }.to_owned(),
             self.retention,
@@ -254,9 +271,16 @@ impl ListedRange {
             all.push(range("restorable", (from.revision, until.revision), from, until));
             end = Some(until);
         }
-        let segments =
-            timeline.log.segments.iter().map(|name| Point { revision: name.last, time: name.time });
-        let marks = timeline.log.marks.iter().map(|mark| Point { revision: mark.revision, time: mark.time });
+        let segments = timeline
+            .log
+            .segments
+            .iter()
+            .map(|name| Point { revision: name.last, time: name.time });
+        let marks = timeline
+            .log
+            .marks
+            .iter()
+            .map(|mark| Point { revision: mark.revision, time: mark.time });
         match (end, marks.chain(segments).max_by_key(|point| point.revision)) {
             (None, _) => all.push(unusable),
             (Some(end), Some(last)) if last.revision > end.revision => {
@@ -276,5 +300,9 @@ impl ListedRange {
 
 /// Formats the first and the last revision of a range.
 pub(super) fn revision_span((first, last): (i64, i64)) -> String {
-    if first == last { first.to_string() } else { format!("{first}-{last}") }
+    if first == last {
+        first.to_string()
+    } else {
+        format!("{first}-{last}")
+    }
 }

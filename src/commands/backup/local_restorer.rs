@@ -113,7 +113,9 @@ impl Restorer for LocalRestorer<'_> {
     }
 
     async fn preview(&self, data: Data, _: Deadline) -> Result<(), CommandError> {
-        let Data::Ready(origin) = data else { return Ok(()) };
+        let Data::Ready(origin) = data else {
+            return Ok(());
+        };
         let record = cluster_dir::preview(&self.dir, &self.desired, self.file, &self.args.etcd).await?;
         let note = cluster(&self.dir, &record, self.args).check_member().await?;
         check_not_paused(record.spec.paused)?;
@@ -160,7 +162,11 @@ impl Restorer for LocalRestorer<'_> {
             }
         };
         replace_data(cluster, &origin, purpose, deadline).await?;
-        let port = if port == DEFAULT_PORT { String::new() } else { format!(" --port {port}") };
+        let port = if port == DEFAULT_PORT {
+            String::new()
+        } else {
+            format!(" --port {port}")
+        };
         exit::print(&format!("next      quorate up --dir {}{port}\n", quoted(dir.root().display())))
     }
 }

@@ -49,5 +49,9 @@ impl PrefixArgs {
 
 /// Rejects the empty prefix, which is usually a shell variable that is not set.
 fn not_empty(prefix: OsString) -> Result<OsString, &'static str> {
-    if prefix.is_empty() { Err("the prefix is empty; omit --prefix to restore all data") } else { Ok(prefix) }
+    if prefix.is_empty() {
+        Err("the prefix is empty; omit --prefix to restore all data")
+    } else {
+        Ok(prefix)
+    }
 }

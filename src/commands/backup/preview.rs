@@ -30,7 +30,10 @@ pub async fn in_pod(query: &str) -> Result<(), CommandError> {
     let origin = select_in_pod(&source, &selection).await.map_err(|error| as_in_guard(&error))?;
     let origin = origin.ok_or_else(|| CommandError::failed("no backups found"))?;
     let keys = pod::identities().map_err(|error| as_in_guard(&error))?;
-    let mut origin = origin.unlock(keys).await.map_err(|error| as_in_guard(&RestoreError::from(error)))?;
+    let mut origin = origin
+        .unlock(keys)
+        .await
+        .map_err(|error| as_in_guard(&RestoreError::from(error)))?;
 
     let unread = Box::pin(dry_run(&mut origin)).await.map_err(|error| as_in_guard(&error))?;
     print(&origin, &unread, current)
@@ -44,7 +47,11 @@ pub async fn run(mut origin: Origin, current: (Option<ClusterId>, Option<i64>)) 
 
 /// Gives an error the exit code of the real restore, in which the guard decides what is refused.
 fn as_in_guard(error: &(dyn std::error::Error + 'static)) -> CommandError {
-    if is_refusal(error) { CommandError::refused(&[error]) } else { CommandError::failed(error) }
+    if is_refusal(error) {
+        CommandError::refused(&[error])
+    } else {
+        CommandError::failed(error)
+    }
 }
 
 fn print(
@@ -52,7 +59,11 @@ fn print(
     unread: &[String],
     (id, seen): (Option<ClusterId>, Option<i64>),
 ) -> Result<(), CommandError> {
-    let branch = if let Origin::Backup(_, found, _) = origin { Some(found.branch) } else { None };
+    let branch = if let Origin::Backup(_, found, _) = origin {
+        Some(found.branch)
+    } else {
+        None
+    };
     let revision = branch.map_or("unknown until the data is loaded".to_owned(), |branch| {
         format!("{} on timeline {}", branch.revision, branch.timeline)
     });

@@ -55,7 +55,11 @@ async fn listen(cluster: &str, state: Arc<RecorderState>, checks: Checks) -> io:
     let respond = move |uri: Uri, body: Bytes| async move {
         if uri.path() == path {
             let report = state.report();
-            let status = if report.records { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+            let status = if report.records {
+                StatusCode::OK
+            } else {
+                StatusCode::SERVICE_UNAVAILABLE
+            };
             return (status, json!(report).to_string());
         }
         let checked = async {

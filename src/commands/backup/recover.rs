@@ -52,12 +52,21 @@ pub(in crate::commands) async fn run<R: Restorer>(
     let subject = cluster.describe().await?;
     let mut lines = vec![
         format!("{} will be recovered from the data of member {name}", subject.label),
-        format!("  lost members: {}", if lost.is_empty() { "none".into() } else { lost.join(", ") }),
+        format!(
+            "  lost members: {}",
+            if lost.is_empty() {
+                "none".into()
+            } else {
+                lost.join(", ")
+            }
+        ),
         format!("  candidate members: {}", described.join(", ")),
     ];
     lines.extend(revision.map(|revision| format!("  last observed revision: {revision}")));
     lines.extend(backup.map(|backup| alternative(&backup, own_revision)));
-    let after = own_revision.map(|revision| format!(" by revision {revision}")).unwrap_or_default();
+    let after = own_revision
+        .map(|revision| format!(" by revision {revision}"))
+        .unwrap_or_default();
     lines.push(format!(
         "you will LOSE every write that had not reached {name}{after}: the most recent writes, or all writes since \
          that member was stopped or disconnected"
@@ -71,7 +80,9 @@ pub(in crate::commands) async fn run<R: Restorer>(
         true => stoppable(confirm_async(lines.join("\n"), args.yes)).await?,
         false => confirm(&lines.join("\n"), args.yes)?,
     }
-    cluster.replace(data, Purpose::Command(None), Deadline::after(args.timeout)).await
+    cluster
+        .replace(data, Purpose::Command(None), Deadline::after(args.timeout))
+        .await
 }
 
 /// Describes what `quorate restore` would return instead of a member whose data has `own_revision`.

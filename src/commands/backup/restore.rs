@@ -103,13 +103,26 @@ impl RestoreArgs {
         policy: Option<&BackupPolicy>,
         bootstrap: Option<&Bootstrap>,
     ) -> Result<(BackupSource, Purpose), CommandError> {
-        let intent = self.drill.then_some(Intent::Drill).or(self.supersede.then_some(Intent::Successor));
+        let intent = self
+            .drill
+            .then_some(Intent::Drill)
+            .or(self.supersede.then_some(Intent::Successor));
         let Some(Bootstrap { from, drill, is_new }) = bootstrap else {
             return Ok((self.source(name, policy)?, Purpose::Command(intent)));
         };
-        let named = |name: &str| if name.contains('/') { name.to_owned() } else { format!("_/{name}") };
+        let named = |name: &str| {
+            if name.contains('/') {
+                name.to_owned()
+            } else {
+                format!("_/{name}")
+            }
+        };
         let source = BackupSource {
-            store: if self.names_store() { self.store(policy)? } else { from.store.clone() },
+            store: if self.names_store() {
+                self.store(policy)?
+            } else {
+                from.store.clone()
+            },
             // A restore never starts empty, but an optional one still takes no other cluster's backup.
             cluster: self
                 .of
@@ -125,7 +138,14 @@ impl RestoreArgs {
         };
         let is_as_declared = intent.is_none() && *is_new && source.store == from.store && self.of.is_none();
         let intent = intent.or(drill.then_some(Intent::Drill));
-        Ok((source, if is_as_declared { Purpose::Bootstrap } else { Purpose::Command(intent) }))
+        Ok((
+            source,
+            if is_as_declared {
+                Purpose::Bootstrap
+            } else {
+                Purpose::Command(intent)
+            },
+        ))
     }
 
     pub(in crate::commands) fn names_store(&self) -> bool {
@@ -147,7 +167,11 @@ impl RestoreArgs {
         let of = self.of.as_deref().unwrap_or(cluster_name);
         Ok(BackupSource {
             store: self.store(policy)?,
-            cluster: Some(if of.contains('/') { of.to_owned() } else { format!("_/{of}") }),
+            cluster: Some(if of.contains('/') {
+                of.to_owned()
+            } else {
+                format!("_/{of}")
+            }),
             at: self.at().map(|until| until.to_string()),
             timeline: self.timeline.map(String::from),
             nearest: self.nearest,
@@ -195,7 +219,12 @@ pub(in crate::commands) async fn run(
     subject.warning.iter().for_each(|warning| exit::note(warning));
     if args.prefix.dry_run {
         Box::pin(cluster.preview(data, Deadline::after(args.timeout))).await?;
-        print_notes(subject.current_data.map(|fate| ("old data".to_owned(), fate.to_owned())).as_slice())?;
+        print_notes(
+            subject
+                .current_data
+                .map(|fate| ("old data".to_owned(), fate.to_owned()))
+                .as_slice(),
+        )?;
         return exit::print(UNCHANGED);
     }
     if let Some(current_data) = subject.current_data {
@@ -238,12 +267,18 @@ pub async fn select(
     current: (Option<ClusterId>, Option<i64>),
 ) -> Result<Option<Origin>, CommandError> {
     let (source, selection) = request(from, name, version, current)?;
-    let origin = Origin::select(&source, &selection, &pod::settings()?).await.map_err(select_error)?;
+    let origin = Origin::select(&source, &selection, &pod::settings()?)
+        .await
+        .map_err(select_error)?;
     let Some(origin) = origin else {
         exit::note(&format!("starting empty, because {} has no backup of this cluster", source.url));
         return Ok(None);
     };
-    origin.unlock(identity::load(from.identity.as_ref())?).await.map(Some).map_err(identity::store_error)
+    origin
+        .unlock(identity::load(from.identity.as_ref())?)
+        .await
+        .map(Some)
+        .map_err(identity::store_error)
 }
 
 /// Converts the source of a restore into a request to the store.
@@ -262,7 +297,12 @@ pub fn request(
         seen,
     };
     let selection = Selection {
-        timeline: from.timeline.as_deref().map(str::parse).transpose().map_err(CommandError::failed)?,
+        timeline: from
+            .timeline
+            .as_deref()
+            .map(str::parse)
+            .transpose()
+            .map_err(CommandError::failed)?,
         replaces,
         nearest: from.nearest,
         optional: from.optional,
@@ -333,5 +373,7 @@ pub async fn confirm_async(description: String, yes: bool) -> Result<(), Command
 
 /// Prints the summary of a restore, one labeled line for each note.
 pub fn print_notes(notes: &[(String, String)]) -> Result<(), CommandError> {
-    notes.iter().try_for_each(|(label, text)| exit::print(&format!("{label:<10}{text}\n")))
+    notes
+        .iter()
+        .try_for_each(|(label, text)| exit::print(&format!("{label:<10}{text}\n")))
 }

@@ -38,7 +38,9 @@ impl StoreArgs {
         let mut pvc = self.claim.iter().flat_map(|pvc| pvc.splitn(2, '/')).map(str::to_owned);
         let (url, secret_name) = (url.map(str::to_owned), self.secret.clone());
         let store = BackupStore { url, claim_name: pvc.next(), path: pvc.next(), secret_name };
-        let owned = policy.map(|policy| &policy.store).filter(|configured| same_location(configured, &store));
+        let owned = policy
+            .map(|policy| &policy.store)
+            .filter(|configured| same_location(configured, &store));
         Ok(BackupStore { secret_name: self.secret.clone().or_else(|| owned?.secret_name.clone()), ..store })
     }
 
@@ -64,7 +66,11 @@ fn same_location(one: &BackupStore, other: &BackupStore) -> bool {
 fn a_location_in_the_same_bucket_keeps_the_secret() {
     let policy = r#"{"store": {"url": "s3://a/etcd", "secretName": "keys"}, "schedule": ""}"#;
     let policy: BackupPolicy = serde_json::from_str(policy).unwrap();
-    let secret =
-        |url| StoreArgs { secret: None, claim: None }.store(Some(url), Some(&policy)).unwrap().secret_name;
+    let secret = |url| {
+        StoreArgs { secret: None, claim: None }
+            .store(Some(url), Some(&policy))
+            .unwrap()
+            .secret_name
+    };
     assert_eq!((secret("s3://a/other").as_deref(), secret("s3://b/etcd")), (Some("keys"), None));
 }

@@ -213,9 +213,16 @@ impl Summary {
             return print_json(self);
         }
         let (Self { location, revision, time, .. }, size) = (self, amount(self.bytes));
-        let verified = if self.verified { "yes (a test restore matched the cluster's data)" } else { "no" };
-        let retention =
-            self.retention.as_ref().map(|older| format!("retention {older}\n")).unwrap_or_default();
+        let verified = if self.verified {
+            "yes (a test restore matched the cluster's data)"
+        } else {
+            "no"
+        };
+        let retention = self
+            .retention
+            .as_ref()
+            .map(|older| format!("retention {older}\n"))
+            .unwrap_or_default();
         exit::print(&format!(
             "backup    {location}\nrevision  {revision}\nsize      {size}\ntime      {time}\nverified  {verified}\n{retention}"
         ))

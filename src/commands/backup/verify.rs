@@ -112,7 +112,11 @@ impl VerifyArgs {
 pub async fn of_cluster(cluster: &impl ClusterAccess, args: &VerifyArgs) -> Result<(), CommandError> {
     let record = cluster.read_record().await?;
     let url = reachable_url(cluster, &args.store(record.spec.backup.as_ref())?).await?;
-    let mut members = cluster.observed().await.map(|observed| observed.incarnations).unwrap_or_default();
+    let mut members = cluster
+        .observed()
+        .await
+        .map(|observed| observed.incarnations)
+        .unwrap_or_default();
     members.sort_by_key(|member| Reverse(member.version));
     let etcd = members.iter().find_map(|member| cluster.etcd(member).ok());
     let version = desired_version(&record).ok();
@@ -258,7 +262,10 @@ fn report(checked: &[([String; 2], Finding)], output: Format) -> Result<(), Comm
             Verdict::Fails(reason) => ("FAILED", Some((ExitCode::Failed, reason))),
         };
         if let Some((cause, reason)) = problem {
-            let span = span.as_ref().filter(|_| backup.is_none()).map(|span| format!(", revisions {span}"));
+            let span = span
+                .as_ref()
+                .filter(|_| backup.is_none())
+                .map(|span| format!(", revisions {span}"));
             problems += &format!("\n{part} of {owner}{}: {reason}", span.unwrap_or_default());
             code = code.filter(|code| *code == ExitCode::Failed).or(Some(cause));
         }
@@ -276,7 +283,9 @@ fn report(checked: &[([String; 2], Finding)], output: Format) -> Result<(), Comm
         Format::Table if problems.is_empty() => exit::print(&table)?,
         Format::Table => exit::print(&format!("{table}{problems}\n"))?,
     }
-    let Some(code) = code else { return Ok(()) };
+    let Some(code) = code else {
+        return Ok(());
+    };
     let reason = match code {
         ExitCode::Refused => "a restore would fail, because a private key is missing or wrong",
         _ => {

@@ -55,6 +55,8 @@ impl Direct for Admin {
     }
 
     async fn flags_of(&self, member: &Incarnation) -> Result<Option<Vec<String>>, CommandError> {
-        Ok(self.flags(self.survey().await?.replica.register.host(&member.node)?, &member.name).await)
+        Ok(self
+            .flags(self.survey().await?.replica.register.host(&member.node)?, &member.name)
+            .await)
     }
 }

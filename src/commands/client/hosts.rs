@@ -115,7 +115,9 @@ impl Client for Admin {
             self.distribute_credentials(&survey.replica, &poll.status)?;
         }
         let members = &survey.replica.register.members;
-        let pending = members.iter().any(|member| member.restart && receipt.members.contains(&member.name));
+        let pending = members
+            .iter()
+            .any(|member| member.restart && receipt.members.contains(&member.name));
         Ok(Poll { pending, ..poll })
     }
 }
@@ -131,7 +133,11 @@ pub(in crate::commands) async fn check_leader(admin: &Admin) -> Result<(), Comma
 /// Returns the member on the host called `name`, unless a member has that name too.
 fn member_on_host(state: &StoredState, name: &MemberName) -> Option<MemberName> {
     let member = state.member_on(state.host(&name.0).ok()?)?;
-    state.members.iter().all(|other| other.name != *name).then(|| member.name.clone())
+    state
+        .members
+        .iter()
+        .all(|other| other.name != *name)
+        .then(|| member.name.clone())
 }
 
 fn describe_rotation(admin: &Admin, state: &StoredState) -> Option<String> {
@@ -145,7 +151,9 @@ fn describe_rotation(admin: &Admin, state: &StoredState) -> Option<String> {
     let own_ca = Side::ALL.into_iter().any(|side| state.trusts_own_ca(side)).then(|| {
         "warning: CAs that Quorate manages replace your own CA, whose certificates stop working".to_owned()
     });
-    let lines = rotation_note(&state.cluster.spec, Policy::hosts(), &files).into_iter().chain(own_ca);
+    let lines = rotation_note(&state.cluster.spec, Policy::hosts(), &files)
+        .into_iter()
+        .chain(own_ca);
     lines.reduce(|text, line| format!("{text}\n{line}"))
 }
 

@@ -84,8 +84,11 @@ impl Client for ClusterDir {
             Request::Join(request) => files::write_yaml_for_owner(&self.join_request(), request)?,
         }
         if !Lock::is_held(self) {
-            let description =
-                if matches!(request, Request::Scale(_)) { "the new size" } else { "the request" };
+            let description = if matches!(request, Request::Scale(_)) {
+                "the new size"
+            } else {
+                "the request"
+            };
             receipt.note =
                 Some(format!("`quorate up` is not running; {description} takes effect when it starts"));
         }

@@ -102,9 +102,11 @@ impl Goal<'_> {
             Self::Request(Request::Replace(name), Receipt { baseline, .. }) => {
                 members(status.members.iter().all(|member| member.name != name.0), baseline, baseline.size)
             }
-            Self::Request(Request::Restart(_), receipt) => {
-                status.members.iter().all(|member| member.ready || !restarts(receipt, &member.name)).into()
-            }
+            Self::Request(Request::Restart(_), receipt) => status
+                .members
+                .iter()
+                .all(|member| member.ready || !restarts(receipt, &member.name))
+                .into(),
             // If an earlier rotation was in progress, the status shows the requested one as soon as that has ended.
             Self::Request(Request::RotateCertificates, Receipt { rotated, baseline, .. }) => {
                 let is_replaced = |(side, before): &(Side, Option<String>)| {
@@ -133,7 +135,9 @@ impl Goal<'_> {
         Ok(if !poll.current {
             Outcome::Pending
         } else if poll.pending || shown == Outcome::Pending {
-            self.rejection(poll).or_else(|| self.hold(status)).map_or(Outcome::Pending, Outcome::Blocked)
+            self.rejection(poll)
+                .or_else(|| self.hold(status))
+                .map_or(Outcome::Pending, Outcome::Blocked)
         } else {
             shown
         })
@@ -195,14 +199,20 @@ fn restarts(receipt: &Receipt, member: &str) -> bool {
 
 /// Returns whether the reconciler at most waits for an unhealthy member.
 pub(super) fn is_idle(status: &ClusterStatus) -> bool {
-    status.operation.as_ref().is_none_or(|operation| operation.kind() == Some(OperationKind::Recover))
+    status
+        .operation
+        .as_ref()
+        .is_none_or(|operation| operation.kind() == Some(OperationKind::Recover))
 }
 
 /// Returns whether a change of the users or of a CA may be unfinished, which `SpecApplied` does not show.
 fn changes_access(status: &ClusterStatus) -> bool {
     let users = status.reason(ConditionType::AuthReady);
     matches!(users, Some(Reason::Changing | Reason::EndingWatches | Reason::NotRead | Reason::RoleMissing))
-        || Side::ALL.into_iter().filter_map(|side| certificates(status, side)).any(|side| side.step.is_some())
+        || Side::ALL
+            .into_iter()
+            .filter_map(|side| certificates(status, side))
+            .any(|side| side.step.is_some())
 }
 
 fn has_finished(status: &ClusterStatus, request: JoinRequest) -> Result<bool, CommandError> {
@@ -216,7 +226,11 @@ fn has_finished(status: &ClusterStatus, request: JoinRequest) -> Result<bool, Co
         }
         (JoinRequest::Finish, Some(Reason::Abandoned))
         | (JoinRequest::Abandon, Some(Reason::NoWayBack | Reason::Retiring | Reason::Finished)) => {
-            let verb = if request == JoinRequest::Finish { "finish" } else { "abandon" };
+            let verb = if request == JoinRequest::Finish {
+                "finish"
+            } else {
+                "abandon"
+            };
             Err(refused(format!("too late to {verb} the migration: {}", joined.message)))
         }
         _ => Ok(false),

@@ -50,7 +50,10 @@ pub(in crate::commands) async fn follow<O: Into<Outcome>>(
     if let Some(fault) = other_fault(&status) {
         exit::warn(fault);
     }
-    let grows = status.operation.as_ref().is_some_and(|item| item.kind() == Some(OperationKind::ScaleOut));
+    let grows = status
+        .operation
+        .as_ref()
+        .is_some_and(|item| item.kind() == Some(OperationKind::ScaleOut));
     // A restore or a migration is done before all members are ready, and a count would look like a failure.
     if status.holds(ConditionType::Available) && (grows || status.ready_members < status.size) {
         return exit::print(
@@ -110,7 +113,10 @@ fn other_fault(status: &ClusterStatus) -> Option<&str> {
     let degraded = status.get(ConditionType::Degraded).filter(|condition| condition.is_true());
     let unready = status.get(ConditionType::Ready).filter(|condition| condition.is_false());
     // Another operation, such as the growth of a restored cluster, is no fault.
-    degraded.or(unready).filter(|_| is_idle(status)).map(|condition| condition.message.as_str())
+    degraded
+        .or(unready)
+        .filter(|_| is_idle(status))
+        .map(|condition| condition.message.as_str())
 }
 
 /// Describes what the reconciler is doing or waiting for.

@@ -61,8 +61,9 @@ impl AddArgs {
             listen: self.listen.iter().copied().collect(),
             ..self.host.clone()
         };
-        let host =
-            host.with_port(self.port.or_else(|| known.or(cluster.first())?.port)).completed(&cluster)?;
+        let host = host
+            .with_port(self.port.or_else(|| known.or(cluster.first())?.port))
+            .completed(&cluster)?;
         let others = cluster.into_iter().filter(|other| other.name != host.name);
         hosts::check(&others.chain([host.clone()]).collect::<Vec<_>>())?;
         changes::check_hosts(state, std::slice::from_ref(&host), true)?;
@@ -85,7 +86,9 @@ pub(super) async fn run(admin: &Admin, args: &AddArgs) -> Result<(), CommandErro
     };
     let known = state.host(&host.name).ok();
     let listens_alike = |known: &&HostEntry| {
-        Side::ALL.into_iter().all(|side| known.spec.listens_on(side) == host.listens_on(side))
+        Side::ALL
+            .into_iter()
+            .all(|side| known.spec.listens_on(side) == host.listens_on(side))
     };
     match known.filter(listens_alike).map(|known| HostEntry {
         spec: host.clone(),

@@ -89,7 +89,9 @@ pub(super) async fn run(args: RunArgs, format: LogFormat) -> Result<(), CommandE
 
 /// Serves the HTTP endpoints whenever their address is usable.
 async fn serve_pages(address: Option<&OsStr>, agent: &Agent, dir: &HostDir) -> Infallible {
-    let Some(address) = address.filter(|address| !address.is_empty()) else { return pending().await };
+    let Some(address) = address.filter(|address| !address.is_empty()) else {
+        return pending().await;
+    };
     let address = address.to_string_lossy();
     let listen = async || -> Result<TcpListener, Box<dyn std::error::Error>> {
         let address: SocketAddr = address.parse()?;
@@ -99,15 +101,20 @@ async fn serve_pages(address: Option<&OsStr>, agent: &Agent, dir: &HostDir) -> I
         Ok(TcpListener::bind(address).await?)
     };
     let advice = "set QUORATE_HTTP to a free address such as 0.0.0.0:9180";
-    let bind =
-        async || listen().await.map_err(|error| format!("cannot listen on {address}: {error}; {advice}"));
+    let bind = async || {
+        listen()
+            .await
+            .map_err(|error| format!("cannot listen on {address}: {error}; {advice}"))
+    };
     metrics_server::serve(bind, Pages(Arc::clone(&agent.metrics)), agent.failures()).await
 }
 
 /// Stops the member by requesting a restart, so that the reconciler first checks the quorum, drains clients
 /// and transfers leadership.
 async fn stop_safely(agent: &Agent, dir: &HostDir) -> Result<(), HostsError> {
-    let Some(member) = agent.member() else { return Ok(()) };
+    let Some(member) = agent.member() else {
+        return Ok(());
+    };
     let admin = Admin::open(dir.clone())?;
     tokio::select! {
         biased;

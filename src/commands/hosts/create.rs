@@ -160,7 +160,11 @@ impl Creation<'_> {
         let mut text = format!("{action} cluster {name} with {} members on these hosts:\n", spec.size);
         for host in hosts {
             let listen = Vec::from_iter(host.listens_on(Side::Client).iter().map(ToString::to_string));
-            let listen = if listen.is_empty() { "all addresses".to_owned() } else { listen.join(", ") };
+            let listen = if listen.is_empty() {
+                "all addresses".to_owned()
+            } else {
+                listen.join(", ")
+            };
             text +=
                 &format!("  {} at {}, listening on {listen}\n", host.name, host.socket(host.client_port()));
         }
@@ -197,7 +201,11 @@ impl Creation<'_> {
     }
 
     async fn found(&self, replica: &Replica) -> Result<(), CommandError> {
-        let first = replica.register.hosts.first().ok_or_else(|| refused("the manifest lists no hosts"))?;
+        let first = replica
+            .register
+            .hosts
+            .first()
+            .ok_or_else(|| refused("the manifest lists no hosts"))?;
         Ok(self.admin().found(replica, first).await?)
     }
 

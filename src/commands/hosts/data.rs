@@ -66,7 +66,11 @@ impl Restorer for HostsRestorer<'_> {
 
     async fn find(&mut self, from: BackupSource) -> Result<(Data, String), CommandError> {
         let RecordFile { name, spec, record, .. } = &self.0.replica.register.cluster;
-        self.0.check_store(&from.store).await?.iter().for_each(|warning| exit::warn(warning));
+        self.0
+            .check_store(&from.store)
+            .await?
+            .iter()
+            .for_each(|warning| exit::warn(warning));
         let current = (record.cluster_id, self.0.revision().await?);
         let (origin, description) =
             restore::find(&from, Receiver { name, spec, current }, self.0.version().await?).await?;
@@ -74,7 +78,9 @@ impl Restorer for HostsRestorer<'_> {
     }
 
     async fn preview(&self, data: Data, _: Deadline) -> Result<(), CommandError> {
-        let Data::Backup(origin) = data else { return Ok(()) };
+        let Data::Backup(origin) = data else {
+            return Ok(());
+        };
         let note = self.0.check_member().await?;
         preview::run(origin, (self.0.replica.register.cluster.record.cluster_id, self.0.revision().await?))
             .await?;

@@ -13,7 +13,11 @@ use crate::commands::{
 /// mistaken for one that affects only that host.
 pub async fn down(admin: &Admin, wipe: bool, yes: bool) -> Result<(), CommandError> {
     let mut state = admin.survey().await?.replica.register;
-    let description = if wipe { "stopped, and their data will be DELETED" } else { "stopped" };
+    let description = if wipe {
+        "stopped, and their data will be DELETED"
+    } else {
+        "stopped"
+    };
     let mut question =
         format!("the members of cluster {} on ALL hosts will be {description}", state.cluster.name);
     if state.cluster.record.open_join().is_some() {
@@ -39,7 +43,10 @@ pub async fn down(admin: &Admin, wipe: bool, yes: bool) -> Result<(), CommandErr
 /// be forgotten, so it is skipped.
 async fn skip_unreachable_hosts(admin: &Admin, state: &mut StoredState) -> Result<(), CommandError> {
     let silent = join_all(
-        state.hosts.iter().map(async |host| (!admin.responds(host).await).then(|| host.spec.name.clone())),
+        state
+            .hosts
+            .iter()
+            .map(async |host| (!admin.responds(host).await).then(|| host.spec.name.clone())),
     );
     let silent: Vec<_> = silent.await.into_iter().flatten().collect();
     for name in &silent {

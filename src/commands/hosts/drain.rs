@@ -54,6 +54,8 @@ pub(super) async fn undrain(
 ) -> Result<(), CommandError> {
     admin.undrain(name).await?;
     exit::print(&format!("host {name} is no longer drained\n"))?;
-    let Some(deadline) = wait.deadline() else { return Ok(()) };
+    let Some(deadline) = wait.deadline() else {
+        return Ok(());
+    };
     until_reached(admin, deadline, Goal::Undrain(name), |_| false).await
 }

@@ -60,7 +60,10 @@ pub(super) async fn run(admin: &Admin, output: Format) -> Result<(), CommandErro
     for (host, seen) in stored_state.hosts.iter().zip(&observed.hosts) {
         let member = status.members.iter().find(|member| member.node == seen.name);
         // The agent's report is newer than the status.
-        let runs = observed.incarnations.iter().any(|member| member.node == seen.name && member.running());
+        let runs = observed
+            .incarnations
+            .iter()
+            .any(|member| member.node == seen.name && member.running());
         let (state, message) = state(seen, member, runs, stored_state.is_drained(&seen.name));
         let listed = ListedHost {
             name: seen.name.clone(),

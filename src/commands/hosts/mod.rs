@@ -196,6 +196,8 @@ async fn remove_host(
         "host {name} will be removed{}\ndelete it from your manifest too, or the next `quorate up -f` adds it again\n",
         member.unwrap_or_default()
     ))?;
-    let Some(deadline) = wait.deadline() else { return Ok(()) };
+    let Some(deadline) = wait.deadline() else {
+        return Ok(());
+    };
     until_reached(admin, deadline, Goal::HostRemoval(&baseline), |state| state.host(name).is_ok()).await
 }

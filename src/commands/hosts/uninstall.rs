@@ -49,9 +49,14 @@ impl UninstallArgs {
         let name = self.host.as_deref().unwrap_or_default();
         let host: HostSpec = match name.contains('=') {
             true => name.parse().map_err(refused)?,
-            false => open(&self.dir)?.hosts().await.into_iter().find(|host| host.name == name).ok_or_else(
-                || refused(format!("host {name} is not in the cluster: specify it as {name}=ADDRESS")),
-            )?,
+            false => open(&self.dir)?
+                .hosts()
+                .await
+                .into_iter()
+                .find(|host| host.name == name)
+                .ok_or_else(|| {
+                    refused(format!("host {name} is not in the cluster: specify it as {name}=ADDRESS"))
+                })?,
         };
         let hosts = vec![HostSpec { ssh: self.ssh.clone().or(host.ssh), ..host }];
         hosts::check(&hosts).map_err(refused)?;
@@ -67,7 +72,12 @@ pub(super) async fn run(args: &UninstallArgs) -> Result<(), CommandError> {
     let mut question = format!(
         "Quorate will be uninstalled from {names}, and all etcd data in {AGENT}/members will be DELETED"
     );
-    question.extend(uninstall.deleted_cluster.as_ref().map(|name| format!("\nthis DELETES cluster {name}")));
+    question.extend(
+        uninstall
+            .deleted_cluster
+            .as_ref()
+            .map(|name| format!("\nthis DELETES cluster {name}")),
+    );
     confirm(&question, args.yes)?;
     let removed = uninstall.run(&exit::note).await?;
     exit::print(&format!("uninstalled Quorate from {names}\n"))?;

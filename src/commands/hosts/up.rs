@@ -124,7 +124,11 @@ pub async fn up(args: &UpArgs, desired: Option<(String, Manifest)>) -> Result<()
         && !Tls::server_only(state.cluster.spec.tls.as_ref());
     // If authentication was enabled before the adoption, no etcd user has the name in the certificate.
     access.uses_password |= state.has_adopted_login() || state.cluster.spec.auth.is_some() && !by_certificate;
-    let health = if status.holds(ConditionType::Ready) { "ready" } else { "available" };
+    let health = if status.holds(ConditionType::Ready) {
+        "ready"
+    } else {
+        "available"
+    };
     exit::print(&format!("the cluster is {health}: {}\n", access.export(&admin.folder)))
 }
 
@@ -155,8 +159,9 @@ async fn until_applied(admin: &Admin, deadline: Deadline) -> Result<(), CommandE
             baseline.down.push(member.name.0.clone());
         }
     }
-    let is_partial =
-        admin::probe(admin, &replica).await.is_ok_and(|observed| !observed.desired.not_applied.is_empty());
+    let is_partial = admin::probe(admin, &replica)
+        .await
+        .is_ok_and(|observed| !observed.desired.not_applied.is_empty());
     let goal =
         Goal::Spec { baseline: &baseline, is_partial, drained: drained(state).next().map(String::as_str) };
     until_reached(admin, deadline, goal, |_| false).await
@@ -170,7 +175,9 @@ async fn survey_with_users(admin: &Admin) -> Result<(Survey, ClusterStatus), Com
     loop {
         let survey = admin.survey_with_retries().await?;
         let status = admin.status(&survey).await?;
-        let unready = status.get(ConditionType::AuthReady).is_some_and(|condition| !condition.is_true());
+        let unready = status
+            .get(ConditionType::AuthReady)
+            .is_some_and(|condition| !condition.is_true());
         if !unready || !survey.replica.has_pending_users() || Instant::now() >= deadline {
             return Ok((survey, status));
         }
@@ -180,7 +187,10 @@ async fn survey_with_users(admin: &Admin) -> Result<(Survey, ClusterStatus), Com
 
 /// Returns the drained hosts that have a member.
 fn drained(state: &StoredState) -> impl Iterator<Item = &String> {
-    state.placed().map(|(_, host)| &host.spec.name).filter(|name| state.is_drained(name))
+    state
+        .placed()
+        .map(|(_, host)| &host.spec.name)
+        .filter(|name| state.is_drained(name))
 }
 
 /// Returns the warnings about a cluster.
@@ -197,7 +207,9 @@ fn warnings(state: &StoredState, status: &ClusterStatus, of_spec: Vec<String>) -
 /// changed is recognized by its agent CA.
 fn check_same_cluster(inspected: &Inspected, file: &Path) -> Result<(), CommandError> {
     let Inspected { installation, hosts, .. } = inspected;
-    let Some(known) = installation.admin.remembered()? else { return Ok(()) };
+    let Some(known) = installation.admin.remembered()? else {
+        return Ok(());
+    };
     let is_known = |host: &HostSpec| known.hosts.iter().any(|other| other.spec.host() == host.host());
     if hosts.is_empty() || hosts.iter().any(is_known) {
         return Ok(());
@@ -206,8 +218,11 @@ fn check_same_cluster(inspected: &Inspected, file: &Path) -> Result<(), CommandE
     if installation.has_cluster() && unchecked.is_none() {
         return Ok(());
     }
-    let names: Vec<_> =
-        known.hosts.iter().map(|host| format!("{}={}", host.spec.name, host.spec.host())).collect();
+    let names: Vec<_> = known
+        .hosts
+        .iter()
+        .map(|host| format!("{}={}", host.spec.name, host.spec.host()))
+        .collect();
     Err(refused(format!(
         "{} lists none of the hosts of cluster {} in {} ({}), so it describes another cluster: give each cluster \
          its own directory with --dir{}",
@@ -248,7 +263,12 @@ pub async fn restore_with_manifest(
     }
 
     manifest::check_new(text, manifest, file)?;
-    if manifest.spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.adopt || bootstrap.join.is_some()) {
+    if manifest
+        .spec
+        .bootstrap
+        .as_ref()
+        .is_some_and(|bootstrap| bootstrap.adopt || bootstrap.join.is_some())
+    {
         return Err(refused(
             "cannot restore with spec.bootstrap.join or spec.bootstrap.adopt; remove the field",
         ));

@@ -43,12 +43,14 @@ pub(super) async fn plan<'a>(
     file: &Path,
 ) -> Result<Update<'a>, CommandError> {
     let documents = desired.map(|desired| documents(desired, file)).transpose()?;
-    Update::plan(inspected, documents, file, &exit::note).await.map_err(|error| match error {
-        UpdateError::Spec(problems) => {
-            manifest::refused(desired.map_or("", |(text, _)| text), file, &problems)
-        }
-        UpdateError::Hosts(error) => error.into(),
-    })
+    Update::plan(inspected, documents, file, &exit::note)
+        .await
+        .map_err(|error| match error {
+            UpdateError::Spec(problems) => {
+                manifest::refused(desired.map_or("", |(text, _)| text), file, &problems)
+            }
+            UpdateError::Hosts(error) => error.into(),
+        })
 }
 
 /// Shows what the manifest changes and, unless this is a dry run, installs the agents and applies it. Returns the

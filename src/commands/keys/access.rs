@@ -78,7 +78,10 @@ impl<'a, C: ClusterAccess> Direct<'a, C> {
     /// Returns the named binaries, or else those of the newest member, which can open the data of all others.
     async fn etcd_binaries(&self, etcd: &[PathBuf]) -> Result<EtcdBinaries, CommandError> {
         let members = self.cluster.observed().await?.incarnations;
-        let newest = members.iter().filter(|member| member.running()).max_by_key(|member| member.version);
+        let newest = members
+            .iter()
+            .filter(|member| member.running())
+            .max_by_key(|member| member.version);
         match newest.filter(|_| etcd.is_empty()) {
             Some(member) => Ok(EtcdBinaries::locate(&self.cluster.etcd(member)?)?),
             None => {
@@ -101,7 +104,10 @@ impl<C: ClusterAccess> KeyAccess for Direct<'_, C> {
             .filter(|member| member.report.as_ref().map_or(member.running(), |report| !report.learner))
             .collect();
         voters.sort_by_key(|member| {
-            member.report.as_ref().map(|report| (report.ready, report.leader == Some(report.id)))
+            member
+                .report
+                .as_ref()
+                .map(|report| (report.ready, report.leader == Some(report.id)))
         });
         let endpoints = voters.into_iter().rev().filter_map(|member| endpoints.get(&member.name));
         let dir = std::path::absolute(self.dir)?.into_os_string().into_vec();

@@ -102,7 +102,11 @@ pub(super) async fn run(access: &impl KeyAccess, args: &DiffArgs) -> Result<(), 
         at,
         source: store.clone().map(|store| BackupSource {
             store,
-            cluster: Some(if of.contains('/') { of.clone() } else { format!("_/{of}") }),
+            cluster: Some(if of.contains('/') {
+                of.clone()
+            } else {
+                format!("_/{of}")
+            }),
             at: at.map(|at| at.to_string()),
             timeline: args.timeline.map(String::from),
             nearest: args.nearest,
@@ -154,9 +158,13 @@ const HEADER: &str = "CHANGE   BEFORE  AFTER   REVISION    KEY\n";
 
 fn as_row(change: &str, Difference { key, before, after }: &Difference, values: bool) -> String {
     let size = |version: &Option<Version>| {
-        version.as_ref().map_or_else(|| "-".to_owned(), |version| amount(version.size.cast_signed()))
+        version
+            .as_ref()
+            .map_or_else(|| "-".to_owned(), |version| amount(version.size.cast_signed()))
     };
-    let revision = after.as_ref().map_or_else(|| "-".to_owned(), |version| version.mod_revision.to_string());
+    let revision = after
+        .as_ref()
+        .map_or_else(|| "-".to_owned(), |version| version.mod_revision.to_string());
     let mut text =
         format!("{change}  {:<6}  {:<6}  {revision:<10}  {}\n", size(before), size(after), escaped(key));
     for (sign, version) in [('-', before), ('+', after)] {

@@ -54,7 +54,11 @@ pub(super) async fn run(
     };
     let reader = Reader { access, cluster: &cluster, members: &members, prefix };
     let Comparison { before, after, mut differences } = reader.compare(&past, None, &[Side::Before]).await?;
-    let leases = if flags.include_leased { Some(members.leases().await?) } else { None };
+    let leases = if flags.include_leased {
+        Some(members.leases().await?)
+    } else {
+        None
+    };
     let rules = Rules { delete_newer: flags.delete_newer, leases };
 
     let summary = preview(&mut differences, &rules, flags.dry_run).await?;
@@ -181,8 +185,9 @@ async fn write(
 ) -> Result<(), CommandError> {
     let (progress, mut problems) = (Progress::new(), Vec::new());
     let (mut restored, mut missed) = (0, 0);
-    let writes =
-        differences.read()?.filter_map(|difference| difference.map(|item| rules.write(item)).transpose());
+    let writes = differences
+        .read()?
+        .filter_map(|difference| difference.map(|item| rules.write(item)).transpose());
     let on_write = |key: &[u8], outcome| {
         let reason = match outcome {
             Written::Done => None,

@@ -205,7 +205,13 @@ impl<'a, A: KeyAccess> Reader<'a, A> {
                 _ => {}
             }
         };
-        let page = |message| ready(Ok(if let Message::Page(page) = message { Some(page) } else { None }));
+        let page = |message| {
+            ready(Ok(if let Message::Page(page) = message {
+                Some(page)
+            } else {
+                None
+            }))
+        };
         Ok((state, messages.try_filter_map(page).err_into().boxed_local()))
     }
 

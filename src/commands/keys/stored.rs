@@ -149,10 +149,14 @@ async fn produce<Guard>(
 
 /// Refuses a backup that is too new for `etcd`, as after a downgrade, before it is downloaded.
 async fn check_readable(origin: &Origin, etcd: PathBuf) -> Result<(), CommandError> {
-    let Origin::Backup(_, found, _) = origin else { return Ok(()) };
+    let Origin::Backup(_, found, _) = origin else {
+        return Ok(());
+    };
     let version = spawn_blocking(move || version_in(&version_line(&etcd, "--version").ok()?)?.parse().ok());
     // Without a version, the check of the downloaded file decides.
-    let Ok(Some(version)) = version.await else { return Ok(()) };
+    let Ok(Some(version)) = version.await else {
+        return Ok(());
+    };
     check_version(&found.manifest.etcd_version, version)
         .map_err(|refusal| CommandError::refused(&[refusal.to_string()]))
 }
@@ -162,7 +166,9 @@ async fn requested_own_revision(query: &Query) -> Result<Option<i64>, CommandErr
     let (source, mut selection) = request(&query.source, &query.own, None, (Some(query.cluster_id), None))?;
     // In a shared store, the history of a cluster with another name is not meant.
     selection.optional |= query.history == History::Unnamed;
-    let Some(RecoveryTarget::Revision(revision)) = source.at else { return Ok(None) };
+    let Some(RecoveryTarget::Revision(revision)) = source.at else {
+        return Ok(None);
+    };
     let meant = async {
         let store = Store::open_async(&source.url, pod::settings().ok()?).await.ok()?;
         meant_timeline(&store, &source, &selection).await.ok()
@@ -194,7 +200,9 @@ async fn requested_own_revision(query: &Query) -> Result<Option<i64>, CommandErr
 /// Returns the revision of the state, if it lies on the cluster's current timeline. An earlier
 /// timeline with the same cluster ID has other contents under the same revision numbers.
 async fn own_revision(origin: &Origin, cluster_id: ClusterId) -> Result<Option<i64>, CommandError> {
-    let Origin::Backup(store, found, _) = origin else { return Ok(None) };
+    let Origin::Backup(store, found, _) = origin else {
+        return Ok(None);
+    };
     let own = newest_timeline(&store.above(&found.location), &found.location.owner, cluster_id).await?;
     Ok((own == Some(found.branch.timeline)).then_some(found.branch.revision))
 }

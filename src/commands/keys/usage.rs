@@ -59,8 +59,9 @@ enum Column {
 
 fn sample_seconds(text: &str) -> Result<u32, &'static str> {
     let time = duration(text)?;
-    let seconds =
-        u32::try_from(time.as_secs()).ok().filter(|seconds| *seconds <= 3600 && time.subsec_nanos() == 0);
+    let seconds = u32::try_from(time.as_secs())
+        .ok()
+        .filter(|seconds| *seconds <= 3600 && time.subsec_nanos() == 0);
     seconds.ok_or("expected whole seconds, and at most 1h")
 }
 
@@ -75,7 +76,9 @@ pub(super) async fn run(access: &impl KeyAccess, args: &UsageArgs) -> Result<(),
             |usage: &Usage| json!({"keys": usage.keys, "bytes": usage.bytes, "writesPerSecond": rate(usage)});
         let named = |(prefix, usage): &(Vec<u8>, Usage)| {
             let mut object = fields(usage);
-            object.as_object_mut().map(|object| object.insert("prefix".into(), escaped(prefix).into()));
+            object
+                .as_object_mut()
+                .map(|object| object.insert("prefix".into(), escaped(prefix).into()));
             object
         };
         let all = json!({
@@ -94,7 +97,13 @@ pub(super) async fn run(access: &impl KeyAccess, args: &UsageArgs) -> Result<(),
         let rate = rate(usage).map_or_else(|| "-".to_owned(), |rate| format!("{rate:.1}"));
         vec![name, usage.keys.to_string(), amount(usage.bytes.cast_signed()), rate]
     };
-    let name = |prefix: &[u8]| if prefix.is_empty() { "(no prefix)".to_owned() } else { escaped(prefix) };
+    let name = |prefix: &[u8]| {
+        if prefix.is_empty() {
+            "(no prefix)".to_owned()
+        } else {
+            escaped(prefix)
+        }
+    };
     let mut rows: Vec<_> = prefixes.iter().map(|(prefix, usage)| row(name(prefix), usage)).collect();
     rows.extend((other != Usage::default()).then(|| row("(other)".to_owned(), &other)));
     rows.push(row("(total)".to_owned(), &total));
@@ -123,7 +132,9 @@ async fn measure(members: &Members, args: &UsageArgs) -> Result<Ranking, Command
     }
     let (mut pages, mut done) = (pin!(pages(members, prefix, 0)), 0);
     while let Some(page) = pages.try_next().await? {
-        page.entries.iter().for_each(|entry| tally.add_key(&entry.key, entry.value.len()));
+        page.entries
+            .iter()
+            .for_each(|entry| tally.add_key(&entry.key, entry.value.len()));
         done += page.entries.len() as u64;
         show_keys(&progress, "reading the keys", done, done + page.remaining);
     }

@@ -49,7 +49,9 @@ impl Client for KubernetesClient {
         let is_picked_up = status
             .reason(ConditionType::Progressing)
             .is_some_and(|reason| !matches!(reason, Reason::Settled | Reason::NotObserved));
-        self.operator.while_waiting(&self.server, is_picked_up || status.operation.is_some()).await
+        self.operator
+            .while_waiting(&self.server, is_picked_up || status.operation.is_some())
+            .await
     }
 
     async fn status(&mut self) -> Result<ClusterStatus, CommandError> {

@@ -61,7 +61,12 @@ impl<'s> KubernetesKeys<'s> {
         let mut words = Vec::from_iter(self.target.is_plugin.then(|| "kubectl".into()));
         let name = self.cluster.name_any();
         words.extend(["quorate", "restore", &name, "-n", &self.server.namespace].map(Vec::from));
-        words.extend(self.target.context.iter().map(|context| format!("--context={context}").into_bytes()));
+        words.extend(
+            self.target
+                .context
+                .iter()
+                .map(|context| format!("--context={context}").into_bytes()),
+        );
         if let Some(file) = &self.target.kubeconfig {
             words.extend(["--kubeconfig".into(), std::path::absolute(file)?.into_os_string().into_vec()]);
         }
@@ -115,7 +120,10 @@ impl KeyAccess for KubernetesKeys<'_> {
         // Asking the store takes a Pod, so the status decides whether that is necessary.
         let policy = backup_policy(&self.cluster);
         let may_share_store = match self.cluster.status.as_ref().and_then(|status| status.backup.as_ref()) {
-            Some(backup) => backup.restorable.as_ref().is_some_and(|range| !range.other_timelines.is_empty()),
+            Some(backup) => backup
+                .restorable
+                .as_ref()
+                .is_some_and(|range| !range.other_timelines.is_empty()),
             None => policy.is_some(),
         };
         Ok(Cluster {

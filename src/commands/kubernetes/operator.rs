@@ -39,7 +39,9 @@ impl OperatorWatch {
     pub async fn before_request(&mut self, server: &Server, waits: bool) -> Result<(), CommandError> {
         let health = OperatorHealth::of(server).await;
         self.health.clone_from(&health);
-        let Some(problem) = health.warning() else { return Ok(()) };
+        let Some(problem) = health.warning() else {
+            return Ok(());
+        };
         if waits && matches!(health.state, OperatorState::ScaledToZero(_)) {
             return Err(CommandError::new(ExitCode::NotFound, format!("{problem}\nnothing was changed")));
         }

@@ -112,7 +112,11 @@ impl KubernetesRestorer {
             let of_member = self.status.members.iter().any(|member| member.name == *pvc);
             text += &format!("source    {} {pvc}\n", if of_member { "the volume of member" } else { "PVC" });
         }
-        text.extend(status.get(ConditionType::Restored).map(|restored| labeled_lines(&restored.message)));
+        text.extend(
+            status
+                .get(ConditionType::Restored)
+                .map(|restored| labeled_lines(&restored.message)),
+        );
         let state = if status.members_are_ready() { "ready" } else { "asleep" };
         text += &format!("cluster   {name} is {state} with the restored data and the new cluster ID {id}\n");
         if !has_empty_dirs(&self.cluster) {
@@ -154,7 +158,9 @@ impl Restorer for KubernetesRestorer {
         if !problems.is_empty() {
             return Err(CommandError::refused(&problems));
         }
-        self.server.check_store(&from.store, self.cluster.spec.get("podTemplate")).await?;
+        self.server
+            .check_store(&from.store, self.cluster.spec.get("podTemplate"))
+            .await?;
         let text = describe_source(&from);
         Ok((from, text))
     }
@@ -186,7 +192,11 @@ impl Restorer for KubernetesRestorer {
         purpose: Purpose,
         deadline: Deadline,
     ) -> Result<(), CommandError> {
-        let intent = if let Purpose::Command(intent) = purpose { intent } else { None };
+        let intent = if let Purpose::Command(intent) = purpose {
+            intent
+        } else {
+            None
+        };
         let request = RestoreRequest { asked: Timestamp::now().to_string(), from: from.into(), intent };
         self.server.request_data(&self.cluster, &request).await?;
         exit::note("sent the request to the operator, which continues if you interrupt this command");
@@ -213,8 +223,9 @@ fn is_paused(cluster: &Cluster) -> bool {
 
 /// Describes a restore for the prompt.
 fn describe_source(from: &BackupSource) -> String {
-    let mut text =
-        from.store.address(&format!("PVC {}", from.store.claim_name.as_deref().unwrap_or_default()));
+    let mut text = from
+        .store
+        .address(&format!("PVC {}", from.store.claim_name.as_deref().unwrap_or_default()));
     text.extend(from.cluster.as_ref().map(|cluster| format!("\n  backup of cluster: {cluster}")));
     text.extend(from.timeline.as_ref().map(|timeline| format!("\n  timeline: {timeline}")));
     text += &format!("\n  restore to: {}", from.at.as_deref().unwrap_or("the latest data"));

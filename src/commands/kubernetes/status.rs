@@ -100,7 +100,11 @@ fn line(cluster: &Cluster, wide: bool, now: Timestamp) -> Vec<String> {
         text(status.map(|status| status.ready.as_str())),
         text(status.and_then(|status| status.version.as_deref())),
         text(status.and_then(|status| status.leader.as_deref())),
-        text(status.and_then(|status| status.get(ConditionType::Ready)).map(|ready| ready.reason.as_str())),
+        text(
+            status
+                .and_then(|status| status.get(ConditionType::Ready))
+                .map(|ready| ready.reason.as_str()),
+        ),
         text(status.map(|status| status.db.as_str())),
         text(
             status

@@ -89,8 +89,11 @@ pub(super) async fn preview_restore(
     let mounted = BackupStore { url: Some(source.store.address(VOLUME)), ..BackupStore::default() };
     let (store, identity) = (std::mem::replace(&mut source.store, mounted), source.identity.take());
     let status = cluster.status.clone().unwrap_or_default().released;
-    let version =
-        cluster.spec.get("version").and_then(|version| version.as_str()).or(status.version.as_deref());
+    let version = cluster
+        .spec
+        .get("version")
+        .and_then(|version| version.as_str())
+        .or(status.version.as_deref());
     let query = preview::Query {
         source,
         own: format!("{}/{}", server.namespace, cluster.name_any()),
@@ -128,7 +131,11 @@ async fn relay(
     pod.delete(&exit::warn).await;
     let (log, (code, message)) = finished?;
     if code == USAGE_ERROR {
-        let feature = if format == Format::Json { "-o json" } else { "this command" };
+        let feature = if format == Format::Json {
+            "-o json"
+        } else {
+            "this command"
+        };
         return Err(CommandError::failed(format!(
             "the operator's image is too old for {feature}; upgrade the operator"
         )));

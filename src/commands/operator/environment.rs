@@ -20,7 +20,9 @@ fn domain(resolv_conf: &str) -> Option<&str> {
         (words.next() == Some("search")).then_some(words)
     });
     let mut names = list?.map(|name| name.trim_end_matches('.'));
-    names.find_map(|name| name.strip_prefix("svc.")).filter(|domain| !domain.is_empty())
+    names
+        .find_map(|name| name.strip_prefix("svc."))
+        .filter(|domain| !domain.is_empty())
 }
 
 /// Returns the host name with a random suffix, which distinguishes replicas on the same host.

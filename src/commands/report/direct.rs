@@ -55,7 +55,9 @@ pub(super) async fn of_hosts(dir: HostDir) -> Vec<Part> {
         // The hosts can still be reached over SSH.
         Err(_) => ("last-known-cluster-state.yaml", admin.remembered().ok().flatten(), false),
     };
-    let Some(state) = state else { return parts };
+    let Some(state) = state else {
+        return parts;
+    };
     parts.push(Part::new(name, Content::object(&state)));
     let of_host = |host| of_host(&admin, host, !current || state.member_on(host).is_some());
     parts.extend(join_all(state.hosts.iter().map(of_host)).await.into_iter().flatten());
@@ -81,9 +83,11 @@ fn reconciler_log(dir: &ClusterDir) -> Result<Content, CommandError> {
     let Some(pid) = holder.filter(|_| Lock::is_held(dir)) else {
         return Err(CommandError::failed("`quorate up` is not running"));
     };
-    logs::tail(Path::new(&format!("/proc/{pid}/fd/2"))).map(Content::Log).map_err(|error| {
-        CommandError::failed(format!("{error}; to include this log, run `quorate up 2>>FILE`"))
-    })
+    logs::tail(Path::new(&format!("/proc/{pid}/fd/2")))
+        .map(Content::Log)
+        .map_err(|error| {
+            CommandError::failed(format!("{error}; to include this log, run `quorate up 2>>FILE`"))
+        })
 }
 
 async fn of_member(dir: &ClusterDir, name: MemberName) -> Vec<Part> {
@@ -124,7 +128,10 @@ async fn of_host(admin: &Admin, host: &HostEntry, has_member: bool) -> Vec<Part>
 async fn metrics(base_url: &str) -> Result<Content, CommandError> {
     let url = format!("{base_url}/metrics");
     let failed = |reason: String| CommandError::failed(format!("cannot read {url}: {reason}"));
-    let reply = Http::new().get(&url, DEADLINE / 2).await.map_err(|error| failed(error.to_string()))?;
+    let reply = Http::new()
+        .get(&url, DEADLINE / 2)
+        .await
+        .map_err(|error| failed(error.to_string()))?;
     match reply.status {
         200 => Ok(Content::Verbatim(String::from_utf8_lossy(&reply.body).into_owned())),
         status => Err(failed(format!("status {status}"))),

@@ -67,7 +67,9 @@ pub(super) async fn collect(cluster_args: &ClusterArgs) -> Result<Vec<Part>, Com
 }
 
 async fn of_members(server: &Server, pods: Listed) -> Vec<Part> {
-    let Ok(pods) = pods else { return vec![Part::new("pods.yaml", pods.and_then(Content::object))] };
+    let Ok(pods) = pods else {
+        return vec![Part::new("pods.yaml", pods.and_then(Content::object))];
+    };
     let of_pod = async |pod: &Value| {
         let name = text(pod, "/metadata/name");
         let scraped = async { Ok(Content::Verbatim(server.metrics(name, METRICS_PORT).await?)) };
@@ -123,7 +125,9 @@ fn events(mut all: Vec<Value>, cluster: &str) -> Content {
     let time = |event: &Value| {
         let fields =
             ["/series/lastObservedTime", "/lastTimestamp", "/eventTime", "/metadata/creationTimestamp"];
-        fields.into_iter().find_map(|field| text(event, field).parse::<jiff::Timestamp>().ok())
+        fields
+            .into_iter()
+            .find_map(|field| text(event, field).parse::<jiff::Timestamp>().ok())
     };
     all.sort_by_cached_key(time);
     let summary = |event: &Value| {

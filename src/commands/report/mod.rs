@@ -50,7 +50,10 @@ pub(super) async fn run(
     let about =
         format!("{}\nplatform: {platform}\ntime: {now:.0}\n", version::text(build, VersionOutput::Text)?);
     let (mut files, mut missing) = (Vec::new(), String::new());
-    for part in [Part::new("version.txt", Ok(Content::Verbatim(about)))].into_iter().chain(parts) {
+    for part in [Part::new("version.txt", Ok(Content::Verbatim(about)))]
+        .into_iter()
+        .chain(parts)
+    {
         match part.redacted() {
             (name, Ok(text)) => files.push((name, text)),
             (name, Err(error)) => {

@@ -78,7 +78,11 @@ fn redacted(mut explanation: Explanation) -> Explanation {
     for text in explanation.not_applied.iter_mut().chain([&mut explanation.reason]) {
         *text = redact::message(text);
     }
-    for flag in explanation.members.iter_mut().flat_map(|member| member.flags.iter_mut().flatten()) {
+    for flag in explanation
+        .members
+        .iter_mut()
+        .flat_map(|member| member.flags.iter_mut().flatten())
+    {
         *flag = redact::flag(flag);
     }
     explanation

@@ -24,7 +24,9 @@ fn hosts() -> Hosts {
 }
 
 fn restart_agents(hosts: &Hosts) {
-    HOSTS.iter().for_each(|host| _ = hosts.sh(*host, "kill $(cat /run/quorate-agent.pid)"));
+    HOSTS
+        .iter()
+        .for_each(|host| _ = hosts.sh(*host, "kill $(cat /run/quorate-agent.pid)"));
 }
 
 #[test]

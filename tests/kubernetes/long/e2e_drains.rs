@@ -71,7 +71,9 @@ fn a_pool_in_three_zones_is_replaced_by_draining_its_nodes() {
         let response = namespace.wait_for(client.get("", Some(all))).unwrap();
         response.kvs().iter().map(|pair| pair.key().to_vec()).collect::<Vec<_>>()
     };
-    let last = namespace.wait_for(leader_client(&namespace).unwrap().put("last", "kept", None)).unwrap();
+    let last = namespace
+        .wait_for(leader_client(&namespace).unwrap().put("last", "kept", None))
+        .unwrap();
     let before = keys();
     wait_restorable_until(&namespace, last.header().unwrap().revision());
     namespace.quorate(&["restore", "demo", "--yes"]);

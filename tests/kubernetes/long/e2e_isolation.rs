@@ -27,7 +27,11 @@ fn an_object_store_that_is_down() {
 fn a_backup_pod_template_that_is_invalid() {
     let mut cluster = Cluster::healthy(kubernetes());
     cluster.edit_backup("schedule: '@daily', podTemplate: {spec: {nodeSelektor: {a: b}}}");
-    cluster.reports("BackedUp", "nodeSelektor").reports("Recording", "nodeSelektor").survives().recovers();
+    cluster
+        .reports("BackedUp", "nodeSelektor")
+        .reports("Recording", "nodeSelektor")
+        .survives()
+        .recovers();
 }
 
 #[test]

@@ -61,7 +61,11 @@ fn alerts_are_quiet_through_planned_changes() {
     let prometheus = start_prometheus(&namespace);
     prometheus.assert_quiet("an idle cluster");
     for rule in prometheus.rules() {
-        let path = rule["annotations"]["runbook_url"].as_str().unwrap().strip_prefix(REPOSITORY).unwrap();
+        let path = rule["annotations"]["runbook_url"]
+            .as_str()
+            .unwrap()
+            .strip_prefix(REPOSITORY)
+            .unwrap();
         assert!(tree::read(path).contains(rule["name"].as_str().unwrap()), "{path}");
     }
 
@@ -80,7 +84,9 @@ fn alerts_are_quiet_through_planned_changes() {
 #[test]
 fn an_outage_fires_an_alert_whose_runbook_ends_it() {
     let namespace = start_cluster("quorate-outage", "3.7.5");
-    namespace.wait_for(leader_client(&namespace).unwrap().put("key", "kept", None)).unwrap();
+    namespace
+        .wait_for(leader_client(&namespace).unwrap().put("key", "kept", None))
+        .unwrap();
     let terminal = Terminal::open(&[("kubectl", &kubectl_path())]);
     terminal
         .set("prod", namespace.kubectl.name())

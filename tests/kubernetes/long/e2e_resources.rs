@@ -30,7 +30,9 @@ fn cluster(prefix: &str, resources: &str) -> TestNamespace {
 /// Waits for a condition with this reason, whose message names `field`.
 pub fn wait_for_reason(namespace: &TestNamespace, kind: ConditionType, reason: Reason, field: &str) {
     namespace.wait_up_to("demo", reason.name(), SECONDS(360), |status| {
-        status.get(kind).is_some_and(|found| found.reason() == Some(reason) && found.message.contains(field))
+        status
+            .get(kind)
+            .is_some_and(|found| found.reason() == Some(reason) && found.message.contains(field))
     });
 }
 
@@ -53,7 +55,9 @@ fn assert_recovers(namespace: &TestNamespace, resources: &str) {
 /// Resizes a Pod as an autoscaler or an administrator does.
 pub fn resize(namespace: &TestNamespace, pod: &str, resources: &Value) {
     let patch = json!({"spec": {"containers": [{"name": "etcd", "resources": resources}]}}).to_string();
-    namespace.kubectl.must(&["patch", "pod", pod, "--subresource=resize", "--patch", &patch], "");
+    namespace
+        .kubectl
+        .must(&["patch", "pod", pod, "--subresource=resize", "--patch", &patch], "");
 }
 
 /// Counts the Pods that run with this limit.
@@ -279,7 +283,9 @@ fn a_spec_below_a_manual_resize_is_a_decrease() {
 
     apply(&namespace, "limits: {cpu: 200m, memory: 320Mi}");
     namespace.wait("demo", "the first member is checked", |status| {
-        status.get(ConditionType::Progressing).is_some_and(|found| found.message.contains("keeps serving"))
+        status
+            .get(ConditionType::Progressing)
+            .is_some_and(|found| found.message.contains("keeps serving"))
             && pods_with_limit(&namespace, "cpu", "2") == 2
     });
 
@@ -295,9 +301,12 @@ fn a_manual_resize_that_the_node_defers_restarts_no_member() {
     assert_recovers(&namespace, "requests: {memory: 160Mi}");
 
     let follower = namespace.follower();
-    let node = namespace.kubectl.must(&["get", "pod", &follower, "--output=jsonpath={.spec.nodeName}"], "");
-    let memory =
-        namespace.kubectl.must(&["get", "node", &node, "--output=jsonpath={.status.allocatable.memory}"], "");
+    let node = namespace
+        .kubectl
+        .must(&["get", "pod", &follower, "--output=jsonpath={.spec.nodeName}"], "");
+    let memory = namespace
+        .kubectl
+        .must(&["get", "node", &node, "--output=jsonpath={.status.allocatable.memory}"], "");
     resize(&namespace, &follower, &json!({"requests": {"memory": memory}}));
     let pending = r#"--output=jsonpath={.status.conditions[?(@.type=="PodResizePending")].reason}"#;
     let reason = || namespace.kubectl.must(&["get", "pod", &follower, pending], "");
@@ -374,7 +383,9 @@ fn assert_outage_is_corrected(prefix: &str, spec: &str, of_member: &Value) {
     namespace.wait("demo", "paused", |status| status.holds(ConditionType::Paused));
     for name in namespace.names() {
         let patch = json!({ "spec": of_member }).to_string();
-        namespace.kubectl.must(&["patch", "etcdmember", &name, "--type=merge", "--patch", &patch], "");
+        namespace
+            .kubectl
+            .must(&["patch", "etcdmember", &name, "--type=merge", "--patch", &patch], "");
     }
     namespace.kubectl.must(&["delete", "pods", "--all"], "");
     namespace.apply("demo", &format!("size: 3\n{spec}"));
@@ -411,7 +422,9 @@ fn a_cluster_of_an_earlier_release_keeps_its_requests_and_is_told_what_to_set() 
     namespace.apply("demo", "size: 3");
     namespace.wait_applied();
     let (members, pods) = (namespace.names(), namespace.pod_uids());
-    namespace.kubectl.must(&["annotate", "etcdmembers", "--all", "quorate.dev/resource-defaults-"], "");
+    namespace
+        .kubectl
+        .must(&["annotate", "etcdmembers", "--all", "quorate.dev/resource-defaults-"], "");
     wait_for_reason(&namespace, ConditionType::SpecApplied, Reason::Applied, "resources.requests");
     namespace.scale(5);
     namespace.wait_applied();

@@ -56,7 +56,9 @@ impl Site {
 
     fn store_key(&self) {
         let keys = self.keys.path().to_str().unwrap();
-        self.home.kubectl.must(&["create", "secret", "generic", "key", "--from-file", keys], "");
+        self.home
+            .kubectl
+            .must(&["create", "secret", "generic", "key", "--from-file", keys], "");
     }
 
     /// Deletes everything except the store and the key.
@@ -69,7 +71,8 @@ impl Site {
     }
 
     fn wait_ready(&self) {
-        self.home.wait_up_to("demo", "ready", LIMIT, |status| status.is("Ready") && status.is("AuthReady"));
+        self.home
+            .wait_up_to("demo", "ready", LIMIT, |status| status.is("Ready") && status.is("AuthReady"));
         self.wait_for_user("Granted");
     }
 
@@ -106,7 +109,10 @@ fn one_manifest_brings_back_the_data_the_cas_and_the_passwords() {
     site.lose();
     site.apply();
     home.wait_up_to("demo", "the missing key is reported", LIMIT, |status| {
-        status.operation.as_ref().is_some_and(|operation| operation.reason.contains("no private key"))
+        status
+            .operation
+            .as_ref()
+            .is_some_and(|operation| operation.reason.contains("no private key"))
     });
     assert!(secrets() == [None, None, None], "nothing is generated meanwhile");
     site.store_key();
@@ -124,7 +130,8 @@ fn one_manifest_brings_back_the_data_the_cas_and_the_passwords() {
         .must(&["patch", "--local", "-f", "-", "--type=merge", "-o", "json", "-p", patch], &saved);
     home.kubectl.must(&["create", "-f", "-"], &patched);
     let own = ["--from-literal=username=quorate-admin", "--from-literal=password=mine"];
-    home.kubectl.must(&[&["create", "secret", "generic", "demo-login"], &own[..]].concat(), "");
+    home.kubectl
+        .must(&[&["create", "secret", "generic", "demo-login"], &own[..]].concat(), "");
     site.apply();
     site.wait_ready();
     assert!(site.password("demo-login") == "mine" && secrets()[1..] == before[1..]);
@@ -153,7 +160,9 @@ fn clients_work_after_a_password_change_a_restore_and_a_recovery() {
     let (token, survivor) = (gateway.log_in(&site.leader(), ("app", &password)).unwrap(), home.leader());
     home.delete_all_with_data(&Vec::from_iter(home.names().into_iter().filter(|name| *name != survivor)));
     home.wait_up_to("demo", "the loss is reported", LIMIT, |status| {
-        status.condition("QuorumLost").is_some_and(|condition| condition.reason == "MajorityDataLost")
+        status
+            .condition("QuorumLost")
+            .is_some_and(|condition| condition.reason == "MajorityDataLost")
     });
     site.wait_for_user("ClusterNotReady");
     home.quorate(&["recover", "demo", "--yes"]);

@@ -73,7 +73,8 @@ impl Webhook {
 
 impl Drop for Webhook {
     fn drop(&mut self) {
-        self.owner.run(&["delete", "validatingwebhookconfiguration", self.owner.name()], "");
+        self.owner
+            .run(&["delete", "validatingwebhookconfiguration", self.owner.name()], "");
     }
 }
 
@@ -147,7 +148,8 @@ fn a_hung_webhook_holds_up_only_its_own_clusters() {
     assert!(shown(&other).is("Available"));
 
     let names_to_delete = waiting.iter().map(String::as_str);
-    hung.kubectl.must(&Vec::from_iter(["delete", "etcdcluster"].into_iter().chain(names_to_delete)), "");
+    hung.kubectl
+        .must(&Vec::from_iter(["delete", "etcdcluster"].into_iter().chain(names_to_delete)), "");
     drop(webhook);
     hung.wait_up_to("demo", "the restart is done", SECONDS(480), |status| {
         status.is("Ready") && status.operation.is_none()

@@ -91,7 +91,12 @@ fn a_resize_reaches_the_cgroup(namespace: &TestNamespace, member: &str) {
 }
 
 fn a_leader_hands_over_when_its_node_reboots(namespace: &TestNamespace, member: &str) {
-    let listed = namespace.status("demo").members.into_iter().find(|listed| listed.name == member).unwrap();
+    let listed = namespace
+        .status("demo")
+        .members
+        .into_iter()
+        .find(|listed| listed.name == member)
+        .unwrap();
     let id = u64::from_str_radix(&listed.id.unwrap(), 16).unwrap();
     namespace.wait_for(leader_client(namespace).unwrap().move_leader(id)).unwrap();
     namespace.wait("demo", "the member leads", |status| status.leader.as_deref() == Some(member));
@@ -104,7 +109,9 @@ fn a_leader_hands_over_when_its_node_reboots(namespace: &TestNamespace, member: 
 
     on_vm("systemctl reboot");
     until("the member has left the Service", || endpoints().len(), |count| *count == 2);
-    namespace.kubectl.must(&["wait", "node", NODE, "--for=condition=Ready=Unknown", TIMEOUT_FLAG], "");
+    namespace
+        .kubectl
+        .must(&["wait", "node", NODE, "--for=condition=Ready=Unknown", TIMEOUT_FLAG], "");
     assert_eq!(endpoints().len(), 2);
     assert_eq!(write_values(namespace, 1, 10), 1);
 
@@ -134,7 +141,11 @@ fn a_killed_backup_names_its_memory_limit(namespace: &TestNamespace) {
     exhaust_memory(namespace, "killed");
 
     let status = || {
-        namespace.wait_for(namespace.api::<EtcdBackup>().get("killed")).unwrap().status.unwrap_or_default()
+        namespace
+            .wait_for(namespace.api::<EtcdBackup>().get("killed"))
+            .unwrap()
+            .status
+            .unwrap_or_default()
     };
     let status = until("the backup is over", status, |status| status.is_over());
 

@@ -14,7 +14,11 @@ fn stdout(command: &mut Command) -> Result<String, String> {
 
 /// Returns the path of the helm binary.
 pub fn helm() -> PathBuf {
-    PathBuf::from(stdout(Command::new("scripts/tool").arg("helm")).expect("this test needs helm").trim())
+    PathBuf::from(
+        stdout(Command::new("scripts/tool").arg("helm"))
+            .expect("this test needs helm")
+            .trim(),
+    )
 }
 
 /// Copies the chart as Flux takes it from Git: only its own directory, and without symbolic links.

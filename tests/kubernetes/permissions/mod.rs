@@ -18,7 +18,11 @@ pub type Permission = (String, String, String);
 pub fn granted(kind: &str) -> BTreeSet<Permission> {
     let manifest = include_str!("../../../deploy/quorate.yaml");
     let texts = |list: &Value| -> Vec<String> {
-        list.as_array().unwrap().iter().map(|item| item.as_str().unwrap().to_owned()).collect()
+        list.as_array()
+            .unwrap()
+            .iter()
+            .map(|item| item.as_str().unwrap().to_owned())
+            .collect()
     };
     let mut all = BTreeSet::new();
     for document in yaml::documents(manifest) {
@@ -33,7 +37,9 @@ pub fn granted(kind: &str) -> BTreeSet<Permission> {
             for group in texts(&rule["apiGroups"]) {
                 for resource in texts(&rule["resources"]) {
                     all.extend(
-                        texts(&rule["verbs"]).into_iter().map(|verb| (group.clone(), resource.clone(), verb)),
+                        texts(&rule["verbs"])
+                            .into_iter()
+                            .map(|verb| (group.clone(), resource.clone(), verb)),
                     );
                 }
             }
@@ -60,7 +66,10 @@ fn used(event: &Value) -> Vec<(Permission, String)> {
     if verbs[0] == "patch" && event["responseStatus"]["code"] == 201 {
         verbs.push("create".to_owned());
     }
-    verbs.iter().map(|verb| (permission(verb), text(&object["namespace"]))).collect()
+    verbs
+        .iter()
+        .map(|verb| (permission(verb), text(&object["namespace"])))
+        .collect()
 }
 
 /// The permissions that the operator has used, according to the audit log.
@@ -77,7 +86,9 @@ pub fn requests() -> Requests {
     let (mut own, mut wide, mut refused) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
     for line in log.lines() {
         // The last line may be incomplete.
-        let Ok(event) = serde_json::from_str::<Value>(line) else { continue };
+        let Ok(event) = serde_json::from_str::<Value>(line) else {
+            continue;
+        };
         let allowed = event["annotations"]["authorization.k8s.io/decision"] == "allow";
         for (permission, namespace) in used(&event) {
             match (allowed, namespace == NAMESPACE) {
@@ -97,8 +108,10 @@ fn every_permission_that_is_used_is_granted() {
     assert!(!elsewhere.is_empty(), "the audit log has no request from the operator");
     // Leader election Events are written to the operator's namespace with the cluster-wide permission.
     let role = granted("Role");
-    let beyond: Vec<_> =
-        own_namespace.difference(&role).filter(|(group, ..)| group != "events.k8s.io").collect();
+    let beyond: Vec<_> = own_namespace
+        .difference(&role)
+        .filter(|(group, ..)| group != "events.k8s.io")
+        .collect();
     assert!(beyond.is_empty(), "used in the operator's namespace but not granted by its Role: {beyond:#?}");
     let all = granted("ClusterRole");
     assert!(elsewhere.is_subset(&all), "not allowed by the manifest: {:#?}", elsewhere.difference(&all));

@@ -46,7 +46,9 @@ impl Bucket {
         let (state, reject) = (Arc::new(Mutex::new(State::default())), Arc::new(reject));
         let shared = state.clone();
         let (_, url) = endpoint(move |mut client| {
-            let Some(request) = Request::read(&client) else { return };
+            let Some(request) = Request::read(&client) else {
+                return;
+            };
             let mut state = shared.lock().unwrap();
             let (status, headers, body) =
                 reject(&request, &state).map_or_else(|| state.serve(&request), error);
@@ -84,7 +86,9 @@ impl Request {
         Some(Self {
             method: method.to_owned(),
             key: decode(path.strip_prefix("/backups/").unwrap_or_default()),
-            query: query.map(|(name, value)| (name.to_owned(), decode(&value.replace('+', " ")))).collect(),
+            query: query
+                .map(|(name, value)| (name.to_owned(), decode(&value.replace('+', " "))))
+                .collect(),
             headers,
             body,
         })
@@ -150,9 +154,13 @@ impl State {
         let Some(object) = self.objects.get(&request.key) else {
             return error((404, "NoSuchKey", "The specified key does not exist."));
         };
-        let range =
-            request.headers.get("range").and_then(|range| range.strip_prefix("bytes=")?.split_once('-'));
-        let Some((first, last)) = range else { return ok(object.clone()) };
+        let range = request
+            .headers
+            .get("range")
+            .and_then(|range| range.strip_prefix("bytes=")?.split_once('-'));
+        let Some((first, last)) = range else {
+            return ok(object.clone());
+        };
         let (first, last) =
             (first.parse().unwrap(), last.parse().unwrap_or(usize::MAX).min(object.len() - 1));
         (
@@ -168,8 +176,13 @@ impl State {
         let (prefix, after) = (parameter("prefix"), parameter("start-after"));
         let (token, limit) =
             (parameter("continuation-token"), parameter("max-keys").parse().unwrap_or(PAGE).min(PAGE));
-        let keys = self.objects.range(prefix.max(after).max(token).to_owned()..).map(|(key, _)| key);
-        let keys = keys.take_while(|key| key.starts_with(prefix)).filter(|key| key.as_str() > after);
+        let keys = self
+            .objects
+            .range(prefix.max(after).max(token).to_owned()..)
+            .map(|(key, _)| key);
+        let keys = keys
+            .take_while(|key| key.starts_with(prefix))
+            .filter(|key| key.as_str() > after);
         let entries =
             keys.map(|key| match key[prefix.len()..].find('/').filter(|_| request.has("delimiter")) {
                 Some(slash) => &key[..=prefix.len() + slash],

@@ -63,10 +63,16 @@ pub fn wait_recorded(store: &Path, revision: i64) {
 /// shortly afterwards. Returns the last revision before the lease expires.
 async fn write(client: &mut Client) -> i64 {
     for number in 0..300 {
-        client.put(format!("key-{}", number % 200), format!("{number}"), None).await.unwrap();
+        client
+            .put(format!("key-{}", number % 200), format!("{number}"), None)
+            .await
+            .unwrap();
     }
     let many = |number: u8| TxnOp::put(format!("many-{number}"), [number; 3000], None);
-    client.txn(Txn::new().and_then((0..100).map(many).collect::<Vec<_>>())).await.unwrap();
+    client
+        .txn(Txn::new().and_then((0..100).map(many).collect::<Vec<_>>()))
+        .await
+        .unwrap();
     client.delete("many-1", Some(DeleteOptions::new().with_prefix())).await.unwrap();
     // Change the same key twice in one revision.
     let (from, put) = (
@@ -82,7 +88,10 @@ async fn write(client: &mut Client) -> i64 {
         let leased = |number| {
             TxnOp::put(format!("leased-{part}-{number}"), "", Some(PutOptions::new().with_lease(lease)))
         };
-        client.txn(Txn::new().and_then((0..100).map(leased).collect::<Vec<_>>())).await.unwrap();
+        client
+            .txn(Txn::new().and_then((0..100).map(leased).collect::<Vec<_>>()))
+            .await
+            .unwrap();
     }
     client.put("last", "", None).await.unwrap().header().unwrap().revision()
 }

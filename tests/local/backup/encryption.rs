@@ -107,8 +107,10 @@ fn total_loss(minor: Minor) {
 
     let flags = ["--from", url, "--of", "demo", "--timeline", &timeline, "--identity", &key.file];
     let secrets = succeeds(&up::command(&[&["backup", "credentials"], &flags[..]].concat(), None));
-    let secrets: Vec<Value> =
-        secrets.split("\n---\n").map(|text| quorate_util::yaml::from_str(text).unwrap()).collect();
+    let secrets: Vec<Value> = secrets
+        .split("\n---\n")
+        .map(|text| quorate_util::yaml::from_str(text).unwrap())
+        .collect();
     let names: Vec<_> = secrets.iter().map(|secret| &secret["metadata"]["name"]).collect();
     assert_eq!(names, ["demo-peer-ca", "demo-client-ca", "demo-login"]);
     assert_eq!(secrets[2]["stringData"]["password"], password.reveal());

@@ -35,11 +35,21 @@ use quorate_test::{
 /// Writes data that a snapshot must preserve: several versions of keys, a deleted range and a lease.
 pub async fn fill(client: &mut Client) {
     for number in 0..300 {
-        client.put(format!("key-{}", number % 200), format!("{number}"), None).await.unwrap();
+        client
+            .put(format!("key-{}", number % 200), format!("{number}"), None)
+            .await
+            .unwrap();
     }
     client.delete("key-1", Some(DeleteOptions::new().with_prefix())).await.unwrap();
-    let lease = client.lease_grant(4_000, Some(LeaseGrantOptions::new().with_id(0xabc))).await.unwrap().id();
-    client.put("leased", "", Some(PutOptions::new().with_lease(lease))).await.unwrap();
+    let lease = client
+        .lease_grant(4_000, Some(LeaseGrantOptions::new().with_id(0xabc)))
+        .await
+        .unwrap()
+        .id();
+    client
+        .put("leased", "", Some(PutOptions::new().with_lease(lease)))
+        .await
+        .unwrap();
 }
 
 /// Runs an operation with a client of the cluster.
@@ -91,7 +101,12 @@ pub fn manifests(store: &Path) -> Vec<(BackupLocation, Manifest)> {
 pub fn listed(up: &Up, url: &str, field: &str) -> Vec<serde_json::Value> {
     let list: serde_json::Value =
         serde_json::from_str(&up.succeed(&["backup", "list", "--store", url, "-o", "json"])).unwrap();
-    list["backups"].as_array().unwrap().iter().map(|backup| backup[field].clone()).collect()
+    list["backups"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|backup| backup[field].clone())
+        .collect()
 }
 
 /// Runs `quorate restore` on the directory of a cluster.
@@ -136,7 +151,10 @@ fn back_up_and_restore(minor: Minor) {
         // Compact as an idle cluster does after an hour. For this revision, etcd then returns the hash that it
         // computed before the compaction.
         let revision = client.get("nothing", None).await.unwrap().header().unwrap().revision();
-        client.compact(revision, Some(CompactionOptions::new().with_physical())).await.unwrap();
+        client
+            .compact(revision, Some(CompactionOptions::new().with_physical()))
+            .await
+            .unwrap();
         client.alarm(AlarmAction::Activate, AlarmType::Nospace, None).await.unwrap();
         contents::all(&mut client).await
     });
@@ -144,7 +162,9 @@ fn back_up_and_restore(minor: Minor) {
     let url = store.path().join("some where").display().to_string();
     let output = up.succeed(&["backup", "--to", &url]);
     assert_contains_all(&output, &["verified  yes", &url]);
-    let [(location, manifest)] = &manifests(store.path())[..] else { panic!("{output}") };
+    let [(location, manifest)] = &manifests(store.path())[..] else {
+        panic!("{output}")
+    };
     assert_eq!(location.time, manifest.time);
     assert_eq!(Some(manifest.cluster_id.to_string()), up.status().cluster_id);
     assert_eq!(

@@ -43,7 +43,9 @@ pub fn no_lease_expires_in_a_suspended_replay(minor: Minor) {
     let suspend = |description, done, _| {
         if description == "replaying" && done > 0 {
             once.call_once(|| {
-                let [etcd] = processes_below(history.dir.path())[..] else { panic!("one etcd must run") };
+                let [etcd] = processes_below(history.dir.path())[..] else {
+                    panic!("one etcd must run")
+                };
                 freeze(etcd);
                 thread::sleep(SECONDS(7));
                 kill_process(Pid::from_raw(etcd).unwrap(), Signal::CONT).unwrap();
@@ -73,7 +75,11 @@ pub fn mixed_history(minor: Minor, segments: usize) -> History {
                     return delete(key);
                 }
                 existing.insert(key.to_string().into());
-                let size = if rng.usize(..500) == 0 { 70_000 } else { rng.usize(..600) };
+                let size = if rng.usize(..500) == 0 {
+                    70_000
+                } else {
+                    rng.usize(..600)
+                };
                 Change { value: Some(vec![number; size]), ..put(key, 0) }
             };
             chosen.into_iter().map(change).collect()
@@ -131,8 +137,13 @@ fn killed_restore() -> Up {
     history.record(&[], (0..50_000).map(|_| vec![put("key", 0)]));
     let up = Up::prepare(&binary(Minor::V3_6), 3);
     let mut command = up.prepared(&["restore", "--yes", "--port", &up.port.to_string()]);
-    let mut child =
-        command.arg("--from").arg(history.store()).arg("--etcd").arg(&up.binary.path).spawn().unwrap();
+    let mut child = command
+        .arg("--from")
+        .arg(history.store())
+        .arg("--etcd")
+        .arg(&up.binary.path)
+        .spawn()
+        .unwrap();
     wait_until("the temporary etcd has started", || {
         files_below(&up.dir()).iter().any(|file| file.ends_with("alone/etcd.log"))
     });

@@ -26,8 +26,13 @@ fn the_change_log_is_flushed_before_the_members_stop() {
     let store = tempfile::tempdir().unwrap();
     let up = recorded(Minor::V3_6, store.path());
     let recorded = || log(store.path()).iter().map(|segment| segment.last).max();
-    let reason =
-        |value| wait_for(&up, "Recording", value, &[]).condition("Recording").unwrap().reason.clone();
+    let reason = |value| {
+        wait_for(&up, "Recording", value, &[])
+            .condition("Recording")
+            .unwrap()
+            .reason
+            .clone()
+    };
 
     let revision = put(&up, "before the pause");
     with(&up, &format!("{}, paused: true", policy(store.path())));
@@ -48,7 +53,11 @@ fn the_change_log_is_flushed_before_the_members_stop() {
     let (time, logged) = (Timestamp::now(), up.log().len());
     up.succeed(&["down"]);
     assert_eq!(recorded(), Some(revision));
-    assert!(marks(store.path()).iter().any(|mark| mark.revision == revision && mark.time > time));
+    assert!(
+        marks(store.path())
+            .iter()
+            .any(|mark| mark.revision == revision && mark.time > time)
+    );
     assert!(!up.log()[logged..].contains("WARN"), "{}", up.log());
 }
 

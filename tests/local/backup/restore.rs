@@ -22,10 +22,14 @@ use super::{fill, manifests, restore, with_client};
 fn etcdctl(up: &Up, arguments: &[&str]) {
     let tls = |name: &str| up.dir().join("tls").join(name);
     let mut command = Command::new(up.binary.path.with_file_name("etcdctl"));
-    command.args(arguments).env("ETCDCTL_ENDPOINTS", &up.status().members[0].client_url);
+    command
+        .args(arguments)
+        .env("ETCDCTL_ENDPOINTS", &up.status().members[0].client_url);
     if tls("ca.crt").exists() {
         command.env("ETCDCTL_CACERT", tls("ca.crt"));
-        command.env("ETCDCTL_CERT", tls("client.crt")).env("ETCDCTL_KEY", tls("client.key"));
+        command
+            .env("ETCDCTL_CERT", tls("client.crt"))
+            .env("ETCDCTL_KEY", tls("client.key"));
     }
     let output = command.output().unwrap();
     assert!(output.status.success(), "{arguments:?}: {output:?}");
@@ -100,7 +104,10 @@ fn revision(up: &Up) -> i64 {
 /// Returns the path of a file in the staging directory of a restore, if the file exists.
 fn staged_file(up: &Up, file: &str) -> Option<PathBuf> {
     let members = fs::read_dir(up.dir().join(".restore/members")).ok()?;
-    members.flatten().map(|member| member.path().join(file)).find(|path| path.exists())
+    members
+        .flatten()
+        .map(|member| member.path().join(file))
+        .find(|path| path.exists())
 }
 
 /// Returns the member directories and the cluster record, which together identify the data.

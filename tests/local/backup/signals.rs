@@ -57,7 +57,10 @@ impl Fixture {
     fn scratch(&self) -> Vec<PathBuf> {
         let own = quorate_hosts::process::cluster_dir::ClusterDir::new(self.up.dir());
         let temporary = files::names(&self.tmp()).unwrap().into_iter().map(|name| self.tmp().join(name));
-        temporary.chain([own.verifying(), own.restoring()]).filter(|dir| dir.exists()).collect()
+        temporary
+            .chain([own.verifying(), own.restoring()])
+            .filter(|dir| dir.exists())
+            .collect()
     }
 
     /// Returns the temporary etcd processes, which unlike etcdutl have a directory with certificates.
@@ -116,7 +119,12 @@ fn no_signal_leaves_data_behind() {
         (RESTORE_PREFIX, Signal::QUIT),
     ] {
         let running = stage.start(DIRECT, arguments);
-        assert!(stage.scratch().iter().all(|dir| dir.metadata().unwrap().permissions().mode() & 0o077 == 0));
+        assert!(
+            stage
+                .scratch()
+                .iter()
+                .all(|dir| dir.metadata().unwrap().permissions().mode() & 0o077 == 0)
+        );
         assert_eq!(
             (stop_with(running, signal), stage.scratch()),
             (Some(1), vec![]),
@@ -141,7 +149,14 @@ fn no_signal_leaves_data_behind() {
         );
     }
     assert!(
-        stage.up.prepared(&["backup", "list"]).env("TMPDIR", stage.tmp()).output().unwrap().status.success()
+        stage
+            .up
+            .prepared(&["backup", "list"])
+            .env("TMPDIR", stage.tmp())
+            .output()
+            .unwrap()
+            .status
+            .success()
     );
     assert_eq!((stage.scratch(), stage.temporary_etcds()), (retained, vec![live.1]));
     assert!(other.join("kept").exists() && live.0.try_wait().unwrap().is_none());

@@ -185,7 +185,9 @@ fn an_invalid_setting_is_rejected_by_name() {
     ];
     for (scheme, name, value) in cases {
         let settings = [settings(&url), vec![(name.into(), value.into())]].concat();
-        let output = Store::open(&format!("{scheme}://backups"), &settings).expect_err(name).to_string();
+        let output = Store::open(&format!("{scheme}://backups"), &settings)
+            .expect_err(name)
+            .to_string();
         assert!(output.contains(name) && !output.contains("secret"), "{output}");
     }
     assert_contains_all(&Store::open("s3://back`ups", &settings(&url)).unwrap_err().to_string(), &["bucket"]);

@@ -47,8 +47,9 @@ fn assert_backup_works(up: &Up) {
 #[test]
 fn a_store_without_conditional_puts_keeps_backups() {
     let bucket = Bucket::start(|request, _| {
-        let conditional =
-            ["if-none-match", "if-match"].iter().any(|name| request.headers.contains_key(*name));
+        let conditional = ["if-none-match", "if-match"]
+            .iter()
+            .any(|name| request.headers.contains_key(*name));
         let message = "A header you provided implies functionality that is not implemented";
         (conditional && request.method != "GET").then_some((501, "NotImplemented", message))
     });
@@ -89,14 +90,25 @@ fn an_unreadable_directory_in_a_store_is_ignored() {
     succeeds(&Command::new("cp").args(files).arg(dir).output().unwrap());
     let is_root = rustix::process::geteuid().is_root();
     if is_root {
-        succeeds(&Command::new("chown").args(["-R", &NOBODY.to_string()]).arg(dir).output().unwrap());
+        succeeds(
+            &Command::new("chown")
+                .args(["-R", &NOBODY.to_string()])
+                .arg(dir)
+                .output()
+                .unwrap(),
+        );
     }
     let unreadable = history.store().join("lost+found");
     fs::create_dir(&unreadable).unwrap();
     fs::set_permissions(&unreadable, fs::Permissions::from_mode(0o000)).unwrap();
     let run = |arguments: &[&str]| {
         let mut command = Command::new(dir.join("quorate"));
-        command.args(arguments).args(["--from", "store"]).current_dir(dir).env_clear().env("HOME", dir);
+        command
+            .args(arguments)
+            .args(["--from", "store"])
+            .current_dir(dir)
+            .env_clear()
+            .env("HOME", dir);
         if is_root {
             command.uid(NOBODY).gid(NOBODY);
         }

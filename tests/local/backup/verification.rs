@@ -44,7 +44,9 @@ fn a_backup_that_differs_from_the_cluster_is_never_used() {
             Endpoint { client_url: member.client_url, peer_url: member.peer_url, metrics_url: None };
         let (store, owner) = (&Store::open(url, &[]).unwrap(), Owner::named("demo"));
         let job = Job { store, owner, programs: Some(binaries), scratch: dir.path(), keep: Some("1h") };
-        job.run(&MemberClient::new(endpoint, Http::new(), None), &|_, _, _| {}).await.unwrap()
+        job.run(&MemberClient::new(endpoint, Http::new(), None), &|_, _, _| {})
+            .await
+            .unwrap()
     });
     assert_contains_all(
         &outcome.proven().unwrap_err(),

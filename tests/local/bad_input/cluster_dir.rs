@@ -59,7 +59,11 @@ fn a_missing_or_damaged_record(up: &Up) {
 /// A member whose file is unreadable is neither managed nor replaced. The other members are still managed.
 fn a_missing_or_damaged_member_file(up: &Up) {
     let victim = up.follower();
-    let other = up.names().into_iter().find(|name| *name != victim && *name != up.leader()).unwrap();
+    let other = up
+        .names()
+        .into_iter()
+        .find(|name| *name != victim && *name != up.leader())
+        .unwrap();
     let previous = member_processes(up);
     let file = up.member_dir(&victim).join("member.yaml");
     let text = fs::read_to_string(&file).unwrap();
@@ -83,8 +87,11 @@ fn a_missing_or_damaged_member_file(up: &Up) {
     std::thread::sleep(Duration::from_secs(3));
     fs::write(&file, text).unwrap();
     up.wait_ready(3);
-    let changed: Vec<_> =
-        member_processes(up).into_iter().zip(previous).filter(|(now, previous)| now != previous).collect();
+    let changed: Vec<_> = member_processes(up)
+        .into_iter()
+        .zip(previous)
+        .filter(|(now, previous)| now != previous)
+        .collect();
     assert_eq!(changed.len(), 1, "only the killed member was restarted: {changed:?}");
     // The member can be replaced on request even if its file is unreadable.
     fs::write(&file, "ports: nonsense").unwrap();

@@ -39,7 +39,9 @@ fn a_full_disk_is_reported_and_survived() {
     let version = up.binary.version;
     up.write_manifest(&format!("{{size: 3, version: {version}, etcd: {{extraArgs: {{no-such-flag: x}}}}}}"));
     up.wait("the edit is rejected", STATUS_TIMEOUT, |status| {
-        status.condition("SpecApplied").is_some_and(|applied| applied.message.contains("is rejected"))
+        status
+            .condition("SpecApplied")
+            .is_some_and(|applied| applied.message.contains("is rejected"))
     });
 
     let load = Load::start(&up.dir(), RATE);

@@ -93,7 +93,11 @@ fn common_encodings_and_line_endings_are_accepted() {
             &["/bin/true is not etcd"],
         );
         let record = fs::read_to_string(dir.path().join("record.yaml")).unwrap();
-        record.lines().filter(|line| !line.starts_with("uid: ")).map(str::to_owned).collect::<Vec<_>>()
+        record
+            .lines()
+            .filter(|line| !line.starts_with("uid: "))
+            .map(str::to_owned)
+            .collect::<Vec<_>>()
     };
     let marked = format!("\u{feff}{text}");
     let wide = |order: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(order).collect::<Vec<_>>();

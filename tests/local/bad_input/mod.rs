@@ -23,7 +23,10 @@ pub struct Mounted(PathBuf);
 
 impl Mounted {
     pub fn new(path: &Path, options: &str) -> Self {
-        let done = Command::new("mount").args(["-t", "tmpfs", "-o", options, "tmpfs"]).arg(path).status();
+        let done = Command::new("mount")
+            .args(["-t", "tmpfs", "-o", options, "tmpfs"])
+            .arg(path)
+            .status();
         assert!(done.is_ok_and(|status| status.success()), "this test needs permission to mount a tmpfs");
         Self(path.to_owned())
     }
@@ -45,7 +48,10 @@ fn manifest_of(name: &str, spec: &str) -> String {
 
 /// Returns the message of a condition, or an empty string if the condition is missing.
 pub fn message(status: &ClusterStatus, kind: &str) -> String {
-    status.condition(kind).map(|condition| condition.message.clone()).unwrap_or_default()
+    status
+        .condition(kind)
+        .map(|condition| condition.message.clone())
+        .unwrap_or_default()
 }
 
 /// Waits until a condition has the given status and its message contains all of `expected`.
@@ -61,10 +67,17 @@ pub fn wait_for(up: &Up, kind: &str, status: &str, expected: &[&str]) -> Cluster
 
 /// Returns the name and ID of each member, which change if a member is replaced.
 fn ids(status: &ClusterStatus) -> Vec<(String, Option<String>)> {
-    status.members.iter().map(|member| (member.name.clone(), member.id.clone())).collect()
+    status
+        .members
+        .iter()
+        .map(|member| (member.name.clone(), member.id.clone()))
+        .collect()
 }
 
 /// Returns the name and PID of each member, which change if a member is restarted or replaced.
 pub fn member_processes(up: &Up) -> Vec<(String, Option<i32>)> {
-    member_dirs(&up.dir()).into_iter().map(|name| (name.clone(), up.member_pid(&name))).collect()
+    member_dirs(&up.dir())
+        .into_iter()
+        .map(|name| (name.clone(), up.member_pid(&name)))
+        .collect()
 }

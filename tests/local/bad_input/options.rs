@@ -70,7 +70,10 @@ fn wrong_options_stop_no_member(minor: Minor) {
     up.delete_data(&lost);
     up.wait("the member is replaced", Duration::from_secs(180), |status| {
         status.ready_members == 3
-            && status.members.iter().all(|member| member.name != lost && member.role != "learner")
+            && status
+                .members
+                .iter()
+                .all(|member| member.name != lost && member.role != "learner")
     });
     wait_for(&up, "SpecApplied", "False", &["without taking a member down"]);
 

@@ -16,8 +16,10 @@ fn a_port_conflict_is_reported_and_the_member_starts_once_it_is_resolved() {
     assert_eq!(up.interrupt(), Some(0));
     let port = |url: &str| url.rsplit(':').next().unwrap().parse::<u16>().unwrap();
     let taken = [port(&before.members[0].peer_url), port(&before.members[1].client_url)];
-    let mut others: Vec<_> =
-        taken.iter().map(|port| TcpListener::bind(("127.0.0.1", *port)).unwrap()).collect();
+    let mut others: Vec<_> = taken
+        .iter()
+        .map(|port| TcpListener::bind(("127.0.0.1", *port)).unwrap())
+        .collect();
     up.run();
     // Two of the three members cannot start, so there is no quorum.
     for (name, port) in names.iter().zip(taken) {

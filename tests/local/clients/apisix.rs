@@ -56,7 +56,12 @@ pub fn use_and_restart(up: &Up) -> Gateway {
     watch.kill().unwrap();
     watch.wait().unwrap();
 
-    let member = up.status().members.into_iter().find(|member| member.client_url == gateway.url).unwrap();
+    let member = up
+        .status()
+        .members
+        .into_iter()
+        .find(|member| member.client_url == gateway.url)
+        .unwrap();
     up.succeed(&["restart", &member.name, "--wait"]);
     gateway
 }

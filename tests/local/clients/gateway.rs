@@ -41,14 +41,20 @@ impl Gateway {
     pub fn log_in(&mut self) {
         self.token = None;
         let login = json!({ "name": read(&self.dir, "username"), "password": read(&self.dir, "password") });
-        self.token =
-            Some(self.succeed("/v3/auth/authenticate", &login)["token"].as_str().unwrap().to_owned());
+        self.token = Some(
+            self.succeed("/v3/auth/authenticate", &login)["token"]
+                .as_str()
+                .unwrap()
+                .to_owned(),
+        );
     }
 
     /// Builds a POST request, or a GET request if the body is null. Patroni and APISIX both use HTTP/1.1.
     pub fn request(&self, path: &str, body: &Value) -> Command {
         let mut command = curl();
-        command.current_dir(&self.dir).args(["--http1.1", "--no-buffer", "--cacert", "ca.crt"]);
+        command
+            .current_dir(&self.dir)
+            .args(["--http1.1", "--no-buffer", "--cacert", "ca.crt"]);
         if self.presents_certificate {
             command.args(["--cert", "tls.crt", "--key", "tls.key"]);
         }
@@ -64,7 +70,11 @@ impl Gateway {
 
     /// Returns the status code and the body of the response.
     pub fn send(&self, path: &str, body: &Value) -> (u16, String) {
-        let output = self.request(path, body).args(["--write-out", "\n%{http_code}"]).output().unwrap();
+        let output = self
+            .request(path, body)
+            .args(["--write-out", "\n%{http_code}"])
+            .output()
+            .unwrap();
         assert!(output.status.success(), "{path}: {output:?}");
         let text = String::from_utf8(output.stdout).unwrap();
         let (body, status) = text.rsplit_once('\n').unwrap();

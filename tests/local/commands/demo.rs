@@ -28,7 +28,11 @@ impl Drop for Demo {
 /// Runs a line as in a new terminal.
 fn paste(line: &str) -> String {
     let mut shell = Command::new("sh");
-    shell.args(["-c", line]).current_dir("/").env_clear().env("PATH", "/usr/bin:/bin");
+    shell
+        .args(["-c", line])
+        .current_dir("/")
+        .env_clear()
+        .env("PATH", "/usr/bin:/bin");
     succeeds(&shell.output().unwrap())
 }
 
@@ -38,13 +42,20 @@ fn the_printed_commands_work_in_a_second_terminal() {
     let ports = PortRange::claim();
     let stdout = dir.path().join("stdout");
     let mut command = Command::new(tree::path("scripts/demo"));
-    command.args([quorate_path(), binary(Minor::V3_6).path]).arg(format!("--port={}", ports.first));
-    command.current_dir(&dir).env_remove("RUST_LOG").stdout(File::create(&stdout).unwrap());
+    command
+        .args([quorate_path(), binary(Minor::V3_6).path])
+        .arg(format!("--port={}", ports.first));
+    command
+        .current_dir(&dir)
+        .env_remove("RUST_LOG")
+        .stdout(File::create(&stdout).unwrap());
     let _demo = Demo(command.spawn().unwrap());
 
     wait_until("the commands to try", || fs::read_to_string(&stdout).unwrap().contains("Ctrl-C"));
     let text = fs::read_to_string(&stdout).unwrap();
-    let members = text.lines().filter(|line| line.starts_with("  demo-") && line.contains(" https://"));
+    let members = text
+        .lines()
+        .filter(|line| line.starts_with("  demo-") && line.contains(" https://"));
     assert_eq!(members.count(), 3, "{text}");
 
     let outputs: Vec<_> = text.lines().filter(|line| line.starts_with("  /")).map(paste).collect();

@@ -33,7 +33,10 @@ pub fn lists_are_alike(up: &Up) {
     for list in [&mut ours, &mut theirs] {
         // The responding member may differ.
         assert!(list["header"]["member_id"].take().is_u64());
-        list["members"].as_array_mut().unwrap().sort_by_key(|member| member["ID"].as_u64());
+        list["members"]
+            .as_array_mut()
+            .unwrap()
+            .sort_by_key(|member| member["ID"].as_u64());
     }
     assert_eq!(ours, theirs);
 }
@@ -49,7 +52,9 @@ pub fn takes_flags_beside_variables(up: &Up) {
     for minor in Minor::ALL {
         let theirs = binary(minor).path.with_file_name("etcdctl");
         let run = |path: &[&std::path::Path], variables: &[(&str, &str)], flags: &[String]| {
-            let named = files.iter().map(|(name, file)| (format!("ETCDCTL_{}", name.to_uppercase()), file));
+            let named = files
+                .iter()
+                .map(|(name, file)| (format!("ETCDCTL_{}", name.to_uppercase()), file));
             let path = env::join_paths(path).unwrap();
             Command::new(&own)
                 .env("PATH", path)

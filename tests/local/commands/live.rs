@@ -19,7 +19,12 @@ struct Terminal<'a> {
 
 impl Terminal<'_> {
     fn run(&self, arguments: &[&str]) -> Output {
-        Command::new("tmux").arg("-S").arg(self.socket).args(arguments).output().unwrap()
+        Command::new("tmux")
+            .arg("-S")
+            .arg(self.socket)
+            .args(arguments)
+            .output()
+            .unwrap()
     }
 
     fn screen(&self) -> String {
@@ -88,7 +93,12 @@ fn the_live_view_shows_the_members_and_is_cleared_on_exit() {
         assert!(rows.len() == 1 && rows[0].starts_with("  ● ") && rows[0].contains("http://127"), "{screen}");
     }
     assert_eq!(lines.iter().filter(|line| line.starts_with("ready ")).count(), 1, "one view: {screen}");
-    assert!(lines[..lines.len() - 5].iter().any(|line| line.contains("the cluster is ready")), "{screen}");
+    assert!(
+        lines[..lines.len() - 5]
+            .iter()
+            .any(|line| line.contains("the cluster is ready")),
+        "{screen}"
+    );
     assert!(terminal.colours().contains("\u{1b}[32m●"));
 
     explain_fits_on_a_small_screen(&up);

@@ -57,8 +57,13 @@ fn proxy(tls: bool) -> (u16, mpsc::Receiver<String>, String) {
     let issued = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let key = PrivateKeyDer::try_from(issued.signing_key.serialize_der()).unwrap();
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
-    let config = config.with_no_client_auth().with_single_cert(vec![issued.cert.der().clone()], key).unwrap();
+    let config = ServerConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .unwrap();
+    let config = config
+        .with_no_client_auth()
+        .with_single_cert(vec![issued.cert.der().clone()], key)
+        .unwrap();
     let config = Arc::new(config);
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -93,7 +98,11 @@ fn status(proxy_url: &str, variables: &[(&str, &str)], authority: &str) -> Outpu
         command.env_remove(name).env_remove(name.to_lowercase());
     }
     command.envs(variables.iter().copied());
-    command.args(["status", "--namespace", "a", "--kubeconfig"]).arg(file).output().unwrap()
+    command
+        .args(["status", "--namespace", "a", "--kubeconfig"])
+        .arg(file)
+        .output()
+        .unwrap()
 }
 
 #[test]

@@ -51,8 +51,12 @@ fn the_status_matches_the_crd(up: &Up) {
     let mut mismatches = Vec::new();
     compare("status", &json, schema, &mut mismatches);
     assert!(mismatches.is_empty(), "not in the CRD: {mismatches:?}");
-    let missing: Vec<_> =
-        schema["properties"].as_object().unwrap().keys().filter(|name| json.get(name).is_none()).collect();
+    let missing: Vec<_> = schema["properties"]
+        .as_object()
+        .unwrap()
+        .keys()
+        .filter(|name| json.get(name).is_none())
+        .collect();
     assert_eq!(
         missing,
         [
@@ -125,14 +129,18 @@ fn tables_show_certificate_expiry(up: &Up) {
     let table = up.succeed(&["status"]);
     let rows: Vec<Vec<_>> = table.lines().map(|line| line.split_whitespace().collect()).collect();
     for side in ["peer", "client"] {
-        let leaves =
-            up.names().into_iter().map(|name| up.member_dir(&name).join("tls").join(side).join("tls.crt"));
+        let leaves = up
+            .names()
+            .into_iter()
+            .map(|name| up.member_dir(&name).join("tls").join(side).join("tls.crt"));
         let admin_certificate = (side == "client").then(|| up.dir().join("tls/client.crt"));
         let first = leaves.chain(admin_certificate).map(|path| read(&path).until).min().unwrap();
         let authorities = fs::read_dir(up.dir().join("tls/authorities").join(side)).unwrap();
         let paths = authorities.map(|entry| entry.unwrap().path());
-        let authority =
-            paths.filter(|path| path.extension().is_some_and(|kind| kind == "crt")).last().unwrap();
+        let authority = paths
+            .filter(|path| path.extension().is_some_and(|kind| kind == "crt"))
+            .last()
+            .unwrap();
         let authority = read(&authority);
         let (expire, expires) = (format!("{first:.0}"), format!("{:.0}", authority.until));
         let row = [side, "Managed", &expire, &authority.id.0, &expires, "-"];
@@ -156,8 +164,12 @@ fn explained_flags_are_those_of_the_processes(up: &Up) {
         let pid = up.member_pid(name).unwrap();
         let line = fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap();
         let running: Vec<_> = line.split('\0').skip(1).filter(|word| !word.is_empty()).collect();
-        let reported: Vec<_> =
-            member["flags"].as_array().unwrap().iter().map(|flag| flag.as_str().unwrap()).collect();
+        let reported: Vec<_> = member["flags"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|flag| flag.as_str().unwrap())
+            .collect();
         // The initial members were started with `new`, but every later start uses `existing`.
         let rest = |flags: &[&str]| -> Vec<String> {
             let flags = flags.iter().filter(|flag| !flag.starts_with("--initial-cluster-state="));

@@ -183,7 +183,9 @@ async fn membership(seen: &mut RowCoverage) {
     let mut learner = cluster.prepare("m3");
     fails_as(lead.add_learner("foo").await, Class::Broken, seen);
     // Peer connections must be 5 s old. This learner is added only to wait for that.
-    let first = retry(seen, SECONDS(15), || lead.add_learner("http://127.0.0.1:1")).await.unwrap();
+    let first = retry(seen, SECONDS(15), || lead.add_learner("http://127.0.0.1:1"))
+        .await
+        .unwrap();
     lead.remove(first).await.unwrap();
     next_second().await;
     let id = lead.add_learner(&learner.peer_url).await.unwrap();
@@ -231,7 +233,9 @@ async fn membership(seen: &mut RowCoverage) {
     assert!(joined.report().await.unwrap().ready);
 
     // Remove the new member under load.
-    let load: Vec<_> = (0..8).map(|_| tokio::spawn(put_until_failure(learner.client_url.clone()))).collect();
+    let load: Vec<_> = (0..8)
+        .map(|_| tokio::spawn(put_until_failure(learner.client_url.clone())))
+        .collect();
     retry(seen, SECONDS(15), || lead.remove(id)).await.unwrap();
     for task in load {
         for error in task.await.unwrap() {
@@ -430,7 +434,10 @@ async fn recovers(client: &MemberClient, description: &str) {
 /// Puts a key, with a longer timeout than `MemberClient` uses.
 async fn slow_put(url: String) -> Result<(), etcd_client::Error> {
     let mut client = Client::connect([url], None).await.unwrap();
-    tokio::time::timeout(HANG_TIMEOUT, client.put("key", "value", None)).await.unwrap().map(drop)
+    tokio::time::timeout(HANG_TIMEOUT, client.put("key", "value", None))
+        .await
+        .unwrap()
+        .map(drop)
 }
 
 /// Lists the alarms, which also goes through raft, with a longer timeout than `MemberClient` uses.

@@ -54,7 +54,9 @@ fn etcd_accepts_what_a_foreign_ca_issues_and_version_1_clients() {
                 peer_url: etcd.peer_url.clone(),
                 metrics_url: None,
             };
-            runtime().block_on(async { MemberClient::new(endpoint, http, None).members().await }).unwrap();
+            runtime()
+                .block_on(async { MemberClient::new(endpoint, http, None).members().await })
+                .unwrap();
         }
     }
 }

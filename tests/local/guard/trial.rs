@@ -64,7 +64,13 @@ fn tls_options_must_serve_clients_and_peers(minor: Minor) {
 fn a_member_with_an_rsa_key_needs_an_rsa_suite() {
     let dir = temp_dir();
     let request = "req -x509 -newkey rsa:2048 -nodes -subj /CN=member -keyout tls.key -out tls.crt";
-    succeeded(Command::new("openssl").args(request.split(' ')).current_dir(&dir).output().unwrap());
+    succeeded(
+        Command::new("openssl")
+            .args(request.split(' '))
+            .current_dir(&dir)
+            .output()
+            .unwrap(),
+    );
 
     assert_trial(Minor::V3_6, dir.path(), &[CLIENT_TLS, PEER_TLS, RSA], None);
     assert_trial(Minor::V3_6, dir.path(), &[CLIENT_TLS, PEER_TLS, ECDSA], Some("refuses TLS 1.2 clients"));

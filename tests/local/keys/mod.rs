@@ -58,8 +58,10 @@ fn with_client<T>(up: &Up, operation: impl AsyncFnOnce(&mut Client) -> T) -> T {
 
 /// Writes keys in transactions of 16, and returns the last revision.
 pub fn put<K: AsRef<[u8]>, V: AsRef<[u8]>>(up: &Up, pairs: impl IntoIterator<Item = (K, V)>) -> i64 {
-    let puts: Vec<_> =
-        pairs.into_iter().map(|(key, value)| TxnOp::put(key.as_ref(), value.as_ref(), None)).collect();
+    let puts: Vec<_> = pairs
+        .into_iter()
+        .map(|(key, value)| TxnOp::put(key.as_ref(), value.as_ref(), None))
+        .collect();
     with_client(up, async |client| {
         for batch in puts.chunks(16) {
             client.txn(Txn::new().and_then(batch)).await.unwrap();
@@ -82,7 +84,10 @@ pub fn revision(up: &Up) -> i64 {
 pub fn compact(up: &Up) {
     let revision = revision(up);
     with_client(up, async |client| {
-        client.compact(revision, Some(CompactionOptions::new().with_physical())).await.unwrap()
+        client
+            .compact(revision, Some(CompactionOptions::new().with_physical()))
+            .await
+            .unwrap()
     });
 }
 
@@ -91,7 +96,10 @@ pub fn state(up: &Up) -> State {
         let mut kv = client.kv_client().max_decoding_message_size(usize::MAX);
         kv.get("", Some(GetOptions::new().with_all_keys())).await.unwrap()
     });
-    all.kvs().iter().map(|pair| (pair.key().to_vec(), pair.value().to_vec())).collect()
+    all.kvs()
+        .iter()
+        .map(|pair| (pair.key().to_vec(), pair.value().to_vec()))
+        .collect()
 }
 
 /// Restores a prefix to a revision, and returns the output.

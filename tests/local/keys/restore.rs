@@ -73,7 +73,10 @@ fn the_main_path(up: &Up) {
         while keys.last().is_none_or(|key| key != "end") {
             let response = watch.message().await.unwrap().unwrap();
             keys.extend(
-                response.events().iter().map(|event| event.kv().unwrap().key_str().unwrap().to_owned()),
+                response
+                    .events()
+                    .iter()
+                    .map(|event| event.kv().unwrap().key_str().unwrap().to_owned()),
             );
         }
         keys
@@ -123,7 +126,10 @@ fn unusual_prefixes(up: &Up) {
         delete(up, prefix);
         let (before, mut command) =
             (state(up), up.prepared(&["restore", "--at", &good.to_string(), "--yes"]));
-        let output = command.arg(OsStr::from_bytes(&[b"--prefix=", prefix].concat())).output().unwrap();
+        let output = command
+            .arg(OsStr::from_bytes(&[b"--prefix=", prefix].concat()))
+            .output()
+            .unwrap();
         assert_exit_code(&output, 0);
         let output = String::from_utf8(output.stdout).unwrap();
         assert!(state(up).len() == before.len() + 1 && !output.contains('\x1b'), "{output}");

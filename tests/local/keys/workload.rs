@@ -84,7 +84,11 @@ pub fn check_diff(up: &Up, flags: &[&str], prefix: &str, (before, after): (&Stat
         .filter(|key| key.starts_with(prefix.as_bytes()) && before.get(*key) != after.get(*key));
     let expected = differing.map(|key| {
         let [old, new] = [before, after].map(|state| state.get(key).map(|value| escaped(value)));
-        let change = if old.is_none() { "created" } else { new.as_ref().map_or("deleted", |_| "changed") };
+        let change = if old.is_none() {
+            "created"
+        } else {
+            new.as_ref().map_or("deleted", |_| "changed")
+        };
         json!([change, escaped(key), old, new])
     });
     let shown = |value: &Value| {

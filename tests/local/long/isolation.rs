@@ -92,5 +92,8 @@ fn backups_that_keep_crashing_are_suspended() {
             status.condition("Recording").is_some_and(|item| item.status().is_some())
         });
     }
-    cluster.reports("BackedUp", "crashed 3 times").reports("Recording", "crashed 3 times").recovers();
+    cluster
+        .reports("BackedUp", "crashed 3 times")
+        .reports("Recording", "crashed 3 times")
+        .recovers();
 }

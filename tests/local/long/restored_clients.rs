@@ -126,7 +126,9 @@ fn saved_credentials_keep_the_clients_of_a_lost_cluster_working() {
 
     let mut new = Up::prepare(&lost.binary, 3);
     let mut copy = std::process::Command::new("cp");
-    copy.args(["-a", "--parents", "tls/authorities", "login"]).arg(new.dir()).current_dir(lost.dir());
+    copy.args(["-a", "--parents", "tls/authorities", "login"])
+        .arg(new.dir())
+        .current_dir(lost.dir());
     assert!(copy.status().unwrap().success());
     new.apply(&format!("{AUTH}, bootstrap: {{from: {{store: {{url: {store}}}}}}}"), &user);
     new.run();

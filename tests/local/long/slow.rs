@@ -149,7 +149,11 @@ fn a_frozen_disk_is_named_and_the_operation_continues_afterwards() {
 
     let frozen = Fault::freeze(Command::new("sh"), &up.dir());
     assert_contains_all(&wait_until_outdated(&up), &["is waiting for the disk", "last observed"]);
-    let mut request = up.prepared(&["restart", &names[0], "--wait"]).stderr(Stdio::piped()).spawn().unwrap();
+    let mut request = up
+        .prepared(&["restart", &names[0], "--wait"])
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
     let notice = BufReader::new(request.stderr.take().unwrap()).lines().next().unwrap().unwrap();
     assert_contains_all(&notice, &["waiting for", "the disk"]);
 

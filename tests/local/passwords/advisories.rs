@@ -49,8 +49,9 @@ async fn bypasses(url: &str) -> [bool; 3] {
         |response| matches!(&response.op_responses()[..], [TxnOpResponse::Put(put)] if put.prev_key().is_some()),
     );
     let mut watched = false;
-    if let Ok(mut watch) =
-        app.watch("a", Some(WatchOptions::new().with_from_key().with_start_revision(1))).await
+    if let Ok(mut watch) = app
+        .watch("a", Some(WatchOptions::new().with_from_key().with_start_revision(1)))
+        .await
     {
         while !watched
             && let Some(response) = watch.message().await.ok().flatten().filter(|item| !item.canceled())

@@ -20,7 +20,9 @@ pub const TLS_FILES: [&str; 3] = ["ca.crt", "tls.crt", "tls.key"];
 
 pub fn wait(up: &Up, generation: i64, reason: &str) {
     up.wait(reason, LIMIT, |status| {
-        let reported = status.condition("AuthReady").is_some_and(|condition| condition.reason == reason);
+        let reported = status
+            .condition("AuthReady")
+            .is_some_and(|condition| condition.reason == reason);
         reported && status.observed_generation == Some(generation) && status.is("Ready")
     });
 }
@@ -30,7 +32,8 @@ pub fn addresses(dir: PathBuf) -> impl Fn() -> Vec<String> + Send + 'static {
     move || {
         let status = fs::read_to_string(dir.join("status.yaml")).unwrap_or_default();
         let urls = status.lines().filter_map(|line| line.trim().strip_prefix("clientURL: "));
-        urls.map(|url| url.trim_matches('"').trim_start_matches("https://").to_owned()).collect()
+        urls.map(|url| url.trim_matches('"').trim_start_matches("https://").to_owned())
+            .collect()
     }
 }
 

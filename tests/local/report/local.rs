@@ -21,7 +21,11 @@ use super::{END_OF_LONG_LOG, long_log};
 quorate_test::test_each_version!(a_report_has_no_secrets_and_survives_failures);
 
 fn a_report_has_no_secrets_and_survives_failures(minor: Minor) {
-    let slow = if minor == Minor::V3_5 { format!("experimental-{ALWAYS_SLOW}") } else { ALWAYS_SLOW.into() };
+    let slow = if minor == Minor::V3_5 {
+        format!("experimental-{ALWAYS_SLOW}")
+    } else {
+        ALWAYS_SLOW.into()
+    };
     let mut up = Up::prepare(&binary(minor), 3);
     up.apply(&spec(&slow).join(", "), USER);
     up.run();
@@ -31,7 +35,9 @@ fn a_report_has_no_secrets_and_survives_failures(minor: Minor) {
     assert!(add_files(&mut secrets, &up.dir()) >= 9, "two CAs, two keys of each member, and clients");
     let member = up.member(&up.leader()).unwrap();
     runtime().block_on(async {
-        secrets.plant(connect_with(&member.client_url, &up.dir().join("tls")).await.unwrap()).await;
+        secrets
+            .plant(connect_with(&member.client_url, &up.dir().join("tls")).await.unwrap())
+            .await;
     });
     let take = |up: &Up| Report::take(&secrets, |arguments| up.command(arguments));
     let report = take(&up);
@@ -111,7 +117,11 @@ fn a_report_overwrites_nothing_and_needs_a_cluster() {
     assert_eq!((&*fs::read_to_string(&taken).unwrap(), absent.exists()), ("mine", false));
 
     let mut unnamed = std::process::Command::new(quorate_test::up::quorate_path());
-    let output = unnamed.args(["report", "--dir", "cluster"]).current_dir(dir.path()).output().unwrap();
+    let output = unnamed
+        .args(["report", "--dir", "cluster"])
+        .current_dir(dir.path())
+        .output()
+        .unwrap();
     let message = quorate_test::hosts::succeeded(output);
     let name = message.split(' ').nth(1).unwrap();
     assert!(name.starts_with("quorate-report-2") && dir.path().join(name).is_file(), "{message}");

@@ -103,7 +103,9 @@ fn members_are_observed_without_credentials(minor: Minor) {
     let platform = ProcessPlatform::new(ClusterDir::new(up.dir()), Binaries::default(), 0);
     runtime().block_on(async {
         let mut root = connect(&up.status().members[0].client_url).await.unwrap();
-        root.user_add("root", "", Some(etcd_client::UserAddOptions::new().with_no_pwd())).await.unwrap();
+        root.user_add("root", "", Some(etcd_client::UserAddOptions::new().with_no_pwd()))
+            .await
+            .unwrap();
         root.role_add("root").await.unwrap();
         root.user_grant_role("root", "root").await.unwrap();
         root.auth_enable().await.unwrap();
@@ -114,7 +116,9 @@ fn members_are_observed_without_credentials(minor: Minor) {
         assert!(matches!(reported, Err(HttpError::NotSent(_) | HttpError::Lost(_))), "{reported:?}");
         let mut clients = Clients::new(Metrics::default().into());
         let world = observe_world(observed, &mut clients, Policy::default(), None).await;
-        let Membership::Known(list) = &world.membership else { panic!("{:?}", world.membership) };
+        let Membership::Known(list) = &world.membership else {
+            panic!("{:?}", world.membership)
+        };
         assert_eq!(list.len(), 3, "{list:?}");
         let now = Timestamp::now();
         let status = plan::status::describe(&world, &plan::decide(&world, now), None, None, now);
@@ -133,7 +137,10 @@ fn peer_port_accepts_only_peers(url: &str, ca: &str, peer: &Issued, others: &[(&
         let response = async |own: Option<&Issued>| {
             let config = tls_config(ca, own.map(|own| (own.certificate.as_str(), &own.key))).unwrap();
             let credentials = Credentials { peer: Some(config.into()), ..Credentials::default() };
-            Http::with(credentials).get(&members, SECONDS(10)).await.map(|reply| reply.status)
+            Http::with(credentials)
+                .get(&members, SECONDS(10))
+                .await
+                .map(|reply| reply.status)
         };
         assert_eq!(response(Some(peer)).await, Ok(200), "another certificate from the peer CA");
         for (description, own) in others {

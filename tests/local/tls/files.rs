@@ -34,8 +34,14 @@ fn damaged_files_are_reissued_or_reported_without_a_restart() {
     let stored = read(&key);
     fs::remove_file(&key).unwrap();
     let problem = |status: &ClusterStatus| {
-        let found = status.conditions.iter().find(|condition| condition.kind == "CertificatesReady").cloned();
-        found.filter(|condition| condition.status == "False").map(|condition| condition.message)
+        let found = status
+            .conditions
+            .iter()
+            .find(|condition| condition.kind == "CertificatesReady")
+            .cloned();
+        found
+            .filter(|condition| condition.status == "False")
+            .map(|condition| condition.message)
     };
     up.wait("CertificatesReady to be False", SECONDS(30), |status| problem(status).is_some());
     let message = problem(&up.status()).unwrap();

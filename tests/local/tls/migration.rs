@@ -49,9 +49,14 @@ fn omitting_tls_changes_nothing(up: &Up, minor: Minor) {
 fn listening(up: &Up) -> Vec<String> {
     let flags = processes_below(&up.dir()).into_iter().flat_map(|pid| {
         let line = read(format!("/proc/{pid}/cmdline"));
-        line.split('\0').filter(|flag| flag.starts_with("--listen-")).map(str::to_owned).collect::<Vec<_>>()
+        line.split('\0')
+            .filter(|flag| flag.starts_with("--listen-"))
+            .map(str::to_owned)
+            .collect::<Vec<_>>()
     });
-    flags.flat_map(|flag| flag.split(',').map(str::to_owned).collect::<Vec<_>>()).collect()
+    flags
+        .flat_map(|flag| flag.split(',').map(str::to_owned).collect::<Vec<_>>())
+        .collect()
 }
 
 #[test]

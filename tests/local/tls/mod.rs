@@ -60,7 +60,11 @@ fn applied(generation: i64) -> impl Fn(&ClusterStatus) -> bool {
 
 /// Returns the client and peer URLs of all members.
 fn urls(up: &Up) -> Vec<String> {
-    up.status().members.into_iter().flat_map(|member| [member.client_url, member.peer_url]).collect()
+    up.status()
+        .members
+        .into_iter()
+        .flat_map(|member| [member.client_url, member.peer_url])
+        .collect()
 }
 
 /// Runs `act` under load, and checks that the resulting rolling updates (at most two) restart one member at a
@@ -100,7 +104,9 @@ pub fn read(path: impl AsRef<Path>) -> String {
 /// Loads the peer or client CA. Panics unless there is exactly one.
 fn authority(up: &Up, side: &str) -> Authority {
     let files = authority_files(up, side);
-    let [certificate] = files.as_slice() else { panic!("expected exactly one {side} CA: {files:?}") };
+    let [certificate] = files.as_slice() else {
+        panic!("expected exactly one {side} CA: {files:?}")
+    };
     let key = SecretKey::new(read(certificate.with_extension("key")));
     Authority::load(&read(certificate), key).unwrap()
 }
@@ -108,7 +114,9 @@ fn authority(up: &Up, side: &str) -> Authority {
 fn authority_files(up: &Up, side: &str) -> Vec<PathBuf> {
     let paths = fs::read_dir(up.dir().join("tls/authorities").join(side)).unwrap();
     let paths = paths.map(|entry| entry.unwrap().path());
-    paths.filter(|path| path.extension().is_some_and(|kind| kind == "crt")).collect()
+    paths
+        .filter(|path| path.extension().is_some_and(|kind| kind == "crt"))
+        .collect()
 }
 
 /// Returns a predicate for a finished CA rotation: there is one peer CA and one client CA, and neither
@@ -124,11 +132,16 @@ pub fn rotated(up: &Up, before: &[PathBuf]) -> impl Fn(&ClusterStatus) -> bool {
 }
 
 pub fn all_authorities(up: &Up) -> Vec<PathBuf> {
-    ["peer", "client"].into_iter().flat_map(|side| authority_files(up, side)).collect()
+    ["peer", "client"]
+        .into_iter()
+        .flat_map(|side| authority_files(up, side))
+        .collect()
 }
 
 async fn serves(client: Option<etcd_client::Client>) -> bool {
-    let Some(mut client) = client else { return false };
+    let Some(mut client) = client else {
+        return false;
+    };
     matches!(tokio::time::timeout(SECONDS(10), client.get("a", None)).await, Ok(Ok(_)))
 }
 

@@ -41,7 +41,9 @@ fn certificates_are_renewed_without_a_restart(minor: Minor) {
             ["peer", "client"].map(|side| up.member_dir(&name.0).join("tls").join(side).join("tls.crt"))
         };
         let paths = names.iter().flat_map(of_member).chain([tls.join("client.crt")]);
-        paths.map(|path| Certificate::read(&read(path)).unwrap().until).collect::<Vec<_>>()
+        paths
+            .map(|path| Certificate::read(&read(path)).unwrap().until)
+            .collect::<Vec<_>>()
     };
     let first = expiries();
     let urls: Vec<_> = world.incarnations.iter().map(|member| member.client_url.clone()).collect();
@@ -65,7 +67,12 @@ fn certificates_are_renewed_without_a_restart(minor: Minor) {
             && up.member_pid(&restarted.0) != old
             && world.incarnations.iter().all(|member| member.report.is_some())
     }));
-    let url = &world.incarnations.iter().find(|member| member.name == *restarted).unwrap().client_url;
+    let url = &world
+        .incarnations
+        .iter()
+        .find(|member| member.name == *restarted)
+        .unwrap()
+        .client_url;
     let served = runtime.block_on(async { serves(connect_with(url, &tls).await).await });
     assert!(served, "the restarted member serves linearizable reads");
 }

@@ -61,12 +61,17 @@ fn the_namespaced_overlay_binds_permissions_in_one_namespace() {
         ("RoleBinding", "quorate-system", "quorate"),
         ("RoleBinding", "quorate-system", "quorate-lease"),
     ];
-    let bindings: Vec<_> =
-        bindings.iter().map(|(kind, space, name)| (kind.as_str(), space.as_str(), name.as_str())).collect();
+    let bindings: Vec<_> = bindings
+        .iter()
+        .map(|(kind, space, name)| (kind.as_str(), space.as_str(), name.as_str()))
+        .collect();
     assert_eq!(bindings, expected);
     let container = &only(&rendered, "Deployment")["spec"]["template"]["spec"]["containers"][0];
-    let names =
-        container["env"].as_array().unwrap().iter().find(|variable| variable["name"] == "QUORATE_NAMESPACES");
+    let names = container["env"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .find(|variable| variable["name"] == "QUORATE_NAMESPACES");
     assert_eq!(names.unwrap()["value"], "default");
     let role = ("Role".to_owned(), "quorate-system".to_owned(), "quorate".to_owned());
     let own = rendered[&role]["rules"].as_array().unwrap();

@@ -58,10 +58,16 @@ fn alerts_and_dashboard_match_their_source_files() {
     assert!(rules["groups"].as_array().is_some_and(|groups| !groups.is_empty()));
     assert_eq!(rule["spec"], rules);
     let weekly = render(&helm, &[on[0], "metrics.prometheusRule.backupMaxAgeHours=170"]).unwrap();
-    assert!(only(&weekly, "PrometheusRule").to_string().contains("success_timestamp_seconds) > 170 * 3600"));
+    assert!(
+        only(&weekly, "PrometheusRule")
+            .to_string()
+            .contains("success_timestamp_seconds) > 170 * 3600")
+    );
     let linked =
         render(&helm, &[on[0], "metrics.prometheusRule.runbookBaseUrl=https://example.com/q/"]).unwrap();
-    let links = rules.to_string().replace("\"docs/runbooks/", "\"https://example.com/q/docs/runbooks/");
+    let links = rules
+        .to_string()
+        .replace("\"docs/runbooks/", "\"https://example.com/q/docs/runbooks/");
     assert!(
         links.contains("example.com/q/")
             && only(&linked, "PrometheusRule")["spec"] == links.parse::<Value>().unwrap()
@@ -120,7 +126,10 @@ fn the_operator_accepts_the_mirror_and_needs_none() {
     let set =
         arguments("etcdImage.repository=mirror.example:5000/etcd,etcdImage.pullSecrets[0].name=registry");
     assert_eq!(set[1..], ["--etcd-repository=mirror.example:5000/etcd", "--image-pull-secret=registry"]);
-    let words = ["quorate"].into_iter().chain(set.iter().map(String::as_str)).chain(["--image=quorate"]);
+    let words = ["quorate"]
+        .into_iter()
+        .chain(set.iter().map(String::as_str))
+        .chain(["--image=quorate"]);
     Cli::try_parse_from(words).unwrap();
 }
 

@@ -6,7 +6,9 @@ use serde_json::Value;
 
 /// Compares the values with the schema in both directions. Free-form maps are not compared key by key.
 fn compare(at: &str, values: &Value, schema: &Value, wrong: &mut Vec<String>) {
-    let (Some(values), Some(known)) = (values.as_object(), schema["properties"].as_object()) else { return };
+    let (Some(values), Some(known)) = (values.as_object(), schema["properties"].as_object()) else {
+        return;
+    };
     if schema["additionalProperties"] != false {
         wrong.push(format!("{at} allows unknown fields"));
     }
@@ -16,8 +18,9 @@ fn compare(at: &str, values: &Value, schema: &Value, wrong: &mut Vec<String>) {
         let is_group = known.get(name).is_some_and(|item| item["required"] != Value::Null);
         let has_default =
             value.is_boolean() || value.is_number() || value.as_str().is_some_and(|text| !text.is_empty());
-        let is_required =
-            schema["required"].as_array().is_some_and(|all| all.iter().any(|item| item == name));
+        let is_required = schema["required"]
+            .as_array()
+            .is_some_and(|all| all.iter().any(|item| item == name));
         // A missing switch is off. A new one must be optional, or `helm upgrade --reuse-values` would fail.
         if *value != false && (is_group || has_default) != is_required {
             wrong.push(format!(
@@ -31,7 +34,9 @@ fn compare(at: &str, values: &Value, schema: &Value, wrong: &mut Vec<String>) {
     }
     // User-supplied maps have no complete defaults, and `global` belongs to parent charts.
     let filled = values.is_empty() || ["resources", "affinity"].iter().any(|resource| at.ends_with(resource));
-    let missing = known.keys().filter(|name| !filled && *name != "global" && !values.contains_key(*name));
+    let missing = known
+        .keys()
+        .filter(|name| !filled && *name != "global" && !values.contains_key(*name));
     wrong.extend(missing.map(|name| format!("{at}.{name} is not in values.yaml")));
 }
 

@@ -18,8 +18,11 @@ fn chart_and_manifests_have_the_crate_version() {
         let image = format!("quorate:{VERSION}");
         assert_eq!(container["image"], image, "{manifest}");
         // Members get their guard from the same image.
-        let env =
-            container["env"].as_array().unwrap().iter().find(|variable| variable["name"] == "QUORATE_IMAGE");
+        let env = container["env"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .find(|variable| variable["name"] == "QUORATE_IMAGE");
         assert_eq!(env.unwrap()["value"], image, "{manifest}");
     }
 }

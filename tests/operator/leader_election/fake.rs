@@ -168,7 +168,10 @@ impl Store {
 }
 
 fn reply(code: u16, body: &Value) -> Response<Body> {
-    Response::builder().status(code).body(Body::from(body.to_string().into_bytes())).unwrap()
+    Response::builder()
+        .status(code)
+        .body(Body::from(body.to_string().into_bytes()))
+        .unwrap()
 }
 
 fn status(code: u16, reason: &str) -> Response<Body> {

@@ -118,7 +118,11 @@ fn a_template_cannot_change_the_labels_that_select_the_pods() {
         pods(cluster, &member("{size: 3}")).map(|pod| pod.unwrap()["metadata"]["labels"].clone())
     };
     let expected = rendered(&with_labels("team: a"));
-    assert!(expected.iter().all(|all| all["team"] == "a" && all[labels::APP_NAME] == "etcd-backup"));
+    assert!(
+        expected
+            .iter()
+            .all(|all| all["team"] == "a" && all[labels::APP_NAME] == "etcd-backup")
+    );
     for key in labels::RESERVED.into_iter().chain([labels::BACKUP_OF, labels::RECORDS]) {
         for value in ["shop", "null"] {
             let cluster = with_labels(&format!("team: a, {key}: {value}"));
@@ -137,7 +141,10 @@ fn a_large_database_gets_scratch_space_without_restarting_the_recorder() {
     let rendered =
         |backup: &str, bytes| pods(&restored(backup, bytes), &member("{size: 3}")).map(Result::unwrap);
     let requests = |pods: &[Value; 3]| {
-        json!(pods.each_ref().map(|pod| &container(pod)["resources"]["requests"]["ephemeral-storage"]))
+        json!(
+            pods.each_ref()
+                .map(|pod| &container(pod)["resources"]["requests"]["ephemeral-storage"])
+        )
     };
     let (small, large) =
         (rendered("store: {url: s3://a}", 1 << 20), rendered("store: {url: s3://a}", 1 << 30));
@@ -238,7 +245,9 @@ fn only_a_pod_that_reads_a_backup_has_the_private_key() {
     let first = restoring(json!({"identity": identity}));
     let task = StoreTask::Run { verb: "verify", arguments: &[], identity: Some(&identity), status: None };
     let store = &first.spec.restores.as_ref().unwrap().store;
-    let verifying = render::store_pod(task, store, None, &[&first], &render_context()).unwrap().unwrap();
+    let verifying = render::store_pod(task, store, None, &[&first], &render_context())
+        .unwrap()
+        .unwrap();
     assert_eq!(secrets(&json!(verifying)), ["key"]);
     let has_key =
         |started| secrets(&json!(render::pod(&first, started, &render_context()).unwrap())).contains(&"key");

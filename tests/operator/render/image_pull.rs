@@ -63,7 +63,11 @@ fn the_settings_make_no_member_outdated() {
 fn without_valid_settings_a_pod_is_unchanged() {
     assert_eq!(ImagePull::default().annotation(), None);
     let mut edited = member("{size: 3}");
-    edited.metadata.annotations.get_or_insert_default().insert(labels::IMAGE_PULL.into(), "{".into());
+    edited
+        .metadata
+        .annotations
+        .get_or_insert_default()
+        .insert(labels::IMAGE_PULL.into(), "{".into());
     assert_eq!(pod_of(&edited), pod_of(&member("{size: 3}")));
 }
 

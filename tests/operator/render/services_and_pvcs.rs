@@ -145,7 +145,10 @@ fn the_client_service_accepts_a_template() {
     ];
     assert_eq!(ignored.len(), field_paths.len(), "{ignored:?}");
     assert!(
-        ignored.iter().zip(field_paths).all(|(message, location)| message.contains(location)),
+        ignored
+            .iter()
+            .zip(field_paths)
+            .all(|(message, location)| message.contains(location)),
         "{ignored:?}"
     );
     let away =

@@ -18,7 +18,9 @@ fn a_mistyped_quantity_or_container_is_named() {
         assert_eq!(render::check(&template), Ok(()));
         let spec = serde_json::from_value(json!({"size": 3, "podTemplate": template})).unwrap();
         assert_eq!(
-            render::warnings(&spec).concat().contains(&format!("container {name} without an image")),
+            render::warnings(&spec)
+                .concat()
+                .contains(&format!("container {name} without an image")),
             warns
         );
     }
@@ -89,8 +91,13 @@ fn a_template_adds_and_overrides_fields() {
         (&json!(1), &Value::Null)
     );
     assert_eq!(spec["securityContext"]["runAsNonRoot"], true);
-    let names =
-        |list: &Value| list.as_array().unwrap().iter().map(|item| item["name"].clone()).collect::<Vec<_>>();
+    let names = |list: &Value| {
+        list.as_array()
+            .unwrap()
+            .iter()
+            .map(|item| item["name"].clone())
+            .collect::<Vec<_>>()
+    };
     assert_eq!(names(&spec["initContainers"]), ["guard", "tune"]);
     assert_eq!(names(&spec["containers"]), ["etcd", "backup"]);
     assert_eq!(names(&spec["volumes"]), ["data", "quorate", "certificates"]);
@@ -250,8 +257,11 @@ fn only_the_tls_peer_port_is_excluded_from_a_mesh() {
     let excluded = |listen| {
         let mut member = member("{size: 3}");
         member.spec.transport.peer.listen = listen;
-        let annotations =
-            render::pod(&member, true, &render_context()).unwrap().metadata.annotations.unwrap();
+        let annotations = render::pod(&member, true, &render_context())
+            .unwrap()
+            .metadata
+            .annotations
+            .unwrap();
         annotations.get("traffic.sidecar.istio.io/excludeInboundPorts").cloned()
     };
     use quorate_plan::transport::Listen;

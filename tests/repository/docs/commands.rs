@@ -19,7 +19,9 @@ fn commands(block: &Block) -> Vec<Vec<&str>> {
     };
     let lines = block.text.lines().filter_map(|line| line.strip_prefix(prefix));
     let is_argument = |word: &&str| !word.starts_with(['|', '>', '#', '&']);
-    lines.map(|line| line.split_whitespace().take_while(is_argument).collect()).collect()
+    lines
+        .map(|line| line.split_whitespace().take_while(is_argument).collect())
+        .collect()
 }
 
 #[test]
@@ -77,7 +79,8 @@ fn the_commands_of_the_guides_parse_and_name_their_cluster() {
         for (before, code) in parts.iter().zip(parts.iter().skip(1)).step_by(2) {
             let is_instruction = ["Run ", "run ", "with "].iter().any(|word| before.ends_with(word));
             found.extend(
-                code.strip_prefix("quorate ").map(|arguments| (arguments.to_owned(), is_instruction)),
+                code.strip_prefix("quorate ")
+                    .map(|arguments| (arguments.to_owned(), is_instruction)),
             );
             let is_namespaced =
                 ["demo", " NAME", " MEMBER", " RELEASE"].iter().any(|word| code.contains(word));
@@ -107,7 +110,9 @@ fn no_kubectl_command_uses_the_short_name() {
     for page in all_pages() {
         for (_, command) in page.text.lines().filter_map(|line| line.split_once("kubectl ")) {
             let words = Vec::from_iter(
-                command.split([' ', '/']).take_while(|word| !word.contains('`') && *word != "--"),
+                command
+                    .split([' ', '/'])
+                    .take_while(|word| !word.contains('`') && *word != "--"),
             );
             let is_short =
                 |pair: &[&str]| pair[1] == "etcd" && !["-c", "--container", "readyz"].contains(&pair[0]);

@@ -112,8 +112,9 @@ fn every_command_block_of_the_guides_has_a_test_or_a_reason() {
     let mut untested = Vec::new();
     for (name, section) in GUIDES.into_iter().flat_map(pages::all_under).flat_map(|page| sections(&page)) {
         for block in section.blocks().iter().filter(|block| block.is_run()) {
-            let docker =
-                DOCKER_BLOCKS.iter().find(|(page, text)| name.starts_with(page) && block.text.contains(text));
+            let docker = DOCKER_BLOCKS
+                .iter()
+                .find(|(page, text)| name.starts_with(page) && block.text.contains(text));
             if !tests.contains(&format!("\"{}\"", docker.map_or(name.as_str(), |(_, text)| *text))) {
                 untested.push(format!("{name}, line {}", block.line));
             }
@@ -126,7 +127,10 @@ fn every_command_block_of_the_guides_has_a_test_or_a_reason() {
 #[test]
 fn every_emergency_procedure_has_a_test() {
     let tests = PROCEDURE_TESTS.map(tree::read).concat();
-    for (name, section) in PROCEDURES.into_iter().flat_map(pages::all_under).flat_map(|page| sections(&page))
+    for (name, section) in PROCEDURES
+        .into_iter()
+        .flat_map(pages::all_under)
+        .flat_map(|page| sections(&page))
     {
         let alert = name.strip_prefix("runbooks/").and_then(|rest| rest.strip_suffix("#diagnosis"));
         let is_named = tests.contains(&format!("\"{}\"", alert.unwrap_or(&name)));

@@ -35,7 +35,9 @@ fn panels_do_not_overlap_and_use_the_selected_data_source() {
     let source = serde_json::json!({ "type": "prometheus", "uid": "${datasource}" });
     let variables = dashboard["templating"]["list"].as_array().unwrap();
     assert!(
-        variables.iter().any(|variable| variable["name"] == "datasource" && variable["type"] == "datasource")
+        variables
+            .iter()
+            .any(|variable| variable["name"] == "datasource" && variable["type"] == "datasource")
     );
     assert!(dashboard["schemaVersion"].as_i64().unwrap() >= 36 && dashboard["uid"] == "quorate");
     let (mut taken, mut ids, mut rows) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
@@ -67,7 +69,12 @@ fn panels_do_not_overlap_and_use_the_selected_data_source() {
 
 #[test]
 fn no_tile_is_green_without_data() {
-    for tile in dashboard()["panels"].as_array().unwrap().iter().filter(|panel| panel["type"] == "stat") {
+    for tile in dashboard()["panels"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .filter(|panel| panel["type"] == "stat")
+    {
         assert_ne!(tile_color(tile, None), "green", "{}", tile["title"]);
         assert!(!tile["targets"].to_string().contains("vector("), "{} makes up a value", tile["title"]);
     }

@@ -34,8 +34,10 @@ pub fn selected(expression: &str) -> Vec<Selected> {
         let is_metric =
             PREFIXES.iter().any(|prefix| word.starts_with(prefix)) && !LABELS.contains(&word.as_str());
         if is_metric {
-            let selector =
-                rest.strip_prefix('{').and_then(|item| item.split_once('}')).map_or("", |item| item.0);
+            let selector = rest
+                .strip_prefix('{')
+                .and_then(|item| item.split_once('}'))
+                .map_or("", |item| item.0);
             found.push(Selected { metric: word, labels: labels(selector) });
         }
     }
@@ -45,15 +47,18 @@ pub fn selected(expression: &str) -> Vec<Selected> {
 /// The labels of a selector such as `a="x", b=~"y,z"`.
 fn labels(selector: &str) -> BTreeSet<String> {
     let outside: String = selector.split('"').step_by(2).collect();
-    let names =
-        outside.split(',').map(|item| item.trim().trim_end_matches(['=', '~', '!']).trim().to_owned());
+    let names = outside
+        .split(',')
+        .map(|item| item.trim().trim_end_matches(['=', '~', '!']).trim().to_owned());
     names.filter(|name| !name.is_empty()).collect()
 }
 
 /// Returns the labels of the expression's `by` clauses.
 pub fn grouped(expression: &str) -> BTreeSet<String> {
     let groups = expression.split("by (").skip(1).filter_map(|item| item.split(')').next());
-    groups.flat_map(|group| group.split(',').map(|label| label.trim().to_owned())).collect()
+    groups
+        .flat_map(|group| group.split(',').map(|label| label.trim().to_owned()))
+        .collect()
 }
 
 #[test]

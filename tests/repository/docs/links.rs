@@ -44,7 +44,9 @@ fn problem(page: &Page, target: &str) -> Option<String> {
     if target.contains("://") {
         return Some("is neither a file nor https".to_owned());
     }
-    let (file, anchor) = target.split_once('#').map_or((target, None), |(file, anchor)| (file, Some(anchor)));
+    let (file, anchor) = target
+        .split_once('#')
+        .map_or((target, None), |(file, anchor)| (file, Some(anchor)));
     let path = match file {
         "" => page.path.clone(),
         file => normalize(&page.path.parent().unwrap_or(Path::new("")).join(file)),
@@ -85,8 +87,11 @@ fn every_page_is_listed_in_an_index() {
         let index = Page::read(directory.join("README.md"));
         listed.extend(links(&index).into_iter().map(|(_, target)| normalize(&directory.join(target))));
     }
-    let missing: Vec<_> =
-        all_pages().into_iter().map(|page| page.path).filter(|path| !listed.contains(path)).collect();
+    let missing: Vec<_> = all_pages()
+        .into_iter()
+        .map(|page| page.path)
+        .filter(|path| !listed.contains(path))
+        .collect();
     assert!(missing.is_empty(), "docs/README.md does not list {missing:?}");
 }
 

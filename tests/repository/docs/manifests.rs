@@ -43,12 +43,20 @@ fn clusters(text: &str) -> Vec<String> {
 fn every_manifest_in_the_documentation_is_valid() {
     let mut count = 0;
     for page in all_pages() {
-        for block in page.blocks().iter().filter(|block| block.info == "yaml" || block.info == "sh run") {
+        for block in page
+            .blocks()
+            .iter()
+            .filter(|block| block.info == "yaml" || block.info == "sh run")
+        {
             // Shell blocks have their manifest in a here-document.
-            let shell =
-                block.text.split("<<'MANIFEST'").nth(1).map(|rest| rest.split("\nMANIFEST").next().unwrap());
-            let text =
-                shell.and_then(|rest| rest.split_once('\n')).map_or(block.text.as_str(), |(_, text)| text);
+            let shell = block
+                .text
+                .split("<<'MANIFEST'")
+                .nth(1)
+                .map(|rest| rest.split("\nMANIFEST").next().unwrap());
+            let text = shell
+                .and_then(|rest| rest.split_once('\n'))
+                .map_or(block.text.as_str(), |(_, text)| text);
             if block.info == "sh run" && shell.is_none() {
                 continue;
             }

@@ -63,7 +63,11 @@ fn problem(object: &Selected, known: &Families) -> Option<String> {
     };
     let foreign =
         |label: &&String| !family.labels.contains(*label) && !TARGET_LABELS.contains(&label.as_str());
-    object.labels.iter().find(foreign).map(|label| format!("{} has no label {label}", object.metric))
+    object
+        .labels
+        .iter()
+        .find(foreign)
+        .map(|label| format!("{} has no label {label}", object.metric))
 }
 
 #[test]
@@ -78,8 +82,10 @@ fn alerts_and_dashboard_use_metrics_that_exist() {
         "only {} versions of etcd are installed: `make test` fetches them",
         members.len()
     );
-    let expressions =
-        alerts().into_iter().map(|alert| (alert.name, alert.expression)).chain(dashboard::expressions());
+    let expressions = alerts()
+        .into_iter()
+        .map(|alert| (alert.name, alert.expression))
+        .chain(dashboard::expressions());
     let queries = quorate_test::pages::all_under("docs/runbooks").into_iter().flat_map(|page| {
         let blocks = page.blocks().into_iter().filter(|block| block.info == "promql");
         blocks.map(move |block| (page.path.display().to_string(), block.text))
@@ -176,7 +182,10 @@ fn annotations_use_only_labels_of_the_query_result() {
 #[test]
 fn every_alert_is_tested_to_fire_and_to_stay_silent() {
     let (mut fires, mut silent) = (BTreeSet::new(), BTreeSet::new());
-    for entry in std::fs::read_dir(Path::new(ROOT).join("tests/repository/alerts")).unwrap().flatten() {
+    for entry in std::fs::read_dir(Path::new(ROOT).join("tests/repository/alerts"))
+        .unwrap()
+        .flatten()
+    {
         let text = std::fs::read_to_string(entry.path()).unwrap();
         let tests: Value = yaml::from_str(&text).unwrap();
         for check in tests["tests"]

@@ -29,7 +29,10 @@ fn check(path: &str, text: &str) {
 fn check_part(path: &str, name: &str, text: &str) {
     let page = file(path);
     let (begin, end) = (format!("<!-- {name}: written by `make docs`"), format!("<!-- end of {name} -->"));
-    let start = page.find(&begin).and_then(|at| Some(at + page[at..].find("-->\n")? + 4)).unwrap();
+    let start = page
+        .find(&begin)
+        .and_then(|at| Some(at + page[at..].find("-->\n")? + 4))
+        .unwrap();
     let (before, rest) = page.split_at(start);
     let after = &rest[rest.find(&end).unwrap()..];
     check(path, &format!("{before}\n{text}\n{after}"));
@@ -91,7 +94,9 @@ fn section(
     path: &str,
     schema: &Value,
 ) {
-    let Some(fields) = schema["properties"].as_object() else { return };
+    let Some(fields) = schema["properties"].as_object() else {
+        return;
+    };
     write!(page, "\n## {path}\n\n").unwrap();
     let shape = json!([fields, schema["required"]]);
     if let Some((link, _)) = printed.iter().find(|(_, other)| *other == shape) {
@@ -100,8 +105,12 @@ fn section(
     }
     printed.push((format!("[`{path}`]({file_name}#{})", anchor(path)), shape));
     page.push_str("| Field | Type | Description |\n| --- | --- | --- |\n");
-    let required: Vec<_> =
-        schema["required"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
+    let required: Vec<_> = schema["required"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_str)
+        .collect();
     let mut fields = Vec::from_iter(fields);
     fields.sort_by_key(|(name, _)| !required.contains(&name.as_str()));
     for &(name, field) in &fields {
@@ -110,7 +119,11 @@ fn section(
         if path.starts_with("spec") && !field["default"].is_null() {
             write!(meaning, " Default: `{}`.", field["default"]).unwrap();
         }
-        let must = if required.contains(&name.as_str()) { ", required" } else { "" };
+        let must = if required.contains(&name.as_str()) {
+            ", required"
+        } else {
+            ""
+        };
         let label = match field["properties"].is_object() || field["items"]["properties"].is_object() {
             true => format!("[`{name}`](#{})", anchor(&format!("{path}.{name}"))),
             false => format!("`{name}`"),
@@ -149,8 +162,11 @@ fn the_command_page_matches_the_command_lines() {
             .to_owned();
     let mut root = Cli::command();
     root.build();
-    let log: String =
-        root.get_arguments().filter(|argument| argument.get_id() == "log_format").map(row).collect();
+    let log: String = root
+        .get_arguments()
+        .filter(|argument| argument.get_id() == "log_format")
+        .map(row)
+        .collect();
     write!(page, "\n## Global options\n\n{HEADER}{log}").unwrap();
     let shared = shared_rows(&root);
     let table = shared.concat();
@@ -162,7 +178,10 @@ fn the_command_page_matches_the_command_lines() {
     for command in root.get_subcommands() {
         commands(&mut page, &shared, "quorate", command);
     }
-    let output = Command::new(env!("CARGO_BIN_EXE_quorate-registrator")).arg("-h").output().unwrap();
+    let output = Command::new(env!("CARGO_BIN_EXE_quorate-registrator"))
+        .arg("-h")
+        .output()
+        .unwrap();
     let help = String::from_utf8(output.stdout).unwrap();
     write!(page, "\n## quorate-registrator\n\n```text\n{}\n```\n", help.trim()).unwrap();
     check("docs/reference/commands.md", &page);
@@ -196,7 +215,11 @@ fn shared_rows(root: &clap::Command) -> Vec<String> {
     }
     let most_frequent = |name: &str| {
         let named = rows.iter().filter(|entry| entry.0 == name);
-        named.max_by_key(|entry| rows.iter().filter(|other| other == entry).count()).unwrap().1.clone()
+        named
+            .max_by_key(|entry| rows.iter().filter(|other| other == entry).count())
+            .unwrap()
+            .1
+            .clone()
     };
     SHARED.into_iter().map(most_frequent).collect()
 }
@@ -215,7 +238,10 @@ fn commands(page: &mut String, shared: &[String], before: &str, command: &clap::
         return;
     }
     let name = format!("{before} {}", command.get_name());
-    let inner: Vec<_> = command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set()).collect();
+    let inner: Vec<_> = command
+        .get_subcommands()
+        .filter(|subcommand| !subcommand.is_hide_set())
+        .collect();
     if inner.is_empty() || !command.is_subcommand_required_set() {
         section_of(page, shared, &name, command);
     }
@@ -226,15 +252,21 @@ fn commands(page: &mut String, shared: &[String], before: &str, command: &clap::
 
 /// Appends a command's description and options.
 fn section_of(page: &mut String, shared: &[String], name: &str, command: &clap::Command) {
-    let about = command.get_long_about().or(command.get_about()).map(ToString::to_string).unwrap_or_default();
+    let about = command
+        .get_long_about()
+        .or(command.get_about())
+        .map(ToString::to_string)
+        .unwrap_or_default();
     write!(page, "\n## {name}\n\n{}.\n\n", about.trim_end_matches('.')).unwrap();
     let usage = command.clone().render_usage().to_string();
     write!(page, "```text\n{}\n```\n", usage.trim_start_matches("Usage: ").trim()).unwrap();
     let shown = |one: &&Arg| {
         !one.is_hide_set() && !["help", "version", "log_format"].contains(&one.get_id().as_str())
     };
-    let (common, own): (Vec<&Arg>, Vec<&Arg>) =
-        command.get_arguments().filter(shown).partition(|arg| shared.contains(&row(arg)));
+    let (common, own): (Vec<&Arg>, Vec<&Arg>) = command
+        .get_arguments()
+        .filter(shown)
+        .partition(|arg| shared.contains(&row(arg)));
     if !common.is_empty() {
         let labels: Vec<_> = common.into_iter().map(label).collect();
         write!(page, "\n[Shared arguments](#shared-arguments): `{}`.\n", labels.join("`, `")).unwrap();
@@ -256,15 +288,26 @@ fn row(arg: &Arg) -> String {
     let takes = matches!(arg.get_action(), ArgAction::Set | ArgAction::Append);
     let value = arg.get_value_names().unwrap_or_default().join(" ");
     if takes && name.is_empty() {
-        name = if value.is_empty() { arg.get_id().as_str().to_uppercase() } else { value };
+        name = if value.is_empty() {
+            arg.get_id().as_str().to_uppercase()
+        } else {
+            value
+        };
     } else if takes {
         write!(name, " {value}").unwrap();
     }
-    let help = arg.get_long_help().or(arg.get_help()).map(ToString::to_string).unwrap_or_default();
+    let help = arg
+        .get_long_help()
+        .or(arg.get_help())
+        .map(ToString::to_string)
+        .unwrap_or_default();
     // clap removes the final period.
     let mut meaning = format!("{}.", cell(help.trim_end_matches('.')));
-    let values: Vec<_> =
-        arg.get_possible_values().iter().map(|item| format!("`{}`", item.get_name())).collect();
+    let values: Vec<_> = arg
+        .get_possible_values()
+        .iter()
+        .map(|item| format!("`{}`", item.get_name()))
+        .collect();
     if takes && !values.is_empty() && values.len() < 10 {
         write!(meaning, " One of {}.", values.join(", ")).unwrap();
     }
@@ -309,8 +352,9 @@ fn the_metrics_page_matches_the_registries() {
                     [Set up monitoring](../guides/monitoring.md).\n"
         .to_owned();
     let mut local = series::of_local_mode();
-    let (shared, operator): (Families, Families) =
-        series::operator_metrics().into_iter().partition(|(name, family)| local.get(name) == Some(family));
+    let (shared, operator): (Families, Families) = series::operator_metrics()
+        .into_iter()
+        .partition(|(name, family)| local.get(name) == Some(family));
     local.retain(|name, _| !shared.contains_key(name));
     let location = "Served on port 9180 of the operator's Pods, and with `--http ADDRESS` by `quorate up` and the leading \
                     agent. Outside Kubernetes, `etcd_namespace` is empty.";

@@ -37,7 +37,9 @@ pub fn read(page: &str) -> Families {
     let mut described: BTreeMap<&str, Family> = BTreeMap::new();
     for line in page.lines().filter(|line| line.starts_with("# ")) {
         let mut words = line.splitn(4, ' ').skip(1);
-        let (Some(keyword), Some(name)) = (words.next(), words.next()) else { continue };
+        let (Some(keyword), Some(name)) = (words.next(), words.next()) else {
+            continue;
+        };
         let rest = words.next().unwrap_or_default().to_owned();
         let family = described.entry(name).or_default();
         match keyword {

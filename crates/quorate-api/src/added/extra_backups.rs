@@ -51,11 +51,14 @@ impl ExtraBackupsSpec {
         let period = |text: Option<&str>, seconds| {
             text.map_or(Some(Duration::from_secs(seconds)), rules::parse_window)
         };
-        self.mode.as_deref().is_none_or(|mode| mode == "Automatic").then_some(ExtraBackups {
-            revisions: limit(self.after_revisions)?,
-            bytes: limit(self.after_bytes)?,
-            interval: period(self.min_interval.as_deref(), 300)?,
-            keep: period(self.keep.as_deref(), 3600)?,
-        })
+        self.mode
+            .as_deref()
+            .is_none_or(|mode| mode == "Automatic")
+            .then_some(ExtraBackups {
+                revisions: limit(self.after_revisions)?,
+                bytes: limit(self.after_bytes)?,
+                interval: period(self.min_interval.as_deref(), 300)?,
+                keep: period(self.keep.as_deref(), 3600)?,
+            })
     }
 }

@@ -31,7 +31,9 @@ fn extend(released: &mut Value, added: &Value) {
     // An object without properties, such as a member's copy of `spec.storage`, accepts any field.
     let is_open =
         |schema: &&mut serde_json::Map<_, _>| schema.contains_key("x-kubernetes-preserve-unknown-fields");
-    let Some(released) = released.as_object_mut().filter(|schema| !is_open(schema)) else { return };
+    let Some(released) = released.as_object_mut().filter(|schema| !is_open(schema)) else {
+        return;
+    };
     if let Some(Value::Array(rules)) = added.get(RULES)
         && let Value::Array(all) = released.entry(RULES).or_insert_with(|| json!([]))
     {
@@ -44,7 +46,9 @@ fn extend(released: &mut Value, added: &Value) {
         (released.get_mut("properties"), added.get("properties"))
     {
         for (name, added) in added {
-            all.entry(name).and_modify(|released| extend(released, added)).or_insert_with(|| added.clone());
+            all.entry(name)
+                .and_modify(|released| extend(released, added))
+                .or_insert_with(|| added.clone());
         }
     }
 }

@@ -25,7 +25,12 @@ pub(super) fn read<A: DeserializeOwned + Default>(
     // An ignored path stands for everything below it, so of two nested paths the inner one is unknown to both.
     let (one, other) = (inner(unknown, &ignored), inner(&ignored, unknown));
     let mut seen = BTreeSet::new();
-    *unknown = one.into_iter().chain(other).filter(|path| seen.insert(*path)).cloned().collect();
+    *unknown = one
+        .into_iter()
+        .chain(other)
+        .filter(|path| seen.insert(*path))
+        .cloned()
+        .collect();
     Ok(added)
 }
 
@@ -48,7 +53,8 @@ fn inner<'p>(paths: &'p [String], outer: &[String]) -> Vec<&'p String> {
 }
 
 fn is_within(path: &str, parent: &str) -> bool {
-    path.strip_prefix(parent).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+    path.strip_prefix(parent)
+        .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
 }
 
 #[cfg(test)]

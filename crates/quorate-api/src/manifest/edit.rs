@@ -17,8 +17,13 @@ pub fn with_size(text: &str, size: i64) -> Result<String, ManifestError> {
         .iter()
         .find(|node| node.path == ["spec", "size"])
         .ok_or_else(|| refuse("the value comes from a YAML merge key"))?;
-    let Shape::Plain(_) = node.shape else { return Err(refuse("the value is not a plain number")) };
-    let bytes = node.bytes.clone().ok_or_else(|| refuse("the position of the value is unknown"))?;
+    let Shape::Plain(_) = node.shape else {
+        return Err(refuse("the value is not a plain number"));
+    };
+    let bytes = node
+        .bytes
+        .clone()
+        .ok_or_else(|| refuse("the position of the value is unknown"))?;
     let (Some(before), Some(after)) = (text.get(..bytes.start), text.get(bytes.end..)) else {
         return Err(refuse("the position of the value is unknown"));
     };
@@ -33,9 +38,15 @@ pub fn with_size(text: &str, size: i64) -> Result<String, ManifestError> {
 /// Returns whether the edit changed the size and nothing else. Comparing the parsed documents makes the check
 /// independent of the YAML syntax used.
 fn differs_only_in_size(document: &str, edited: &str, size: i64) -> bool {
-    let Ok(mut expected) = yaml::from_str::<serde_json::Value>(document) else { return false };
-    let Some(old) = expected.pointer_mut("/spec/size") else { return false };
+    let Ok(mut expected) = yaml::from_str::<serde_json::Value>(document) else {
+        return false;
+    };
+    let Some(old) = expected.pointer_mut("/spec/size") else {
+        return false;
+    };
     *old = size.into();
-    let Ok((.., document)) = read_document(edited) else { return false };
+    let Ok((.., document)) = read_document(edited) else {
+        return false;
+    };
     yaml::from_str::<serde_json::Value>(&document).is_ok_and(|found| found == expected)
 }

@@ -105,7 +105,11 @@ pub(super) fn from_yaml(ParseError { error, kind }: ParseError, document: &str) 
     let hint = |field: &str| if field == "spec.size" { "; use 3, 5, 7 or 9" } else { "" };
     if let Some(missing) = error.missing {
         let object = error.at.map(|at| object_at(&nodes, at)).unwrap_or_default();
-        field = if object.is_empty() { missing.to_owned() } else { format!("{object}.{missing}") };
+        field = if object.is_empty() {
+            missing.to_owned()
+        } else {
+            format!("{object}.{missing}")
+        };
         message = format!("required field is missing{}", hint(&field));
     } else if kind == ErrorKind::DuplicateKey && ["apiVersion", "kind"].contains(&field.as_str()) {
         message =
@@ -119,7 +123,11 @@ pub(super) fn from_yaml(ParseError { error, kind }: ParseError, document: &str) 
         && let Shape::Plain(text) | Shape::Text(text) = &node.shape
     {
         let is_empty = node.bytes.as_ref().is_some_and(std::ops::Range::is_empty);
-        let text = if is_empty { "an empty value".to_owned() } else { format!("{text:?}") };
+        let text = if is_empty {
+            "an empty value".to_owned()
+        } else {
+            format!("{text:?}")
+        };
         message = format!("{text} is not {expected}{}", hint(&field));
         // The parser may have reported the position of the key. Use the position of the value.
         at = Some(node.at);
@@ -153,13 +161,21 @@ fn object_at(nodes: &[yaml::Node], at: Position) -> String {
     if let Some(object) = nodes.iter().find(|node| node.at == at && node.shape == Shape::Object) {
         return object.dotted();
     }
-    let field = nodes.iter().find(|node| node.key == at).map(yaml::Node::dotted).unwrap_or_default();
+    let field = nodes
+        .iter()
+        .find(|node| node.key == at)
+        .map(yaml::Node::dotted)
+        .unwrap_or_default();
     field.rsplit_once('.').map(|(object, _)| object.to_owned()).unwrap_or_default()
 }
 
 fn invalid(at: Option<Position>, field: &str, message: &str) -> String {
     let position = at.map(|at| format!("{at}: ")).unwrap_or_default();
-    let field = if field.is_empty() { String::new() } else { format!("{field}: ") };
+    let field = if field.is_empty() {
+        String::new()
+    } else {
+        format!("{field}: ")
+    };
     format!("{position}{field}{message}")
 }
 

@@ -100,7 +100,11 @@ impl HostSpec {
     pub fn listens_on(&self, side: Side) -> BTreeSet<IpAddr> {
         let is_own = side == Side::Peer && !self.listen_peer.is_empty();
         let addresses = if is_own { &self.listen_peer } else { &self.listen };
-        if addresses.iter().any(IpAddr::is_unspecified) { BTreeSet::new() } else { addresses.clone() }
+        if addresses.iter().any(IpAddr::is_unspecified) {
+            BTreeSet::new()
+        } else {
+            addresses.clone()
+        }
     }
 
     /// Fills in omitted listen addresses, so that an omission never exposes a cluster more widely.
@@ -117,7 +121,13 @@ impl HostSpec {
         let (listen, listen_peer) = match cluster.iter().find(|known| known.name == self.name) {
             Some(known) => {
                 let moves = known.dns_name.is_none() && self.dns_name.is_none();
-                let follow = |ip: &IpAddr| if moves && *ip == known.address { self.address } else { *ip };
+                let follow = |ip: &IpAddr| {
+                    if moves && *ip == known.address {
+                        self.address
+                    } else {
+                        *ip
+                    }
+                };
                 (known.listen.iter().map(follow).collect(), known.listen_peer.iter().map(follow).collect())
             }
             None => {
@@ -195,7 +205,10 @@ pub fn is_dns_name(text: &str) -> bool {
     text.len() <= 253
         && text.split('.').all(is_label)
         && !text.contains(|c: char| c.is_ascii_uppercase())
-        && text.rsplit('.').next().is_some_and(|last| last.contains(|c: char| !c.is_ascii_digit()))
+        && text
+            .rsplit('.')
+            .next()
+            .is_some_and(|last| last.contains(|c: char| !c.is_ascii_digit()))
 }
 
 fn is_word(text: &str, punctuation: &str) -> bool {

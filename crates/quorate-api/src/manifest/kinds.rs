@@ -8,7 +8,9 @@ const KINDS: [&str; 5] = [KIND, "EtcdUser", "EtcdHosts", "EtcdBackup", "EtcdMemb
 
 pub(super) fn check(text: &str) -> Result<(), ManifestError> {
     for document in yaml::split(text) {
-        let Ok(Header { api_version, kind }) = yaml::from_str(document.alone()) else { continue };
+        let Ok(Header { api_version, kind }) = yaml::from_str(document.alone()) else {
+            continue;
+        };
         let kind = kind.unwrap_or_default();
         let is_ours = match &api_version {
             Some(version) => version.to_ascii_lowercase().starts_with("quorate."),

@@ -95,7 +95,11 @@ pub fn position(text: &str, field: &str) -> Option<yaml::Position> {
             || path.is_empty()
             || field.strip_prefix(&path).is_some_and(|rest| rest.starts_with(['.', '[']))
     };
-    nodes.iter().filter(around).max_by_key(|node| node.path.len()).map(|node| node.at)
+    nodes
+        .iter()
+        .filter(around)
+        .max_by_key(|node| node.path.len())
+        .map(|node| node.at)
 }
 
 /// Returns a warning for each value of a valid manifest that was probably left empty by mistake.
@@ -123,8 +127,11 @@ fn read_document(text: &str) -> Result<(Manifest, AddedFields, String), Manifest
     let mut added =
         AddedFields { spec: added::read_spec(&document, &mut ignored)?, ..AddedFields::default() };
     // Metadata and status may contain anything that Kubernetes allows, so only the API server checks them.
-    let unknown: Vec<_> =
-        ignored.iter().filter(|path| !path.starts_with("metadata.")).take(MAX_REPORTED).collect();
+    let unknown: Vec<_> = ignored
+        .iter()
+        .filter(|path| !path.starts_with("metadata."))
+        .take(MAX_REPORTED)
+        .collect();
     if !unknown.is_empty() {
         let nodes = yaml::outline(&document).unwrap_or_default();
         return Err(ManifestError::UnknownFields(
@@ -136,7 +143,9 @@ fn read_document(text: &str) -> Result<(Manifest, AddedFields, String), Manifest
     let spec = parsed.spec.ok_or(ManifestError::NoSpec)?;
     let mut users = UserSpecs::new();
     for (name, user) in users::read_extended(text, &name)? {
-        added.users.extend((!is_default(&user.added)).then(|| (name.clone(), user.added)));
+        added
+            .users
+            .extend((!is_default(&user.added)).then(|| (name.clone(), user.added)));
         users.insert(name, user.released.access);
     }
     kinds::check(text)?;
@@ -173,7 +182,10 @@ struct Header {
 
 /// Returns the kind of a document, or an empty string if the kind is missing or cannot be parsed.
 fn kind_of(document: yaml::Document<'_>) -> String {
-    yaml::from_str::<Header>(document.alone()).ok().and_then(|header| header.kind).unwrap_or_default()
+    yaml::from_str::<Header>(document.alone())
+        .ok()
+        .and_then(|header| header.kind)
+        .unwrap_or_default()
 }
 
 /// Returns the only EtcdCluster document of `text`, padded so that positions match those in `text`.
@@ -201,7 +213,10 @@ fn cluster_document(text: &str) -> Result<String, ManifestError> {
             Err(ManifestError::WrongKind { api_version: api_version.clone(), kind: kind.clone() })
         }
         (0, _) => Err(ManifestError::NoCluster {
-            found: others.into_iter().map(|(api_version, kind)| format!("{api_version} {kind}")).collect(),
+            found: others
+                .into_iter()
+                .map(|(api_version, kind)| format!("{api_version} {kind}"))
+                .collect(),
         }),
         (1, _) => clusters.pop().map(yaml::Document::in_place).ok_or(ManifestError::Empty),
         (count, _) => Err(ManifestError::SeveralClusters { count }),

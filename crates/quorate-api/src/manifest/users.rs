@@ -39,7 +39,10 @@ struct Document {
 /// # Errors
 /// Returns an error if an EtcdUser is invalid.
 pub fn read_users(text: &str, cluster: &str) -> Result<BTreeMap<String, EtcdUserSpec>, ManifestError> {
-    Ok(read_extended(text, cluster)?.into_iter().map(|(name, user)| (name, user.released)).collect())
+    Ok(read_extended(text, cluster)?
+        .into_iter()
+        .map(|(name, user)| (name, user.released))
+        .collect())
 }
 
 /// Like [`read_users`], with the added fields.
@@ -59,8 +62,9 @@ pub(super) fn read_extended(
         let added = added::read_spec(document.alone(), &mut ignored)
             .or_else(|_| added::read_spec(&document.in_place(), &mut ignored))?;
         let name = read.metadata.name.unwrap_or_default();
-        let unknown =
-            ignored.iter().find(|field| !field.starts_with("metadata") && !field.starts_with("status"));
+        let unknown = ignored
+            .iter()
+            .find(|field| !field.starts_with("metadata") && !field.starts_with("status"));
         let problem = match unknown {
             Some(field) => Some(format!("unknown field {field}")),
             // Ignoring a misspelled kind or version like any other kind would delete the user.
@@ -87,7 +91,10 @@ fn problem(name: &str, EtcdUserSpec { cluster, access, .. }: &EtcdUserSpec) -> O
     let letter = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     let shaped =
         name.len() <= 63 && name.starts_with(letter) && name.chars().all(|c| letter(c) || ".-".contains(c));
-    let mut keys = access.iter().flat_map(|entry| [&entry.prefix, &entry.from, &entry.to]).flatten();
+    let mut keys = access
+        .iter()
+        .flat_map(|entry| [&entry.prefix, &entry.from, &entry.to])
+        .flatten();
     let bounded = (1..=rules::ENTRIES).contains(&access.len())
         && keys.all(|key| key.chars().count() <= rules::KEY_LENGTH);
     let bounds = format!(
@@ -111,7 +118,10 @@ fn problem(name: &str, EtcdUserSpec { cluster, access, .. }: &EtcdUserSpec) -> O
             rules::OVERLAP,
         ),
     ];
-    checks.into_iter().find(|(holds, _)| !holds).map(|(_, message)| message.to_owned())
+    checks
+        .into_iter()
+        .find(|(holds, _)| !holds)
+        .map(|(_, message)| message.to_owned())
 }
 
 /// Returns the first problem with `spec.password` or `spec.secret`.

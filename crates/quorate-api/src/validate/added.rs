@@ -33,7 +33,9 @@ fn check_tls(side: Side, mode: Option<&str>, tls: &added::SideTls, problems: &mu
     if tls.ca_bundle.is_some() && !matches!(mode, Some("Secret" | "CertManager")) {
         problems.add(field("caBundle"), certificates::NEEDS_EXTERNAL_MODE);
     }
-    let Some(options) = &tls.certificate else { return };
+    let Some(options) = &tls.certificate else {
+        return;
+    };
     if mode != Some("CertManager") {
         problems.add(field("certificate"), certificates::NEEDS_CERT_MANAGER);
     }

@@ -25,7 +25,11 @@ pub(super) fn check_policy(policy: &BackupPolicy, problems: &mut Problems) {
             format!("{keep:?} is not a retention period: {}", rules::RETENTION_FORMAT),
         );
     }
-    if policy.compression.as_deref().is_some_and(|name| !backup_rules::COMPRESSIONS.contains(&name)) {
+    if policy
+        .compression
+        .as_deref()
+        .is_some_and(|name| !backup_rules::COMPRESSIONS.contains(&name))
+    {
         problems.add("spec.backup.compression", backup_rules::COMPRESSION);
     }
     if let Some(recipients) = policy.recipients() {
@@ -54,8 +58,11 @@ pub fn sample_key_warning(policy: Option<&BackupPolicy>) -> Option<String> {
 fn check_recipients(recipients: &[String]) -> Result<(), String> {
     let is_post_quantum = |key: &str| key.starts_with(backup_rules::POST_QUANTUM);
     for (number, key) in (1..).zip(recipients) {
-        let (prefix, length) =
-            if is_post_quantum(key) { ("age1pq", backup_rules::RECIPIENT_LENGTH) } else { ("age", 62) };
+        let (prefix, length) = if is_post_quantum(key) {
+            ("age1pq", backup_rules::RECIPIENT_LENGTH)
+        } else {
+            ("age", 62)
+        };
         match UncheckedHrpstring::new(key) {
             Ok(parsed) if key.len() == length && parsed.hrp().as_str() == prefix => {
                 if !parsed.has_valid_checksum::<RecipientChecksum>() {
@@ -101,7 +108,10 @@ fn check_identity(BackupIdentity { secret_name, files }: &BackupIdentity) -> Res
         .any(|name| name.to_ascii_uppercase().contains("AGE-SECRET-KEY-"))
     {
         Err("name the file or Secret that holds the private key, not the key itself".to_owned())
-    } else if secret_name.as_ref().is_some_and(|name| name.is_empty() || name.len() > rules::NAME_LENGTH) {
+    } else if secret_name
+        .as_ref()
+        .is_some_and(|name| name.is_empty() || name.len() > rules::NAME_LENGTH)
+    {
         Err(format!("a name must be 1 to {} characters", rules::NAME_LENGTH))
     } else {
         Ok(())
@@ -204,7 +214,10 @@ fn check_store(root: &str, store: &BackupStore, problems: &mut Problems) {
         );
     }
     for (field, name) in [("claimName", &store.claim_name), ("secretName", &store.secret_name)] {
-        if name.as_ref().is_some_and(|name| name.is_empty() || name.len() > rules::NAME_LENGTH) {
+        if name
+            .as_ref()
+            .is_some_and(|name| name.is_empty() || name.len() > rules::NAME_LENGTH)
+        {
             problems.add(
                 format!("{root}.store.{field}"),
                 format!("a name must be 1 to {} characters", rules::NAME_LENGTH),

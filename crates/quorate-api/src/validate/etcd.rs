@@ -86,8 +86,11 @@ fn check_compaction(etcd: &EtcdOptions, problems: &mut Problems) {
         (None, None) => return,
         (Some(mode), Some(retention)) => (mode, retention),
         (mode, _) => {
-            let (present, absent) =
-                if mode.is_some() { ("Mode", "Retention") } else { ("Retention", "Mode") };
+            let (present, absent) = if mode.is_some() {
+                ("Mode", "Retention")
+            } else {
+                ("Retention", "Mode")
+            };
             problems.add(
                 "spec.etcd",
                 format!(

@@ -69,7 +69,11 @@ pub fn check(name: &str, spec: &EtcdClusterSpec) -> Result<Desired, Vec<Problem>
     check_name(name, &mut problems);
     let size = problems.take("spec.size", ClusterSize::new(spec.size));
     let version = check_version(spec.version.as_deref().unwrap_or(DEFAULT_VERSION), &mut problems);
-    let options = spec.etcd.as_ref().map(|etcd| etcd::check(etcd, &mut problems)).unwrap_or_default();
+    let options = spec
+        .etcd
+        .as_ref()
+        .map(|etcd| etcd::check(etcd, &mut problems))
+        .unwrap_or_default();
     if let (Some(etcd), Some(version)) = (&spec.etcd, version) {
         etcd::check_version(etcd, version, &mut problems);
     }
@@ -155,14 +159,18 @@ pub fn check_update(
     if let Some(reason) = chosen.and_then(EtcdVersion::never_ready) {
         problems.add("spec.version", reason);
     }
-    let Some(old) = old else { return problems.0 };
+    let Some(old) = old else {
+        return problems.0;
+    };
     if let (Some(from), Some(to)) = (version(old), version(new)) {
         problems.take("spec.version", version::transition(from, to));
     }
     storage::check_update(old.storage.as_ref(), new.storage.as_ref(), &mut problems);
     tls::check_update(old.tls.as_ref(), new.tls.as_ref(), &mut problems);
     if old.token() != new.token() {
-        let fix = old.token().map_or_else(|| "remove it".into(), |token| format!("restore {token:?}"));
+        let fix = old
+            .token()
+            .map_or_else(|| "remove it".into(), |token| format!("restore {token:?}"));
         problems.add(
             "spec.bootstrap.token",
             format!(
@@ -174,7 +182,9 @@ pub fn check_update(
 }
 
 fn check_join(spec: &EtcdClusterSpec, problems: &mut Problems) {
-    let Some((bootstrap, source)) = spec.bootstrap.as_ref().zip(spec.join()) else { return };
+    let Some((bootstrap, source)) = spec.bootstrap.as_ref().zip(spec.join()) else {
+        return;
+    };
     if bootstrap.adopt || bootstrap.from.is_some() {
         problems.add("spec.bootstrap", join::EXCLUSIVE_BOOTSTRAP);
     }

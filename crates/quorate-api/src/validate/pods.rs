@@ -42,16 +42,22 @@ pub(super) fn check(spec: &EtcdClusterSpec, problems: &mut Problems) {
 /// Checks the outer structure of a template. The spec is left to Kubernetes, because its fields vary by
 /// version.
 fn check_template(field: &str, template: &Value, problems: &mut Problems) {
-    let Some(parts) = fields(field, template, &["metadata", "spec"], problems) else { return };
+    let Some(parts) = fields(field, template, &["metadata", "spec"], problems) else {
+        return;
+    };
     if let Some(metadata) = parts.get("metadata") {
         let field = format!("{field}.metadata");
         let known = ["labels", "annotations"];
         let metadata = fields(&field, metadata, &known, problems);
-        for (name, entries) in
-            metadata.into_iter().flatten().filter(|(name, _)| known.contains(&name.as_str()))
+        for (name, entries) in metadata
+            .into_iter()
+            .flatten()
+            .filter(|(name, _)| known.contains(&name.as_str()))
         {
             let field = format!("{field}.{name}");
-            let Some(entries) = object(&field, entries, problems) else { continue };
+            let Some(entries) = object(&field, entries, problems) else {
+                continue;
+            };
             for (key, value) in entries.iter().filter(|(_, value)| !value.is_string() && !value.is_null()) {
                 problems.add(
                     format!("{field}.{key}"),

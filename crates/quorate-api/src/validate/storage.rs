@@ -37,7 +37,11 @@ pub(super) fn check(storage: &Storage, problems: &mut Problems) {
                 format!("at most {} access modes are allowed", rules::ACCESS_MODES.len()),
             );
         }
-        for mode in pvc.access_modes.iter().filter(|mode| !rules::ACCESS_MODES.contains(&mode.as_str())) {
+        for mode in pvc
+            .access_modes
+            .iter()
+            .filter(|mode| !rules::ACCESS_MODES.contains(&mode.as_str()))
+        {
             problems.add(
                 format!("{PVC}.accessModes"),
                 format!(

@@ -32,7 +32,10 @@ pub(super) fn check(tls: &Tls, problems: &mut Problems) {
                 ("issuerRef.group", issuer.group.as_ref()),
             ]
         });
-        let names = issuer.into_iter().flatten().map(|(name, text)| (name, text.map(String::as_str)));
+        let names = issuer
+            .into_iter()
+            .flatten()
+            .map(|(name, text)| (name, text.map(String::as_str)));
         for (name, text) in
             names.chain([("secretName", fields.secret_name), ("clientSecretName", fields.client_secret_name)])
         {

@@ -152,7 +152,13 @@ fn current_meta(file: &File) -> Result<Meta> {
     let Some(last_offset) = length.checked_sub(HEADER + size_of::<Meta>() as u64) else {
         return Err(BoltError::Truncated);
     };
-    let read = |offset| if offset <= last_offset { read_meta(file, offset) } else { Ok(None) };
+    let read = |offset| {
+        if offset <= last_offset {
+            read_meta(file, offset)
+        } else {
+            Ok(None)
+        }
+    };
 
     if let Some(first) = read(0)? {
         return match read(u32_at(&first, PAGE_SIZE_AT)?.into())? {
@@ -193,7 +199,11 @@ fn checksum(meta: &Meta) -> u64 {
 
 /// Returns the `N` bytes at `offset`, for a caller that has checked the length.
 fn array<const N: usize>(bytes: &[u8], offset: usize) -> Result<[u8; N]> {
-    bytes.get(offset..).and_then(<[u8]>::first_chunk).copied().ok_or(BoltError::Unsupported)
+    bytes
+        .get(offset..)
+        .and_then(<[u8]>::first_chunk)
+        .copied()
+        .ok_or(BoltError::Unsupported)
 }
 
 fn u16_at(bytes: &[u8], offset: usize) -> Result<u16> {

@@ -89,7 +89,9 @@ impl<'t> Tree<'t> {
     }
 
     pub fn last_key(mut self, bucket: &str) -> Result<Option<Vec<u8>>> {
-        let Some(mut page) = self.bucket(bucket)? else { return Ok(None) };
+        let Some(mut page) = self.bucket(bucket)? else {
+            return Ok(None);
+        };
         loop {
             let (is_leaf, count) = self.header(&page)?;
             if count == 0 {
@@ -162,13 +164,20 @@ impl<'t> Tree<'t> {
             let element = self.bytes(page, index * HEADER, HEADER)?;
             let (key, key_end) = self.key(page, index, is_leaf)?;
             let key = &*key;
-            let next = if index < count { Some(self.key(page, index + 1, is_leaf)?.0) } else { None };
+            let next = if index < count {
+                Some(self.key(page, index + 1, is_leaf)?.0)
+            } else {
+                None
+            };
             let before = next.as_deref().or(place.before);
             let is_ordered = place.from <= key && before.is_none_or(|before| key < before);
             require(is_ordered, page.id, "has a key that is out of order")?;
 
-            let is_skipped =
-                if is_leaf { key < place.start } else { before.is_some_and(|end| end <= place.start) };
+            let is_skipped = if is_leaf {
+                key < place.start
+            } else {
+                before.is_some_and(|end| end <= place.start)
+            };
             if is_skipped {
                 continue;
             }
@@ -216,8 +225,9 @@ impl<'t> Tree<'t> {
         // bbolt never nests inline buckets. They claim no page, so overlapping ones would take exponential time.
         require(!page.is_inline, page.id, "has a bucket in an inline bucket")?;
 
-        let inline =
-            value.get(size(HEADER)?..).ok_or(BoltError::Damaged(page.id, "has a truncated bucket"))?;
+        let inline = value
+            .get(size(HEADER)?..)
+            .ok_or(BoltError::Damaged(page.id, "has a truncated bucket"))?;
         match u64_at(&value, 0)? {
             0 => {
                 Ok(Page { id: page.id, head: inline.to_vec(), length: inline.len() as u64, is_inline: true })
@@ -276,12 +286,20 @@ impl<'t> Tree<'t> {
 }
 
 fn require(holds: bool, page: u64, otherwise: &'static str) -> Result<()> {
-    if holds { Ok(()) } else { Err(BoltError::Damaged(page, otherwise)) }
+    if holds {
+        Ok(())
+    } else {
+        Err(BoltError::Damaged(page, otherwise))
+    }
 }
 
 /// Allocates a buffer whose length comes from the file.
 fn zeros(length: u64) -> Result<Vec<u8>> {
-    if length > MAX_ALLOCATION { Err(BoltError::Unsupported) } else { Ok(vec![0; size(length)?]) }
+    if length > MAX_ALLOCATION {
+        Err(BoltError::Unsupported)
+    } else {
+        Ok(vec![0; size(length)?])
+    }
 }
 
 fn size(number: u64) -> Result<usize> {

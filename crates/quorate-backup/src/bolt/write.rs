@@ -95,8 +95,10 @@ impl Bolt {
 }
 
 fn set(meta: &mut Meta, index: usize, value: u64) -> io::Result<()> {
-    *meta.get_mut(index..).and_then(<[u8]>::first_chunk_mut).ok_or(BoltError::Unsupported)? =
-        value.to_ne_bytes();
+    *meta
+        .get_mut(index..)
+        .and_then(<[u8]>::first_chunk_mut)
+        .ok_or(BoltError::Unsupported)? = value.to_ne_bytes();
     Ok(())
 }
 
@@ -127,7 +129,9 @@ pub(crate) mod tests {
     }
 
     fn numbered(count: usize) -> Vec<(Vec<u8>, Vec<u8>)> {
-        (0..count).map(|number| (number.to_be_bytes().to_vec(), vec![7; number % 200])).collect()
+        (0..count)
+            .map(|number| (number.to_be_bytes().to_vec(), vec![7; number % 200]))
+            .collect()
     }
 
     #[test]

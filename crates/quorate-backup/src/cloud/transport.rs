@@ -115,7 +115,8 @@ fn without_invalid_keys(listing: &str) -> String {
 /// Splits XML into the text before, inside and after the first element with this name.
 pub(super) fn element<'x>(xml: &'x str, name: &str) -> Option<(&'x str, &'x str, &'x str)> {
     let (before, rest) = xml.split_once(&format!("<{name}>"))?;
-    rest.split_once(&format!("</{name}>")).map(|(inside, after)| (before, inside, after))
+    rest.split_once(&format!("</{name}>"))
+        .map(|(inside, after)| (before, inside, after))
 }
 
 /// Returns whether the connection failed, and the request can safely be sent again.
@@ -124,7 +125,9 @@ fn is_unreachable(error: &HttpError, method: &Method) -> bool {
         HttpErrorKind::Connect | HttpErrorKind::Request => true,
         HttpErrorKind::Interrupted | HttpErrorKind::Decode => method.is_idempotent(),
         // A connect timeout has the same kind as a stalled response.
-        _ => causes(error).filter_map(|cause| cause.downcast_ref()).any(reqwest::Error::is_connect),
+        _ => causes(error)
+            .filter_map(|cause| cause.downcast_ref())
+            .any(reqwest::Error::is_connect),
     }
 }
 

@@ -24,7 +24,14 @@ pub async fn inventory(
     of: Option<&Owner>,
 ) -> Result<BTreeMap<Owner, Vec<Timeline>>, StoreError> {
     let clusters = catalog(store, of).await?.into_iter().map(|(owner, timelines)| {
-        (owner, timelines.into_iter().map(|stored| stored.timeline).filter(|one| !one.is_empty()).collect())
+        (
+            owner,
+            timelines
+                .into_iter()
+                .map(|stored| stored.timeline)
+                .filter(|one| !one.is_empty())
+                .collect(),
+        )
     });
     Ok(clusters.collect())
 }
@@ -126,6 +133,7 @@ impl Job<'_> {
         member: &MemberClient,
         on_progress: OnProgress<'_>,
     ) -> Result<Outcome, BackupError> {
-        self.run_on(LiveCluster { member, others: &[], provenance: lineage.into() }, on_progress).await
+        self.run_on(LiveCluster { member, others: &[], provenance: lineage.into() }, on_progress)
+            .await
     }
 }

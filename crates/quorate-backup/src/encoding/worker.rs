@@ -16,7 +16,9 @@ where
     T: Send + 'static,
     E: From<io::Error> + Send + 'static,
 {
-    tokio::task::spawn_blocking(work).await.unwrap_or_else(|error| Err(io::Error::other(error).into()))
+    tokio::task::spawn_blocking(work)
+        .await
+        .unwrap_or_else(|error| Err(io::Error::other(error).into()))
 }
 
 /// The input of a worker. It ends when the sender is dropped.

@@ -90,7 +90,9 @@ pub(crate) struct Cursor<'c> {
 impl Cursor<'_> {
     /// Returns the next changes with their revisions. The last revision may continue in the next call.
     pub async fn next(&mut self) -> Result<Option<Vec<(i64, Change)>>, Failure> {
-        let Some(from) = self.next.take() else { return Ok(None) };
+        let Some(from) = self.next.take() else {
+            return Ok(None);
+        };
         let bolt = Arc::clone(&self.copy.bolt);
         let last = self.last;
 
@@ -113,7 +115,9 @@ fn read_batch(bolt: &Bolt, from: &[u8], last: i64) -> io::Result<Batch> {
     let mut batch = Batch::default();
     let mut bytes = 0;
     bolt.scan("key", from, |key, record| {
-        let Some(revision) = decode_revision(key) else { return Flow::Invalid };
+        let Some(revision) = decode_revision(key) else {
+            return Flow::Invalid;
+        };
         if revision > last {
             return Flow::Stop;
         }
@@ -122,7 +126,9 @@ fn read_batch(bolt: &Bolt, from: &[u8], last: i64) -> io::Result<Batch> {
             return Flow::Stop;
         }
 
-        let Ok(change) = decode_change(key, record) else { return Flow::Invalid };
+        let Ok(change) = decode_change(key, record) else {
+            return Flow::Invalid;
+        };
         // A restore raises the revision with an empty record, which no watch receives.
         if !change.key.is_empty() {
             bytes += crate::backlog::change_size(&change);

@@ -93,7 +93,9 @@ impl<'r> HistoryReader<'r> {
     }
 
     async fn download(&mut self, first: i64) -> Result<(), Failure> {
-        let Some(scratch) = self.scratch else { return Ok(()) };
+        let Some(scratch) = self.scratch else {
+            return Ok(());
+        };
         info!(from_revision = first, "reading a long history from a snapshot");
 
         match DatabaseCopy::download(self.member, scratch).await {

@@ -72,12 +72,15 @@ impl Buffer {
 
     /// Returns the last revision of which all changes were received.
     pub fn complete(&self) -> i64 {
-        self.revisions.last().map_or(self.done, |last| last.revision - i64::from(self.open))
+        self.revisions
+            .last()
+            .map_or(self.done, |last| last.revision - i64::from(self.open))
     }
 
     /// Notes the result of a linearizable read of the cluster's revision.
     pub fn confirm(&mut self, read: Mark) {
-        self.reads.retain(|earlier| read.time.duration_since(earlier.time).abs() <= LATE);
+        self.reads
+            .retain(|earlier| read.time.duration_since(earlier.time).abs() <= LATE);
         self.reads.push_back(read);
     }
 
@@ -88,7 +91,11 @@ impl Buffer {
 
     /// Returns the leases whose TTL has not been looked up.
     pub fn unknown_leases(&self) -> BTreeSet<i64> {
-        let ids = self.revisions.iter().flat_map(|revision| &revision.changes).map(|change| change.lease);
+        let ids = self
+            .revisions
+            .iter()
+            .flat_map(|revision| &revision.changes)
+            .map(|change| change.lease);
         ids.filter(|id| *id != 0 && !self.leases.contains_key(id)).collect()
     }
 
@@ -132,7 +139,8 @@ mod tests {
         assert_eq!(buffer.add(9, change(), at(12)), Err(7));
         let numbers = |stored: &Stored| {
             let all = stored.segment.revisions.iter();
-            all.map(|item| (item.revision, item.changes.len(), item.time / 1000)).collect::<Vec<_>>()
+            all.map(|item| (item.revision, item.changes.len(), item.time / 1000))
+                .collect::<Vec<_>>()
         };
         let first = buffer.take().unwrap();
         assert_eq!(numbers(&first), [(5, 2, 10), (6, 1, 8)]);

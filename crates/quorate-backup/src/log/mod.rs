@@ -152,7 +152,10 @@ impl Stored {
 
     pub fn read(bytes: &[u8]) -> Result<Self, String> {
         let (stored, payload) = Self::read_with_payload(bytes)?;
-        payload.encoding.last().map_or(Ok(stored), |name| Err(format!("it is encoded with {name:?}")))
+        payload
+            .encoding
+            .last()
+            .map_or(Ok(stored), |name| Err(format!("it is encoded with {name:?}")))
     }
 
     /// Decodes a stored segment. If it has a payload, the segment is only an outline.
@@ -160,7 +163,9 @@ impl Stored {
         let mut sum = Checksum::default();
         sum.add(bytes);
         let content = bytes.len().checked_sub(HASH).and_then(|end| bytes.get(..end));
-        let content = content.filter(|_| sum.fits()).ok_or("the trailing SHA-256 checksum does not match")?;
+        let content = content
+            .filter(|_| sum.fits())
+            .ok_or("the trailing SHA-256 checksum does not match")?;
         let Envelope { first, digests, encoding, payload } =
             Envelope::decode(content).map_err(|error| error.to_string())?;
         let segment = Segment::decode(content).map_err(|error| error.to_string())?;

@@ -105,12 +105,20 @@ pub struct Log {
 impl Log {
     /// Returns the highest revision that the log names.
     pub(crate) fn last_revision(&self) -> Option<i64> {
-        self.segments.iter().map(|name| name.last).chain(self.marks.iter().map(|mark| mark.revision)).max()
+        self.segments
+            .iter()
+            .map(|name| name.last)
+            .chain(self.marks.iter().map(|mark| mark.revision))
+            .max()
     }
 
     /// Returns the time of the newest entry.
     pub(crate) fn last_time(&self) -> Option<Timestamp> {
-        self.segments.iter().map(|name| name.time).chain(self.marks.iter().map(|mark| mark.time)).max()
+        self.segments
+            .iter()
+            .map(|name| name.time)
+            .chain(self.marks.iter().map(|mark| mark.time))
+            .max()
     }
 }
 

@@ -50,9 +50,13 @@ impl Leases {
                 self.by_id.entry(id).and_modify(|lease| lease.keys -= 1);
             }
             if change.value.is_some() && change.lease != 0 {
-                existed.entry(change.lease).or_insert_with(|| self.by_id.contains_key(&change.lease));
-                self.by_id.entry(change.lease).or_insert(Tracked { ttl: EXPIRED_LEASE_TTL, keys: 0 }).keys +=
-                    1;
+                existed
+                    .entry(change.lease)
+                    .or_insert_with(|| self.by_id.contains_key(&change.lease));
+                self.by_id
+                    .entry(change.lease)
+                    .or_insert(Tracked { ttl: EXPIRED_LEASE_TTL, keys: 0 })
+                    .keys += 1;
                 self.by_key.insert(change.key.clone(), change.lease);
             }
         }
@@ -78,7 +82,10 @@ impl Leases {
 
     /// Returns the leases with their recorded TTL.
     pub(super) fn all(&self) -> Vec<Lease> {
-        self.by_id.iter().map(|(id, lease)| Lease { id: *id, time: lease.ttl }).collect()
+        self.by_id
+            .iter()
+            .map(|(id, lease)| Lease { id: *id, time: lease.ttl })
+            .collect()
     }
 }
 

@@ -116,7 +116,9 @@ impl ClientAccess {
 
     /// Adapts data that does not know the operator to the current certificates. No existing user gains a role.
     async fn replace_administrators(&self, etcd: &TemporaryEtcd) -> Result<(), Failure> {
-        let (Some(operator), client) = (self.administrators.first(), etcd.client()) else { return Ok(()) };
+        let (Some(operator), client) = (self.administrators.first(), etcd.client()) else {
+            return Ok(());
+        };
         let (users, roles) = retry_on_timeout(|| client.user_and_role_names()).await?;
         if users.contains(operator) {
             return Ok(());

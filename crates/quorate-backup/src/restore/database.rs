@@ -60,7 +60,10 @@ pub async fn has_passwords(file: &Path) -> Result<bool, FileError> {
 /// Returns the index of the last raft entry that was applied to a snapshot or database, or 0 if it is unreadable.
 pub async fn raft_index(file: &Path) -> u64 {
     let read = with(file, false, |bolt| Ok(bolt.get("meta", "consistent_index")?)).await;
-    read.ok().flatten().and_then(|bytes| bytes.try_into().ok()).map_or(0, u64::from_be_bytes)
+    read.ok()
+        .flatten()
+        .and_then(|bytes| bytes.try_into().ok())
+        .map_or(0, u64::from_be_bytes)
 }
 
 /// Returns the member list in a stopped etcd's database.
@@ -187,7 +190,9 @@ pub fn is_truncated(file: &Path) -> io::Result<bool> {
 }
 
 fn text(bolt: &Bolt, bucket: &str, name: &str) -> io::Result<Option<String>> {
-    Ok(bolt.get(bucket, name)?.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
+    Ok(bolt
+        .get(bucket, name)?
+        .map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
 }
 
 /// Turns a database into a snapshot by appending its checksum.

@@ -26,7 +26,11 @@ impl Store {
         let complete = stream::iter(self.discover().await?).map(async |location| {
             Ok::<_, StoreError>(self.size(&location.manifest()).await?.map(|_| location))
         });
-        complete.buffered(READS).try_filter_map(async |location| Ok(location)).try_collect().await
+        complete
+            .buffered(READS)
+            .try_filter_map(async |location| Ok(location))
+            .try_collect()
+            .await
     }
 
     /// Returns the backup directories at any depth under the store's URL, including those of unfinished uploads,
@@ -67,7 +71,11 @@ impl Store {
     pub(crate) fn timelines_around<'p>(
         locations: impl Iterator<Item = &'p BackupLocation>,
     ) -> Vec<(TimelineId, String)> {
-        with_ids(locations.map(|location| location.timeline_dir().to_owned()).collect::<BTreeSet<_>>())
+        with_ids(
+            locations
+                .map(|location| location.timeline_dir().to_owned())
+                .collect::<BTreeSet<_>>(),
+        )
     }
 
     /// Like [`Self::timelines_around`], and adds the timelines without a backup that are under the store's URL.
@@ -168,8 +176,9 @@ impl Store {
 
     /// Returns the keys of the directories immediately below `dir`.
     async fn directories(&self, dir: &str) -> Result<Vec<String>, StoreError> {
-        let listed =
-            self.bounded(super::LISTING, dir, self.inner.list_with_delimiter(Some(&path(dir)))).await?;
+        let listed = self
+            .bounded(super::LISTING, dir, self.inner.list_with_delimiter(Some(&path(dir))))
+            .await?;
         Ok(listed.common_prefixes.iter().map(ToString::to_string).collect())
     }
 

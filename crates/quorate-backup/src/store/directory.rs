@@ -65,8 +65,9 @@ impl Store {
 
     fn remove_parts(&self, timeline_dir: &str, before: Timestamp) -> Result<(), FileError> {
         let names = files::names(self.named(timeline_dir).as_ref())?;
-        let locations =
-            names.iter().filter_map(|name| BackupLocation::of_dir(&format!("{timeline_dir}/{name}")));
+        let locations = names
+            .iter()
+            .filter_map(|name| BackupLocation::of_dir(&format!("{timeline_dir}/{name}")));
         for location in locations.filter(|location| location.time < before) {
             for key in location.contents().chain([location.manifest()]) {
                 files::remove(self.staged(&key).as_ref())?;

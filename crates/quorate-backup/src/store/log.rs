@@ -29,8 +29,14 @@ impl Store {
         let listed = async {
             let (mut objects, mut covered) = (self.listing(&dir, &offset), start.revision);
             while let Some(object) = objects.try_next().await? {
-                let Some((first, last)) = add(timeline, &object) else { continue };
-                covered = if first <= covered + 1 { covered.max(last) } else { covered };
+                let Some((first, last)) = add(timeline, &object) else {
+                    continue;
+                };
+                covered = if first <= covered + 1 {
+                    covered.max(last)
+                } else {
+                    covered
+                };
                 if self.is_ordered() && until.is_some_and(|until| covered >= until) {
                     break;
                 }
@@ -63,7 +69,9 @@ impl Store {
         let listed = async {
             let (mut objects, mut count, mut next) = (self.listing(&dir, &Mark::FIRST.key(&life)), 0, None);
             while let Some(object) = objects.try_next().await? {
-                let Some((_, last)) = add(timeline, &object) else { continue };
+                let Some((_, last)) = add(timeline, &object) else {
+                    continue;
+                };
                 let following = backups.iter().copied().find(|revision| *revision > last);
                 (count, next) = (if following == next { count + 1 } else { 0 }, following);
                 if let Some(next) = next.filter(|next| count >= SAMPLE && last + 1 < *next) {
@@ -108,9 +116,10 @@ impl Store {
     ) -> Result<Vec<(SegmentName, u64)>, StoreError> {
         let dir = SegmentName::dir(timeline_dir);
         let sizes =
-            self.listing(&dir, &SegmentName::offset(timeline_dir, after)).try_filter_map(async |object| {
-                Ok(SegmentName::of(object.location.as_ref()).map(|name| (name, object.size)))
-            });
+            self.listing(&dir, &SegmentName::offset(timeline_dir, after))
+                .try_filter_map(async |object| {
+                    Ok(SegmentName::of(object.location.as_ref()).map(|name| (name, object.size)))
+                });
         self.bounded(LISTING, &dir, sizes.try_collect()).await
     }
 
@@ -143,8 +152,12 @@ fn add(timeline: &mut StoredTimeline, object: &ObjectMeta) -> Option<(i64, i64)>
 
 /// Returns whether the change log names a revision that it does not connect to the newest backup.
 fn has_hole(timeline: &StoredTimeline) -> bool {
-    let Some((base, end)) = timeline.base_point(None).zip(timeline.log.last_revision()) else { return false };
-    chain(timeline.log.segments.clone(), base.revision, Some(RecoveryTarget::Revision(end))).gap.is_some()
+    let Some((base, end)) = timeline.base_point(None).zip(timeline.log.last_revision()) else {
+        return false;
+    };
+    chain(timeline.log.segments.clone(), base.revision, Some(RecoveryTarget::Revision(end)))
+        .gap
+        .is_some()
 }
 
 #[cfg(test)]

@@ -200,7 +200,9 @@ impl Store {
     }
 
     async fn parse(&self, key: &str) -> Result<Option<Stored>, StoreError> {
-        let Some(bytes) = self.read(key).await? else { return Ok(None) };
+        let Some(bytes) = self.read(key).await? else {
+            return Ok(None);
+        };
         let damaged = |error: serde_json::Error| self.damaged(key, error.to_string());
         let value: serde_json::Value = serde_json::from_slice(&bytes).map_err(damaged)?;
         let format = value.get("format").and_then(serde_json::Value::as_u64);

@@ -68,7 +68,11 @@ impl Store {
     ) -> Result<(), StoreError> {
         let StoredTimeline { timeline, details, damaged, .. } = stored;
         let mut details: BTreeMap<_, _> = details.iter_mut().collect();
-        let backups = timeline.backups.iter_mut().enumerate().filter(|(index, _)| positions.contains(index));
+        let backups = timeline
+            .backups
+            .iter_mut()
+            .enumerate()
+            .filter(|(index, _)| positions.contains(index));
         let inspections = Vec::from_iter(backups.filter_map(|(_, backup)| {
             let details = details.remove(&backup.place.time)?;
             Some(self.inspect_backup(backup, details))

@@ -178,7 +178,8 @@ impl Store {
     /// Reads a small object, or returns `None` if it does not exist.
     async fn read(&self, key: &str) -> Result<Option<Vec<u8>>, StoreError> {
         let path = path(key);
-        self.optional(key, async { Ok(self.inner.get(&path).await?.bytes().await?.into()) }).await
+        self.optional(key, async { Ok(self.inner.get(&path).await?.bytes().await?.into()) })
+            .await
     }
 
     async fn optional<T>(
@@ -211,7 +212,8 @@ impl Store {
 
     async fn put_json(&self, key: &str, value: &impl Serialize) -> Result<(), StoreError> {
         let text = serde_json::to_vec_pretty(value);
-        self.put(key, text.map_err(|error| self.failed("writing", key, error.to_string()))?).await
+        self.put(key, text.map_err(|error| self.failed("writing", key, error.to_string()))?)
+            .await
     }
 
     /// Lists the keys of all objects under a directory.

@@ -10,14 +10,20 @@ use std::{
 pub(super) fn unmounted_above(path: &Path) -> Option<PathBuf> {
     let read = |file: &Path| fs::read(file).map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
     let mounted = read("/proc/self/mounts".as_ref()).ok()?;
-    let files = fs::read_dir("/etc/systemd/system").into_iter().flatten().flatten().map(|entry| entry.path());
+    let files = fs::read_dir("/etc/systemd/system")
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| entry.path());
     let units = files.filter(|file| file.extension().is_some_and(|kind| kind == "mount"));
     let units: Vec<_> = units.filter_map(|file| read(&file).ok()).collect();
     find(path, &read("/etc/fstab".as_ref()).unwrap_or_default(), &units.join("\n"), &mounted)
 }
 
 fn find(path: &Path, fstab: &str, units: &str, mounted: &str) -> Option<PathBuf> {
-    let of_units = units.lines().filter_map(|line| Some(PathBuf::from(line.strip_prefix("Where=")?.trim())));
+    let of_units = units
+        .lines()
+        .filter_map(|line| Some(PathBuf::from(line.strip_prefix("Where=")?.trim())));
     // Only the innermost mount point matters. The root directory is not listed as mounted in a chroot.
     let above = mount_points(fstab)
         .chain(of_units)

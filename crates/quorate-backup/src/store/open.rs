@@ -110,7 +110,9 @@ pub(super) async fn detached<T: Send + 'static>(
             let _ = sender.send(work(&url));
             drop(turn);
         };
-        std::thread::Builder::new().spawn(open).map_err(|error| unusable(error.to_string()))?;
+        std::thread::Builder::new()
+            .spawn(open)
+            .map_err(|error| unusable(error.to_string()))?;
         receiver.await.map_err(|error| unusable(error.to_string()))?
     };
     timeout(OPEN_TIMEOUT, opened).await.unwrap_or_else(|_| {

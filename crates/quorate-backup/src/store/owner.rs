@@ -14,7 +14,9 @@ pub(super) fn inherit(path: &Path) {
 }
 
 fn try_inherit(path: &Path) -> io::Result<()> {
-    let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else { return Ok(()) };
+    let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
+        return Ok(());
+    };
     let parent = File::open(parent)?;
     let owner = parent.metadata()?;
     if owner.uid() == 0 {

@@ -21,8 +21,9 @@ impl Store {
                 }
                 Ok(outline.write_with(payload))
             });
-            bytes =
-                wrapped.await.map_err(|error: io::Error| self.failed("writing", &key, error.to_string()))?;
+            bytes = wrapped
+                .await
+                .map_err(|error: io::Error| self.failed("writing", &key, error.to_string()))?;
         }
         self.create_dir(&SegmentName::dir(&name.life)).await?;
         self.put(&key, bytes).await
@@ -89,12 +90,17 @@ impl Store {
         let (StoreError::Damaged { place, .. } | StoreError::Failed { place, .. }) = error else {
             return None;
         };
-        names.iter().find(|name| error.is_unusable_object() && self.named(&name.key()) == *place)
+        names
+            .iter()
+            .find(|name| error.is_unusable_object() && self.named(&name.key()) == *place)
     }
 
     /// Reads a segment without decoding it. Also returns whether it is encrypted.
     async fn read_segment(&self, key: &str) -> Result<(Stored, Payload, bool), StoreError> {
-        let bytes = self.read(key).await?.ok_or_else(|| self.damaged(key, "it does not exist any more"))?;
+        let bytes = self
+            .read(key)
+            .await?
+            .ok_or_else(|| self.damaged(key, "it does not exist any more"))?;
         let (stored, payload) =
             Stored::read_with_payload(&bytes).map_err(|error| self.damaged(key, error))?;
         let encrypted = self.is_encrypted(key, &payload.encoding)?;

@@ -155,8 +155,10 @@ impl Store {
                 on_progress("fetching", done, size);
                 let range = done..size.min(done + length);
                 done = range.end;
-                for piece in
-                    self.bounded("reading", key, self.inner.get_range(&path, range)).await?.chunks(CHUNK_SIZE)
+                for piece in self
+                    .bounded("reading", key, self.inner.get_range(&path, range))
+                    .await?
+                    .chunks(CHUNK_SIZE)
                 {
                     // A send fails only if the worker has failed, which reports the cause.
                     let _ = sender.send(piece.to_vec()).await;
@@ -197,7 +199,9 @@ impl Store {
     /// Checks that an object has this size and is not archived.
     pub(crate) async fn check_available(&self, key: &str, size: u64) -> Result<(), StoreError> {
         self.check_size(key, size).await?;
-        self.bounded("reading", key, self.inner.get_range(&path(key), 0..1)).await.map(drop)
+        self.bounded("reading", key, self.inner.get_range(&path(key), 0..1))
+            .await
+            .map(drop)
     }
 
     /// Checks that the object which the store's URL names can be decoded, by reading only its start.

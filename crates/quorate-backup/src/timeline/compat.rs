@@ -44,7 +44,10 @@ fn longest_silence(timeline: &StoredTimeline) -> SignedDuration {
     if has_marks && timeline.log.last_time() >= times.last().copied() {
         return SILENT_LOG;
     }
-    let intervals = times.iter().zip(times.iter().skip(1)).map(|(one, next)| next.duration_since(*one));
+    let intervals = times
+        .iter()
+        .zip(times.iter().skip(1))
+        .map(|(one, next)| next.duration_since(*one));
     intervals.fold(BACKUP_INTERVAL, Ord::max).saturating_mul(2)
 }
 
@@ -54,7 +57,8 @@ pub(super) fn predecessor<'t>(
     timeline: &StoredTimeline,
 ) -> Option<&'t StoredTimeline> {
     let is_format_1 = |timeline: &StoredTimeline| timeline.usable().any(|(_, manifest)| manifest.format == 1);
-    let earlier =
-        timelines.iter().filter(|other| is_format_1(other) && other.last_active() < timeline.started());
+    let earlier = timelines
+        .iter()
+        .filter(|other| is_format_1(other) && other.last_active() < timeline.started());
     earlier.max_by_key(|other| other.started()).filter(|_| is_format_1(timeline))
 }

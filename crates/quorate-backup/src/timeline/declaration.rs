@@ -72,7 +72,11 @@ pub struct Provenance {
 impl Provenance {
     /// Describes a restore whose user has declared nothing. `replaces` is the cluster ID before a restore in place.
     pub fn of_restore(parent: Option<Branch>, replaces: Option<ClusterId>) -> Self {
-        let intent = if replaces.is_some() { Intent::Successor } else { Intent::Independent };
+        let intent = if replaces.is_some() {
+            Intent::Successor
+        } else {
+            Intent::Independent
+        };
         Self::from(Lineage { parent, replaces: replaces.map(Into::into) }).declaring(Some(intent))
     }
 

@@ -60,6 +60,9 @@ impl Lineage {
     /// Returns the flags that pass the lineage to `quorate backup pod` and `quorate backup record`.
     pub fn flags(&self) -> Vec<String> {
         let parent = self.parent.map(|branch| format!("--parent={branch}"));
-        parent.into_iter().chain(self.replaces.map(|id| format!("--replaces={id}"))).collect()
+        parent
+            .into_iter()
+            .chain(self.replaces.map(|id| format!("--replaces={id}")))
+            .collect()
     }
 }

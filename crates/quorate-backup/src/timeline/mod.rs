@@ -151,20 +151,29 @@ impl Timeline {
 
     /// Returns the highest revision that the store has of this timeline.
     pub(crate) fn highest_revision(&self) -> Option<i64> {
-        let backups =
-            self.backups.iter().filter_map(|backup| Some(backup.manifest.as_ref().ok()?.highest_revision));
+        let backups = self
+            .backups
+            .iter()
+            .filter_map(|backup| Some(backup.manifest.as_ref().ok()?.highest_revision));
         backups.chain(self.log.segments.iter().map(|name| name.last)).max()
     }
 
     pub(crate) fn started(&self) -> Timestamp {
         let first_backup = || self.backups.first().map(|backup| backup.place.time);
-        self.header.map(|header| header.started).or_else(first_backup).unwrap_or(Timestamp::MAX)
+        self.header
+            .map(|header| header.started)
+            .or_else(first_backup)
+            .unwrap_or(Timestamp::MAX)
     }
 
     /// Returns the last time at which the timeline's cluster is known to have run.
     fn last_active(&self) -> Timestamp {
         let backups = self.backups.iter().map(|backup| backup.place.time);
         let started = self.header.map(|header| header.started);
-        backups.chain(self.log.last_time()).chain(started).max().unwrap_or(Timestamp::MIN)
+        backups
+            .chain(self.log.last_time())
+            .chain(started)
+            .max()
+            .unwrap_or(Timestamp::MIN)
     }
 }

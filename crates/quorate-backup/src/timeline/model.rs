@@ -48,7 +48,10 @@ struct Cluster {
 
 impl Cluster {
     fn current(&self) -> (i64, &Data) {
-        self.revisions.last_key_value().map(|(revision, (_, data))| (*revision, data)).unwrap()
+        self.revisions
+            .last_key_value()
+            .map(|(revision, (_, data))| (*revision, data))
+            .unwrap()
     }
 }
 
@@ -111,7 +114,8 @@ impl Model {
             let stored = new_header(&self.timelines, id, provenance, time(self.now));
             let (directory, header) = (format!("_/demo/{id}"), Some(stored.header));
             let timeline = Timeline { id, directory, header, backups: Vec::new(), log: Log::default() };
-            self.timelines.push(StoredTimeline { declaration: stored.declaration, ..timeline.into() });
+            self.timelines
+                .push(StoredTimeline { declaration: stored.declaration, ..timeline.into() });
         }
         id
     }
@@ -193,7 +197,10 @@ impl Model {
         if let Some(RecoveryTarget::Time(time)) = at {
             let id = route(&timelines, at, selection)?.0.id;
             let timeline = timelines.to_mut().iter_mut().find(|timeline| timeline.id == id).unwrap();
-            let entries = timeline.segments_at(time).into_iter().flat_map(|name| &self.segments[&name.key()]);
+            let entries = timeline
+                .segments_at(time)
+                .into_iter()
+                .flat_map(|name| &self.segments[&name.key()]);
             timeline.outline = entries.map(|(one, _)| one.clone()).collect();
         }
         let choice = select(&timelines, at, selection)?;
@@ -216,7 +223,9 @@ impl Model {
 
     /// Checks restores in place, to a random time and a random revision of the cluster's past and to the end.
     fn check(&mut self, cluster: &Cluster) {
-        let Some(timeline) = cluster.timeline.filter(|_| cluster.rolled_back.is_none()) else { return };
+        let Some(timeline) = cluster.timeline.filter(|_| cluster.rolled_back.is_none()) else {
+            return;
+        };
         let selection = Selection { replaces: Some(cluster.id), ..Selection::default() };
         let start = *cluster.past.keys().next().unwrap();
         let second =
@@ -253,7 +262,8 @@ impl Model {
             Err(_) => self.count("revision refused"),
         }
         assert!(
-            self.restore(Some(RecoveryTarget::Revision(cluster.current().0 + 1)), &selection).is_err(),
+            self.restore(Some(RecoveryTarget::Revision(cluster.current().0 + 1)), &selection)
+                .is_err(),
             "beyond the end"
         );
         let timeline = self.timeline(timeline).clone();
@@ -312,7 +322,9 @@ impl Model {
                 self.now += 1_000_000;
                 self.trial(&lost);
             }
-            let Some(mut cluster) = self.recreate(&lost) else { return };
+            let Some(mut cluster) = self.recreate(&lost) else {
+                return;
+            };
             self.back_up(&mut cluster);
             self.clusters.push(cluster);
         }
@@ -375,7 +387,11 @@ impl Model {
             // `quorate backup choose` holds even against copies that keep writing.
             9 if is_stored && cluster.production && self.below(3) == 0 => {
                 for rival in rivals(self.timelines.clone(), cluster.timeline.unwrap()) {
-                    self.timelines.iter_mut().find(|timeline| timeline.id == rival.id).unwrap().set_aside();
+                    self.timelines
+                        .iter_mut()
+                        .find(|timeline| timeline.id == rival.id)
+                        .unwrap()
+                        .set_aside();
                 }
                 self.clusters.iter_mut().for_each(|copy| copy.drill = true);
                 self.undeclared = false;

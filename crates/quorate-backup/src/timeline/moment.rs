@@ -97,30 +97,51 @@ impl StoredTimeline {
         let open = recorded.map_or(i64::MIN, |point| point.revision)..=limit.unwrap_or(i64::MAX);
         let jump = log.iter().find(|label| label.is_doubtful() && open.contains(&label.revision));
         let highest = jump.map_or(*open.end(), |label| label.revision - 1);
-        let backed_up =
-            backups.iter().filter_map(|label| label.reached(time)).rfind(|point| point.revision <= highest);
-        let mut reached =
-            backed_up.into_iter().chain(recorded).max_by_key(|point| (point.revision, point.time))?;
+        let backed_up = backups
+            .iter()
+            .filter_map(|label| label.reached(time))
+            .rfind(|point| point.revision <= highest);
+        let mut reached = backed_up
+            .into_iter()
+            .chain(recorded)
+            .max_by_key(|point| (point.revision, point.time))?;
         reached.revision = reached.revision.min(*open.end());
         let later = backups.iter().filter_map(|label| label.limit(time));
-        let limit = later.filter(|limit| jump.is_none() && *limit >= reached.revision).chain(limit).min();
+        let limit = later
+            .filter(|limit| jump.is_none() && *limit >= reached.revision)
+            .chain(limit)
+            .min();
         let between = reached.revision..=limit.unwrap_or(i64::MAX);
-        let jumped =
-            log.iter().chain(&backups).any(|label| label.is_doubtful() && between.contains(&label.revision));
+        let jumped = log
+            .iter()
+            .chain(&backups)
+            .any(|label| label.is_doubtful() && between.contains(&label.revision));
         // The time of a state, as `quorate backup list` shows it, means that state.
-        let limit = if reached.time == time && !jumped { Some(reached.revision) } else { limit };
+        let limit = if reached.time == time && !jumped {
+            Some(reached.revision)
+        } else {
+            limit
+        };
         Some(Moment { reached, limit, jumped })
     }
 
     /// Returns the segments whose single revisions decide what a time means.
     pub(crate) fn segments_at(&self, time: Timestamp) -> Vec<SegmentName> {
         let labels = self.log_labels(time);
-        let reached = labels.iter().rev().find_map(|label| label.reached(time)).map(|point| point.revision);
+        let reached = labels
+            .iter()
+            .rev()
+            .find_map(|label| label.reached(time))
+            .map(|point| point.revision);
         let is_later =
             |label: &&Label| label.kind == Kind::Recorded && label.time > time && !label.may_be_fast;
         let later = labels.iter().find(is_later).map(|label| label.revision);
         let after = |revision: Option<i64>| {
-            self.log.segments.iter().filter(|name| Some(name.last) > revision).min_by_key(|name| name.last)
+            self.log
+                .segments
+                .iter()
+                .filter(|name| Some(name.last) > revision)
+                .min_by_key(|name| name.last)
         };
         // The segment after the last one ends a run of revisions that were read late.
         let around = later.into_iter().flat_map(|last| [after(Some(last - 1)), after(Some(last))]);
@@ -132,7 +153,9 @@ impl StoredTimeline {
 
     /// Returns the last backup up to which no backup claims to be later than `time`.
     pub(crate) fn backup_before(&self, time: Timestamp) -> Option<Point> {
-        let present = self.usable().filter(|(backup, _)| !is_future(backup.place.time, self.present(time)));
+        let present = self
+            .usable()
+            .filter(|(backup, _)| !is_future(backup.place.time, self.present(time)));
         let (backup, manifest) = present.take_while(|(backup, _)| backup.place.time <= time).last()?;
         Some(Point { revision: manifest.revision, time: backup.place.time })
     }
@@ -141,21 +164,36 @@ impl StoredTimeline {
     pub(crate) fn taken_by(&self) -> Vec<Timestamp> {
         let labels = self.backups.iter().map(|backup| Label::new(0, backup.place.time, Kind::Backup));
         let bounds =
-            judged(labels.collect(), self.loaded).into_iter().rev().scan(Timestamp::MAX, |bound, label| {
-                *bound = if label.is_doubtful() { *bound } else { label.time };
-                Some(*bound)
-            });
+            judged(labels.collect(), self.loaded)
+                .into_iter()
+                .rev()
+                .scan(Timestamp::MAX, |bound, label| {
+                    *bound = if label.is_doubtful() { *bound } else { label.time };
+                    Some(*bound)
+                });
         Vec::from_iter(bounds).into_iter().rev().collect()
     }
 
     /// Someone who asks for a time in the future goes by another clock than this machine's.
     fn present(&self, time: Timestamp) -> Timestamp {
-        if is_future(time, self.loaded) { Timestamp::MAX } else { self.loaded }
+        if is_future(time, self.loaded) {
+            Timestamp::MAX
+        } else {
+            self.loaded
+        }
     }
 
     fn log_labels(&self, time: Timestamp) -> Vec<Label> {
-        let segments = self.log.segments.iter().map(|name| Label::new(name.last, name.time, Kind::Recorded));
-        let marks = self.log.marks.iter().map(|mark| Label::new(mark.revision, mark.time, Kind::Mark));
+        let segments = self
+            .log
+            .segments
+            .iter()
+            .map(|name| Label::new(name.last, name.time, Kind::Recorded));
+        let marks = self
+            .log
+            .marks
+            .iter()
+            .map(|mark| Label::new(mark.revision, mark.time, Kind::Mark));
         let revisions = self.outline.iter().map(|one| {
             let time = Timestamp::from_duration(SignedDuration::from_millis(one.time)).unwrap_or_default();
             Label::new(one.revision, time, if one.late { Kind::Recorded } else { Kind::Prompt })
@@ -188,7 +226,10 @@ mod tests {
     /// Returns the range of revisions that a time means, given the second at which each revision from 2 was recorded.
     fn meant(stored: &StoredTimeline, labels: &[i64], second: i64) -> Option<(i64, Option<i64>)> {
         let mut stored = stored.clone();
-        let revisions = stored.segments_at(at(second)).into_iter().flat_map(|name| name.first..=name.last);
+        let revisions = stored
+            .segments_at(at(second))
+            .into_iter()
+            .flat_map(|name| name.first..=name.last);
         let time = |revision: i64| at(labels[revision as usize - 2]).as_millisecond();
         stored.outline = revisions
             .map(|revision| Revision { revision, time: time(revision), ..Revision::default() })
@@ -204,7 +245,10 @@ mod tests {
         let mut first = 2;
         while first <= 40 {
             let last = (first + random.i64(0..4)).min(40);
-            stored.log.segments.push(SegmentName { life: String::new(), first, last, time: at(label(last)) });
+            stored
+                .log
+                .segments
+                .push(SegmentName { life: String::new(), first, last, time: at(label(last)) });
             first = last + 1;
         }
         stored.log.marks.push(Mark { revision: 40, time: at(500) });

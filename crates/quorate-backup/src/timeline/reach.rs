@@ -55,7 +55,9 @@ impl Choice<'_> {
     pub(super) fn accept(&mut self, nearest: bool) -> Result<(), Refusal> {
         match self.shortfall.take() {
             Some(reason) if !nearest => return Err(Refusal::Unreachable { why: reason, nearest: self.end }),
-            Some(reason) => self.notes.push(format!("restoring the nearest earlier point, because {reason}")),
+            Some(reason) => self
+                .notes
+                .push(format!("restoring the nearest earlier point, because {reason}")),
             None => {}
         }
         Ok(())
@@ -88,7 +90,8 @@ impl Timeline {
 
     /// Returns the state of the backup that [`Self::base`] selects.
     pub(crate) fn base_point(&self, at: Option<RecoveryTarget>) -> Option<Point> {
-        self.base(at).map(|(backup, manifest)| Point { revision: manifest.revision, time: backup.place.time })
+        self.base(at)
+            .map(|(backup, manifest)| Point { revision: manifest.revision, time: backup.place.time })
     }
 
     /// Returns the restorable ranges, oldest first. The revisions between two ranges cannot be restored.
@@ -130,16 +133,23 @@ impl Timeline {
 
     /// Returns the state after `segments` were replayed onto `base`, with the last time that it is known for.
     fn end(&self, base: Point, segments: &[SegmentName]) -> Point {
-        let Point { revision, time } =
-            segments.last().map_or(base, |last| Point { revision: last.last, time: last.time });
+        let Point { revision, time } = segments
+            .last()
+            .map_or(base, |last| Point { revision: last.last, time: last.time });
         Point { revision, time: self.unchanged_until(revision).map_or(time, |until| until.max(time)) }
     }
 
     /// Returns the last time at which the cluster was seen at a revision.
     fn unchanged_until(&self, revision: i64) -> Option<Timestamp> {
-        let backups = self.usable().map(|(backup, manifest)| (manifest.highest_revision, backup.place.time));
+        let backups = self
+            .usable()
+            .map(|(backup, manifest)| (manifest.highest_revision, backup.place.time));
         let marks = self.log.marks.iter().map(|mark| (mark.revision, mark.time));
-        backups.chain(marks).filter(|(highest, _)| *highest == revision).map(|(_, time)| time).max()
+        backups
+            .chain(marks)
+            .filter(|(highest, _)| *highest == revision)
+            .map(|(_, time)| time)
+            .max()
     }
 }
 
@@ -161,10 +171,15 @@ impl StoredTimeline {
                 }
             }
         };
-        let passed =
-            self.after(choice.backup).filter(|other| at.is_none_or(|at| !at.is_before(0, other.place.time)));
+        let passed = self
+            .after(choice.backup)
+            .filter(|other| at.is_none_or(|at| !at.is_before(0, other.place.time)));
         let skipped = passed.filter(|other| other.usable().is_none()).map(|other| {
-            let cause = if other.manifest.is_ok() { "failed verification" } else { "is damaged or archived" };
+            let cause = if other.manifest.is_ok() {
+                "failed verification"
+            } else {
+                "is damaged or archived"
+            };
             format!("skipped the backup of {:.3} because it {cause}", other.place.time)
         });
         choice.notes.extend(skipped);
@@ -174,7 +189,11 @@ impl StoredTimeline {
     fn reach_time(&self, time: Timestamp) -> Option<Choice<'_>> {
         let moment = self.moment(time)?;
         let revision = moment.reached.revision;
-        let bases = || self.usable().rev().filter(|(_, manifest)| manifest.highest_revision <= revision);
+        let bases = || {
+            self.usable()
+                .rev()
+                .filter(|(_, manifest)| manifest.highest_revision <= revision)
+        };
         // Users and roles change without a revision, so a backup from before the time is preferred.
         let earlier = bases().find(|(backup, _)| backup.place.time <= time);
         let any = bases().next().filter(|_| self.header.is_some());
@@ -182,7 +201,11 @@ impl StoredTimeline {
         let mut choice = choices.min_by_key(|choice| revision - choice.end.revision)?;
         if choice.shortfall.is_none() {
             choice.shortfall = self.describe_doubt(time, moment);
-            choice.end.time = if choice.shortfall.is_some() { moment.reached.time } else { time };
+            choice.end.time = if choice.shortfall.is_some() {
+                moment.reached.time
+            } else {
+                time
+            };
         }
         Some(choice)
     }
@@ -233,9 +256,17 @@ impl StoredTimeline {
                 let is_later = |other: &&Backup| {
                     other.place.time > end.time || self.revision_of(other) > Some(end.revision)
                 };
-                let lost = self.after(backup).filter(is_later).find_map(|other| other.manifest.clone().err());
-                let mark =
-                    self.log.marks.iter().map(|mark| mark.revision).max().filter(|last| *last > end.revision);
+                let lost = self
+                    .after(backup)
+                    .filter(is_later)
+                    .find_map(|other| other.manifest.clone().err());
+                let mark = self
+                    .log
+                    .marks
+                    .iter()
+                    .map(|mark| mark.revision)
+                    .max()
+                    .filter(|last| *last > end.revision);
                 lost.or(mark
                     .map(|last| format!("the change log lacks the revisions {} to {last}", end.revision + 1)))
             }

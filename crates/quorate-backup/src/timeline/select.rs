@@ -112,7 +112,9 @@ pub fn select<'t>(
     }
     let newest = head.usable().next_back().filter(|_| at.is_some());
     if let Some((_, newer)) = newest.filter(|(_, newest)| newest.time > choice.end.time) {
-        choice.notes.push(format!("the store has a newer backup, of revision {}", newer.revision));
+        choice
+            .notes
+            .push(format!("the store has a newer backup, of revision {}", newer.revision));
     }
     choice.accept(selection.nearest)?;
     Ok(choice)
@@ -141,7 +143,9 @@ pub fn route<'t>(
             .find(|timeline| timeline.base_point(at).is_some())
             .zip(at)
     };
-    Ok(found.or_else(in_format_1).map_or((head, at), |(timeline, at)| (timeline, Some(at))))
+    Ok(found
+        .or_else(in_format_1)
+        .map_or((head, at), |(timeline, at)| (timeline, Some(at))))
 }
 
 /// Returns the timelines that the request and the declarations leave to choose from.
@@ -149,8 +153,10 @@ fn candidates<'t>(timelines: &'t [StoredTimeline], selection: &Selection) -> Vec
     if let Some(id) = selection.timeline {
         return get(timelines, id).into_iter().collect();
     }
-    let own: Vec<_> =
-        timelines.iter().filter(|timeline| Some(timeline.id.cluster_id) == selection.replaces).collect();
+    let own: Vec<_> = timelines
+        .iter()
+        .filter(|timeline| Some(timeline.id.cluster_id) == selection.replaces)
+        .collect();
     let mut left = own.clone();
     left.retain(|timeline| !is_superseded(timelines, timeline));
     match own.into_iter().max_by_key(|timeline| timeline.id) {
@@ -174,7 +180,9 @@ pub fn head<'t>(
     }
     let candidates = candidates(timelines, selection);
     let is_last = |head: &&StoredTimeline| {
-        candidates.iter().all(|other| other.id == head.id || compat::supersedes(timelines, head, other))
+        candidates
+            .iter()
+            .all(|other| other.id == head.id || compat::supersedes(timelines, head, other))
     };
     let is_contested =
         |head: &StoredTimeline| Some(head.id.cluster_id) == selection.replaces && has_rival(timelines, head);
@@ -187,8 +195,10 @@ type Location<'t> = (&'t StoredTimeline, RecoveryTarget);
 
 /// Returns the state that a timeline began with, if a restore took it from this store.
 fn branch_point<'t>(timelines: &'t [StoredTimeline], timeline: &StoredTimeline) -> Option<Location<'t>> {
-    let parent =
-        timeline.lineage().parent.filter(|parent| parent.timeline.cluster_id != timeline.id.cluster_id)?;
+    let parent = timeline
+        .lineage()
+        .parent
+        .filter(|parent| parent.timeline.cluster_id != timeline.id.cluster_id)?;
     Some((get(timelines, parent.timeline)?, RecoveryTarget::Revision(parent.revision)))
 }
 
@@ -199,7 +209,9 @@ fn at_time<'t>(
     time: Timestamp,
     selection: &Selection,
 ) -> Result<Option<Location<'t>>, Refusal> {
-    let Some(timeline) = ancestry(timelines, head).into_iter().find(|timeline| timeline.started() <= time)
+    let Some(timeline) = ancestry(timelines, head)
+        .into_iter()
+        .find(|timeline| timeline.started() <= time)
     else {
         return Ok(None);
     };
@@ -249,7 +261,9 @@ fn holder<'t>(
             // A restore skips revisions, so the numbers before it are unambiguous.
             _ => former.or(source),
         };
-        let Some(before) = before else { break };
+        let Some(before) = before else {
+            break;
+        };
         timeline = before;
     }
     Ok(None)

@@ -174,7 +174,8 @@ impl StoredTimeline {
     }
 
     pub(crate) fn stored_header(&self) -> Option<StoredHeader> {
-        self.header.map(|header| StoredHeader { header, declaration: self.declaration.clone() })
+        self.header
+            .map(|header| StoredHeader { header, declaration: self.declaration.clone() })
     }
 
     /// Describes what tells the timeline from others: its origin, its time range and its key count.

@@ -37,14 +37,22 @@ impl Splitter {
 
         loop {
             let Some((flag, remaining)) = self.message else {
-                let Some((&[flag, length @ ..], rest)) = input.split_first_chunk::<5>() else { break };
+                let Some((&[flag, length @ ..], rest)) = input.split_first_chunk::<5>() else {
+                    break;
+                };
                 self.message = Some((flag, u32::from_be_bytes(length) as usize));
                 input = rest;
                 continue;
             };
 
-            let cut = if input.len() >= remaining { Some(remaining) } else { cut_after_events(input) };
-            let Some((piece, rest)) = cut.and_then(|cut| input.split_at_checked(cut)) else { break };
+            let cut = if input.len() >= remaining {
+                Some(remaining)
+            } else {
+                cut_after_events(input)
+            };
+            let Some((piece, rest)) = cut.and_then(|cut| input.split_at_checked(cut)) else {
+                break;
+            };
 
             output.push(flag);
             output.extend((piece.len() as u32).to_be_bytes());

@@ -101,7 +101,9 @@ impl Pipeline {
                 Err(failure) => return Err(failure.into()),
             }
         }
-        let Some(unknown) = unknown else { return Ok(reached) };
+        let Some(unknown) = unknown else {
+            return Ok(reached);
+        };
         match self.settle().await? {
             found if (reached..=reached.max(unknown)).contains(&found) => Ok(found),
             found => Err(PipelineError::Shifted(unknown, found)),
@@ -124,8 +126,10 @@ impl Pipeline {
 
     /// Returns whether the condition of a transaction held, and the revision after it.
     async fn send(&self, transaction: Txn) -> Result<(bool, i64), Failure> {
-        let response =
-            self.member.grpc(Call::Replay, async move |mut etcd| etcd.kv.txn(transaction).await).await?;
+        let response = self
+            .member
+            .grpc(Call::Replay, async move |mut etcd| etcd.kv.txn(transaction).await)
+            .await?;
         Ok((response.succeeded(), self.member.identity(Call::Replay, response.header())?.2))
     }
 }

@@ -25,7 +25,9 @@ pub(super) fn conditions(first: i64, revisions: &[Vec<Change>]) -> Vec<Condition
         let size =
             |change: &Change| OVERHEAD + 2 * change.key.len() + change.value.as_ref().map_or(0, Vec::len);
         bytes += changes.iter().map(size).sum::<usize>();
-        let Some(last) = changes.last().filter(|_| bytes <= MAX_BYTES) else { break };
+        let Some(last) = changes.last().filter(|_| bytes <= MAX_BYTES) else {
+            break;
+        };
         all.push(next);
         for Change { key, value, .. } in changes {
             if value.is_some() {

@@ -77,7 +77,9 @@ impl AgentAuthority {
             let key = PrivateKeyDer::from_pem_slice(self.certificate.key.reveal().as_bytes())?;
             let builder = ServerConfig::builder_with_provider(provider)
                 .with_protocol_versions(&[&rustls::version::TLS13])?;
-            Ok(builder.with_client_cert_verifier(clients).with_single_cert(vec![certificate], key)?)
+            Ok(builder
+                .with_client_cert_verifier(clients)
+                .with_single_cert(vec![certificate], key)?)
         };
         build().map_err(|error| HostsError::Failed(format!("cannot use agents.pem: {error}")))
     }

@@ -156,8 +156,16 @@ fn put_host(state: &mut StoredState, new: HostEntry) -> Result<()> {
 
 fn leave(state: &mut StoredState, name: &str, dead: bool) -> Result<()> {
     let agent = state.host(name)?.agent.clone();
-    state.hosts.iter_mut().filter(|host| host.agent == agent).for_each(|host| host.leaving = true);
-    state.members.iter_mut().filter(|member| member.agent == agent).for_each(|member| member.replace |= dead);
+    state
+        .hosts
+        .iter_mut()
+        .filter(|host| host.agent == agent)
+        .for_each(|host| host.leaving = true);
+    state
+        .members
+        .iter_mut()
+        .filter(|member| member.agent == agent)
+        .for_each(|member| member.replace |= dead);
 
     // A bootstrap replaces no member. Without this one, it starts over, unless all others already serve.
     if state.cluster.record.cluster_id.is_none() {

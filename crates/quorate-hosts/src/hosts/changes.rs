@@ -137,7 +137,9 @@ pub fn of_hosts(state: &StoredState, hosts: &[HostSpec], settings: &HostSettings
 pub fn check_hosts(state: &StoredState, hosts: &[HostSpec], serves: bool) -> Result<(), String> {
     let mut unreachable = Vec::new();
     for (_, known) in state.placed() {
-        let Some(host) = hosts.iter().find(|host| host.name == known.spec.name) else { continue };
+        let Some(host) = hosts.iter().find(|host| host.name == known.spec.name) else {
+            continue;
+        };
         let (name, known) = (&host.name, &known.spec);
         if host.client_port() != known.client_port() {
             return Err(format!(
@@ -187,7 +189,11 @@ pub fn check_manifest(
              hosts, remove the mode and set tls.folder in the EtcdHosts document"
         ));
     }
-    if let Some(user) = settings.credential_groups.keys().find(|user| !manifest.users.contains_key(*user)) {
+    if let Some(user) = settings
+        .credential_groups
+        .keys()
+        .find(|user| !manifest.users.contains_key(*user))
+    {
         return Err(format!("credentialGroups: the manifest has no EtcdUser {user:?}"));
     }
     let adopts = manifest.spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.adopt);
@@ -228,14 +234,19 @@ fn fields(host: &HostSpec) -> BTreeMap<String, String> {
         ("listen", list(&host.listen)),
         ("listenPeer", list(&host.listen_peer)),
     ];
-    fields.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
+    fields
+        .into_iter()
+        .filter_map(|(name, value)| Some((name.to_owned(), value?)))
+        .collect()
 }
 
 /// Adds the values below `path` to `fields`, by dotted path. A list counts as one value.
 fn flatten(path: &str, value: Value, fields: &mut BTreeMap<String, String>) {
     match value {
         Value::Object(object) => {
-            object.into_iter().for_each(|(key, value)| flatten(&format!("{path}.{key}"), value, fields));
+            object
+                .into_iter()
+                .for_each(|(key, value)| flatten(&format!("{path}.{key}"), value, fields));
         }
         Value::Null => {}
         Value::String(text) => _ = fields.insert(path.to_owned(), text),
@@ -249,7 +260,9 @@ fn differences<'m, V: PartialEq>(
     new: &'m BTreeMap<String, V>,
 ) -> impl Iterator<Item = (&'m String, Option<&'m V>, Option<&'m V>)> {
     let keys: BTreeSet<_> = old.keys().chain(new.keys()).collect();
-    keys.into_iter().map(|key| (key, old.get(key), new.get(key))).filter(|(_, old, new)| old != new)
+    keys.into_iter()
+        .map(|key| (key, old.get(key), new.get(key)))
+        .filter(|(_, old, new)| old != new)
 }
 
 fn or_unset(value: Option<&String>) -> String {

@@ -72,7 +72,9 @@ impl Agents {
         let authority = AgentAuthority::load(pem)?;
         let connector = secured(Arc::new(authority.client()?), NAME.try_into().ok().as_ref());
         let mut http = Client::builder(TokioExecutor::new());
-        http.pool_max_idle_per_host(1).pool_idle_timeout(IDLE_TIMEOUT).pool_timer(TokioTimer::new());
+        http.pool_max_idle_per_host(1)
+            .pool_idle_timeout(IDLE_TIMEOUT)
+            .pool_timer(TokioTimer::new());
         Ok(Self { authority, http: http.build(connector), silent: Arc::default() })
     }
 
@@ -88,10 +90,19 @@ impl Agents {
         let body = serde_json::to_vec(request).map_err(HostsError::from)?;
         let (socket, post) = (socket(host), self.post(host, REQUESTS, body, request.deadline()));
         let response = if request.is_broadcast() {
-            let wait = if self.is_silent(host) { BRIEF_WAIT } else { Duration::MAX };
+            let wait = if self.is_silent(host) {
+                BRIEF_WAIT
+            } else {
+                Duration::MAX
+            };
             match timeout(wait, tokio::spawn(post)).await {
                 Ok(Ok(response)) => response,
-                _ => Err(self.silent.lock().get(&socket).cloned().unwrap_or_else(|| no_response(BRIEF_WAIT))),
+                _ => Err(self
+                    .silent
+                    .lock()
+                    .get(&socket)
+                    .cloned()
+                    .unwrap_or_else(|| no_response(BRIEF_WAIT))),
             }
         } else {
             post.await
@@ -112,12 +123,20 @@ impl Agents {
     }
 
     pub async fn order(&self, host: &HostEntry, replica: &Replica, order: Order) -> ReportResult {
-        self.request_report(host, &Request::Order(host.agent.clone(), Box::new(replica.clone()), order)).await
+        self.request_report(host, &Request::Order(host.agent.clone(), Box::new(replica.clone()), order))
+            .await
     }
 
     /// Sends the same order to all hosts concurrently.
     pub async fn order_all(&self, replica: &Replica, order: Order) -> Vec<ReportResult> {
-        join_all(replica.register.hosts.iter().map(|host| self.order(host, replica, order.clone()))).await
+        join_all(
+            replica
+                .register
+                .hosts
+                .iter()
+                .map(|host| self.order(host, replica, order.clone())),
+        )
+        .await
     }
 
     /// Requests a report from all hosts without sending them the cluster state.
@@ -131,7 +150,10 @@ impl Agents {
         let requests = replica.register.hosts.iter().map(async |host| {
             let response = timeout(BRIEF_WAIT, self.request::<AgentView>(&host.spec, &Request::Known)).await;
             if response.is_err() {
-                self.silent.lock().entry(socket(&host.spec)).or_insert_with(|| no_response(BRIEF_WAIT));
+                self.silent
+                    .lock()
+                    .entry(socket(&host.spec))
+                    .or_insert_with(|| no_response(BRIEF_WAIT));
             }
             response.ok()?.ok()?.replica
         });
@@ -151,7 +173,11 @@ impl Agents {
         }
         // The report was made at some time during the request, and a difference of less than a second does not matter.
         let ahead = report.now.duration_since(report.now.max(sent).min(Timestamp::now()));
-        let ahead = if ahead.as_secs() == 0 { SignedDuration::ZERO } else { ahead };
+        let ahead = if ahead.as_secs() == 0 {
+            SignedDuration::ZERO
+        } else {
+            ahead
+        };
         Ok((report, ahead))
     }
 

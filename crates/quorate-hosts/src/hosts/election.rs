@@ -97,8 +97,9 @@ impl Election {
     pub fn follow(&self, state: &StoredState, own_id: &AgentId, credentials: Credentials) {
         let mut placed: Vec<_> = state.placed().filter(|(member, _)| member.started).collect();
         placed.sort_by_key(|(member, _)| (member.draining.is_some(), member.agent != *own_id));
-        let endpoints =
-            placed.iter().map(|(member, host)| state.site(&host.spec).endpoint(&member.recipe.transport));
+        let endpoints = placed
+            .iter()
+            .map(|(member, host)| state.site(&host.spec).endpoint(&member.recipe.transport));
         let old = state
             .cluster
             .record
@@ -128,11 +129,17 @@ impl Election {
                 member.key(self.cluster, LEADER).await?.filter(|key| key.lease != 0)
             {
                 let ttl = member.granted_ttl(lease).await?;
-                return Ok(if ttl > TTL { Campaign::Foreign { lease, ttl } } else { Campaign::Lost });
+                return Ok(if ttl > TTL {
+                    Campaign::Foreign { lease, ttl }
+                } else {
+                    Campaign::Lost
+                });
             }
             let renewed = Cell::new(boot_time());
             let id = member.new_lease(TTL).await?;
-            let term = member.put_if((LEADER, 0), LEADER, Key { value: host.into(), lease: id }).await?;
+            let term = member
+                .put_if((LEADER, 0), LEADER, Key { value: host.into(), lease: id })
+                .await?;
             Ok(term.map_or(Campaign::Lost, |term| Campaign::Won(Lease { id, term, raft_term: 0, renewed })))
         })
         .await
@@ -149,7 +156,11 @@ impl Election {
     pub async fn stand_in(&self, own: &Endpoint) -> Option<Lease> {
         let member = self.members.borrow().iter().find(|client| client.endpoint() == own)?.clone();
         let renewed = Cell::new(boot_time());
-        let report = member.report_of_ready().await.ok().filter(|report| report.leader == Some(report.id))?;
+        let report = member
+            .report_of_ready()
+            .await
+            .ok()
+            .filter(|report| report.leader == Some(report.id))?;
         let lease = Lease { id: 0, term: report.revision, raft_term: report.term, renewed };
         self.renew(&lease).await.ok().map(|()| lease)
     }
@@ -193,7 +204,9 @@ impl Election {
     /// holds it.
     pub async fn confirm(&self, lease: &Lease) -> Result<()> {
         let key = self.call_any(async |member| member.key(self.cluster, LEADER).await).await?;
-        (key.map_or(0, |key| key.lease) == lease.id).then_some(()).ok_or(HostsError::NotLeading)
+        (key.map_or(0, |key| key.lease) == lease.id)
+            .then_some(())
+            .ok_or(HostsError::NotLeading)
     }
 
     /// Revokes the lease so that another agent can take over immediately. If the call fails, the lease
@@ -217,7 +230,10 @@ impl Election {
             return Ok(false);
         }
         let written = self.call_any(async |member| {
-            match member.put_if((LEADER, lease.id), STATE_KEY, Key { value: value.into(), lease: 0 }).await {
+            match member
+                .put_if((LEADER, lease.id), STATE_KEY, Key { value: value.into(), lease: 0 })
+                .await
+            {
                 Err(Failure {
                     code: Some(tonic::Code::ResourceExhausted | tonic::Code::DataLoss), ..
                 }) => Ok(Some(false)),
@@ -239,7 +255,9 @@ impl Election {
                 Ok(response) => return Ok(response),
                 Err(failure) => _ = first.get_or_insert(failure),
             }
-            self.members.borrow_mut().sort_by_key(|client| client.endpoint() == member.endpoint());
+            self.members
+                .borrow_mut()
+                .sort_by_key(|client| client.endpoint() == member.endpoint());
         }
         Err(first.map_or_else(|| HostsError::Failed("no member has been started yet".into()), Into::into))
     }

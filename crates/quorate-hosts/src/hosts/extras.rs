@@ -83,7 +83,9 @@ fn check_drain(state: &StoredState, name: &str) -> Result<()> {
     if state.cluster.record.cluster_id.is_none() {
         return refused("the cluster has not formed yet".into());
     }
-    let Some(member) = state.member_on(state.host(name)?) else { return Ok(()) };
+    let Some(member) = state.member_on(state.host(name)?) else {
+        return Ok(());
+    };
     if member.by_hand.is_some() {
         return refused(format!("no agent manages {}, which was started manually", member.name));
     }
@@ -164,13 +166,20 @@ impl StoredState {
 
     /// Returns whether the members trust a peer or client CA that the user provided.
     pub fn trusts_own_ca(&self, side: Side) -> bool {
-        self.extras.own_cas.iter().any(|id| self.authorities.get(side).contains_key(&format!("{id}.crt")))
+        self.extras
+            .own_cas
+            .iter()
+            .any(|id| self.authorities.get(side).contains_key(&format!("{id}.crt")))
     }
 
     /// Returns the common name of the administrators' client certificate. The user's own CA may issue the name
     /// `client` to anyone, so that etcd user does not get the `root` role.
     pub(super) fn admin_name(&self) -> &'static str {
-        if self.extras.own_cas.is_empty() { CLIENT } else { OPERATOR }
+        if self.extras.own_cas.is_empty() {
+            CLIENT
+        } else {
+            OPERATOR
+        }
     }
 
     /// Applies the fields of the EtcdHosts document to a cluster that does not exist yet.

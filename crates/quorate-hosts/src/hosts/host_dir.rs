@@ -65,7 +65,11 @@ impl HostDir {
 
     /// Returns the etcd binaries that are installed for an agent or kept for an administrator.
     pub fn binaries(&self) -> Binaries {
-        Binaries::installed(&if self.is_of_agent() { ETCD_BINARY_DIR.into() } else { self.links() })
+        Binaries::installed(&if self.is_of_agent() {
+            ETCD_BINARY_DIR.into()
+        } else {
+            self.links()
+        })
     }
 
     /// Returns the directory for a command's large temporary files. Each user has a separate one, because the
@@ -107,7 +111,9 @@ impl HostDir {
     }
 
     pub(super) fn read_replica(&self) -> Result<Option<Replica>> {
-        let Some(text) = files::read(&self.state_file())? else { return Ok(None) };
+        let Some(text) = files::read(&self.state_file())? else {
+            return Ok(None);
+        };
         let invalid = |reason| FileError::Invalid(self.state_file(), reason);
         // The parser's message is omitted because it may quote a private key.
         let replica: Replica = serde_json::from_str(&text)

@@ -36,7 +36,9 @@ impl ListenFile {
     }
 
     pub fn read(dir: &HostDir) -> Result<Self> {
-        let Some(text) = files::read(&dir.listen())? else { return Ok(Self::default()) };
+        let Some(text) = files::read(&dir.listen())? else {
+            return Ok(Self::default());
+        };
         Ok(serde_json::from_str(&text)
             .map_err(|error| FileError::Invalid(dir.listen(), error.to_string()))?)
     }
@@ -46,7 +48,10 @@ impl ListenFile {
         if self.addresses.is_empty() {
             return vec![wildcard_addresses(port).to_vec()];
         }
-        self.addresses.iter().map(|address| vec![SocketAddr::new(*address, port)]).collect()
+        self.addresses
+            .iter()
+            .map(|address| vec![SocketAddr::new(*address, port)])
+            .collect()
     }
 }
 

@@ -90,7 +90,9 @@ pub(super) fn observed(
     };
     seen.desired.warnings.extend(zone_warning(&seen.hosts));
     for ((host, response), state) in stored_state.hosts.iter().zip(reports).zip(&seen.hosts) {
-        let Some(member) = stored_state.member_on(host) else { continue };
+        let Some(member) = stored_state.member_on(host) else {
+            continue;
+        };
         let mut instance = incarnation(stored_state, member, host, response, state.trouble.clone(), now);
         let mut endpoint = stored_state.site(&host.spec).endpoint(&instance.transport);
         if let Some(peer_url) = &member.by_hand {
@@ -109,15 +111,23 @@ pub(super) fn observed(
         }
         seen.endpoints.insert(instance.name.clone(), endpoint);
         seen.incarnations.push(instance);
-        let Ok((report, ahead)) = response else { continue };
-        seen.snapshots
-            .extend(report.snapshots.iter().map(|snapshot| snapshot_in_local_time(snapshot.clone(), *ahead)));
+        let Ok((report, ahead)) = response else {
+            continue;
+        };
+        seen.snapshots.extend(
+            report
+                .snapshots
+                .iter()
+                .map(|snapshot| snapshot_in_local_time(snapshot.clone(), *ahead)),
+        );
         for side in Side::ALL {
             let converted = |leaf: &Leaf| Leaf { since: to_local_time(leaf.since, *ahead), ..leaf.clone() };
             let certificates = seen.certificates.get_mut(side);
             certificates.leaves.extend(report.leaves.get(side).iter().map(converted));
             if let Some(fault) = report.certificate_faults.get(side) {
-                certificates.shortcoming.get_or_insert_with(|| format!("{}: {fault}", host.spec.name));
+                certificates
+                    .shortcoming
+                    .get_or_insert_with(|| format!("{}: {fault}", host.spec.name));
             }
         }
     }
@@ -136,7 +146,10 @@ pub(super) fn optional_failures(
         .filter_map(|(host, response)| Some((host, &response.as_ref().ok()?.0)));
     reports
         .flat_map(|(host, report)| {
-            report.failures.iter().map(|(part, reason)| (*part, format!("{}: {reason}", host.spec.name)))
+            report
+                .failures
+                .iter()
+                .map(|(part, reason)| (*part, format!("{}: {reason}", host.spec.name)))
         })
         .collect()
 }
@@ -145,7 +158,11 @@ pub(super) fn optional_failures(
 /// the `root` role.
 fn user_cas(state: &StoredState, desired: &Desired) -> BTreeSet<AuthorityId> {
     let is_rotating = desired.tls.client != Source::Given && state.trusts_own_ca(Side::Client);
-    if is_rotating { state.extras.own_cas.clone() } else { BTreeSet::new() }
+    if is_rotating {
+        state.extras.own_cas.clone()
+    } else {
+        BTreeSet::new()
+    }
 }
 
 /// Returns the desired state for the accepted spec.
@@ -154,7 +171,13 @@ pub(super) fn desired(state: &StoredState, reports: &[ReportResult]) -> Result<D
     let mut desired = effective_spec(&state.cluster, &transports).map_err(HostsError::Failed)?;
     if state.has_manual_members() {
         // Manually started members cannot follow a change of TLS, so it waits until they have been replaced.
-        desired.tls = Sides::each(|side| if *state.secured.get(side) { Source::Given } else { Source::None });
+        desired.tls = Sides::each(|side| {
+            if *state.secured.get(side) {
+                Source::Given
+            } else {
+                Source::None
+            }
+        });
         desired.client_plaintext = false;
         desired.server_only = false;
     }
@@ -185,7 +208,9 @@ pub(super) fn desired(state: &StoredState, reports: &[ReportResult]) -> Result<D
     spec.bootstrap = None;
     desired.not_applied =
         [desired.unfit.clone(), not_applied(&spec, &ClusterDir::new(AGENT).members(), "on hosts")].concat();
-    desired.not_applied.extend(added_not_applied(&state.added_fields().spec, "on hosts"));
+    desired
+        .not_applied
+        .extend(added_not_applied(&state.added_fields().spec, "on hosts"));
     // `up` implements spec.asleep by stopping the members. Without members, no agent could lead and wake them
     // up.
     desired.asleep = false;
@@ -230,7 +255,12 @@ fn problem(
         return None;
     }
     // A new member gets the lowest version that the cluster runs.
-    let version = state.members.iter().map(|member| member.recipe.version).min().unwrap_or(desired);
+    let version = state
+        .members
+        .iter()
+        .map(|member| member.recipe.version)
+        .min()
+        .unwrap_or(desired);
     drained.or_else(|| (!report.versions.contains(&version)).then(|| not_installed(version, name)))
 }
 
@@ -309,7 +339,9 @@ fn incarnation(
         admission: member.admission.clone(),
         supervised: true,
         supervisor_responded: response.is_ok(),
-        blocker: is_unusable.then_some(Blocker::Manual).or(is_stopped.then_some(Blocker::Stopped)),
+        blocker: is_unusable
+            .then_some(Blocker::Manual)
+            .or(is_stopped.then_some(Blocker::Stopped)),
         resources: resources.unwrap_or_default(),
         drift,
         clock_offset: ahead,

@@ -115,7 +115,9 @@ pub fn check_issuers(
             None if !state.members.is_empty() && state.members.iter().all(is_plain) => continue,
             None => replica.authorities(side),
         };
-        let Some(ca) = cas.certificates().pop() else { continue };
+        let Some(ca) = cas.certificates().pop() else {
+            continue;
+        };
         let refused = |reason| {
             HostsError::Refused(format!("the {side} CA {:?} cannot be used: {reason}", ca.common_name))
         };
@@ -129,7 +131,9 @@ pub fn check_issuers(
             )));
         }
         // Only the agents have the key of a CA that is in use.
-        let Some(issuer) = cas.issuer() else { continue };
+        let Some(issuer) = cas.issuer() else {
+            continue;
+        };
         let (request, now) = (Request { common_name: state.cluster.name.clone(), names }, Timestamp::now());
         let trial = issuer.issue(&request, now, Policy::default().leaf_life)?;
         let usages = usages(side, state.has_optional_client_certificates());
@@ -204,11 +208,14 @@ impl Replica {
     pub(super) fn replace_cas(&mut self, new: &NewCas, now: Timestamp) -> Result<()> {
         check_replaceable(&self.register)?;
         for side in Side::ALL {
-            let Some(files) = new.0.get(side) else { continue };
+            let Some(files) = new.0.get(side) else {
+                continue;
+            };
             let (before, given) = (self.authorities(side).observed(), Authorities::of(files).observed());
             let retiring = &before.trusted() - &given.trusted();
-            let issuer =
-                given.issuer.ok_or_else(|| HostsError::Refused(format!("the new {side} CA has no key")))?;
+            let issuer = given
+                .issuer
+                .ok_or_else(|| HostsError::Refused(format!("the new {side} CA has no key")))?;
             self.add_own_cas(side, files.clone());
             self.change_authorities(side, Authorities::appointing(before.issuer.as_ref().unwrap_or(&issuer)));
             *self.register.extras.ca_replacements.get_mut(side) =
@@ -221,7 +228,10 @@ impl Replica {
     }
 
     fn add_own_cas(&mut self, side: Side, files: CaFiles) {
-        self.register.extras.own_cas.extend(Authorities::of(&files).observed().trusted());
+        self.register
+            .extras
+            .own_cas
+            .extend(Authorities::of(&files).observed().trusted());
         self.change_authorities(side, files.into_iter().map(|(name, text)| (name, Some(text))).collect());
     }
 }

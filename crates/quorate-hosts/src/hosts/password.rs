@@ -30,7 +30,10 @@ impl StoredState {
 
     /// Records that `agent_ca` is known outside the cluster if a host leaves with the change from `before`.
     pub(super) fn record_removed_hosts(&mut self, before: &Self, agent_ca: AuthorityId) {
-        let leaves = before.hosts.iter().any(|host| host.leaving || self.host_of(&host.agent).is_none());
+        let leaves = before
+            .hosts
+            .iter()
+            .any(|host| host.leaving || self.host_of(&host.agent).is_none());
         // An earlier release removed the host, and did not record the CA.
         let is_unknown = self.extras.passwords.leaked_agent_ca.is_none() && !self.extras.removed.is_empty();
         if leaves || is_unknown {
@@ -96,14 +99,18 @@ impl Replica {
     /// Returns this state with the secrets of `next` added, so that hosts can store them before they are used.
     pub(super) fn with_secrets_of(&self, next: &Self) -> Self {
         let mut replica = Self { keys: next.keys.clone(), ..self.clone() };
-        replica.other_passwords.extend(next.password.clone().filter(|_| next.password != self.password));
+        replica
+            .other_passwords
+            .extend(next.password.clone().filter(|_| next.password != self.password));
         replica
     }
 
     /// Adds the passwords of another copy: those that this state lists, or all if it has the `same` stamp.
     pub(super) fn merge_passwords(&mut self, other: &Self, same: bool) {
         let listed = &self.register.extras.passwords.fingerprints;
-        let desired = other.passwords().filter(|password| same || listed.contains(&password.fingerprint()));
+        let desired = other
+            .passwords()
+            .filter(|password| same || listed.contains(&password.fingerprint()));
         let mut known: Vec<Password> = Vec::new();
         for password in self.passwords().chain(desired) {
             if !known.contains(password) {

@@ -147,7 +147,8 @@ impl HostsPlatform {
 
     pub async fn rotate_password(&self, replaced: &str) -> Result<StoredState> {
         let agent_ca = self.agents.authority.id();
-        self.change(|replica| replica.rotate_password(replaced, Password::generate(), &agent_ca)).await?;
+        self.change(|replica| replica.rotate_password(replaced, Password::generate(), &agent_ca))
+            .await?;
         self.requested.notify_one();
         Ok(self.replica().register.clone())
     }
@@ -165,7 +166,9 @@ impl HostsPlatform {
         if !passwords.is_pending && (self.checked_password.get() || !passwords.was_rotated()) {
             return Ok(());
         }
-        replica.apply_password(observe::credentials(&replica, &self.credentials)?).await?;
+        replica
+            .apply_password(observe::credentials(&replica, &self.credentials)?)
+            .await?;
         self.checked_password.set(true);
         self.change(|now| {
             now.register.extras.passwords.is_pending &= now.password != replica.password;
@@ -228,9 +231,13 @@ impl Platform for &HostsPlatform {
     /// Rewrites the cluster state in etcd if a client deleted or changed it. A missing quorum is not an error
     /// here, because the observation reports it.
     async fn ensure(&self) -> Result<Vec<String>> {
-        let Some((election, lease)) = &self.elected else { return Ok(Vec::new()) };
-        if let Some(files) =
-            self.user_files.take().filter(|files| *files != self.replica().register.user_files)
+        let Some((election, lease)) = &self.elected else {
+            return Ok(Vec::new());
+        };
+        if let Some(files) = self
+            .user_files
+            .take()
+            .filter(|files| *files != self.replica().register.user_files)
         {
             self.change(|replica| {
                 replica.register.user_files = files;
@@ -261,7 +268,10 @@ impl Platform for &HostsPlatform {
         } else {
             self.agents.order_all(&replica, Order::Follow).await
         };
-        if reports.iter().any(|response| matches!(response, Err(CallError::Failed(HostsError::NotLeading)))) {
+        if reports
+            .iter()
+            .any(|response| matches!(response, Err(CallError::Failed(HostsError::NotLeading))))
+        {
             self.fenced.set(true);
             return Err(HostsError::NotLeading);
         }
@@ -273,7 +283,8 @@ impl Platform for &HostsPlatform {
             .iter()
             .zip(&reports)
             .any(|(host, response)| host.agent == self.own_id && response.is_ok());
-        self.unreachable_count.set(if reached { 0 } else { self.unreachable_count.get() + 1 });
+        self.unreachable_count
+            .set(if reached { 0 } else { self.unreachable_count.get() + 1 });
         let credentials = observe::credentials(&replica, &self.credentials)?;
         let mut observed = observe::observed(&replica, &reports, credentials, Timestamp::now())?;
         let mut backups = observed.backups.take().unwrap_or_default();
@@ -378,9 +389,12 @@ impl Platform for &HostsPlatform {
 
         // The member stays drained until it serves with the new template. This is recorded first, because a
         // rolling update uses it to identify the member that it changed.
-        self.change_member(name, |member| _ = member.draining.get_or_insert_with(Timestamp::now)).await?;
-        self.order(name, Order::Recreate(name.clone(), Box::new(template.clone()))).await?;
-        self.change_member(name, |member| (member.recipe, member.restart) = (template.clone(), false)).await
+        self.change_member(name, |member| _ = member.draining.get_or_insert_with(Timestamp::now))
+            .await?;
+        self.order(name, Order::Recreate(name.clone(), Box::new(template.clone())))
+            .await?;
+        self.change_member(name, |member| (member.recipe, member.restart) = (template.clone(), false))
+            .await
     }
 
     async fn snapshot(&self, name: &MemberName, to: Minor) -> Result<()> {
@@ -393,7 +407,8 @@ impl Platform for &HostsPlatform {
 
     async fn use_authority(&self, side: Side, id: &AuthorityId) -> Result<()> {
         for member in self.replica().register.members.iter().filter(|member| member.started) {
-            self.order(&member.name, Order::Try(Box::new(Trial::Authority(side, id.clone())))).await?;
+            self.order(&member.name, Order::Try(Box::new(Trial::Authority(side, id.clone()))))
+                .await?;
         }
         self.change_authorities(side, Authorities::appointing(id)).await
     }
@@ -451,7 +466,9 @@ impl Platform for &HostsPlatform {
     }
 
     async fn confirm(&self, _: &Step) -> Result<()> {
-        let Some((election, lease)) = &self.elected else { return Ok(()) };
+        let Some((election, lease)) = &self.elected else {
+            return Ok(());
+        };
         if lease.stands_in() {
             Box::pin(self.replicate(&self.replica())).await?;
         }
@@ -470,7 +487,8 @@ impl Platform for &HostsPlatform {
 
     /// The next pass stores the users in the cluster state, and the agents then write the files.
     fn distribute_credentials(&self, store: &Arc<AuthStore>, world: &World) {
-        self.user_files.replace(Some(UserFiles::of(store, world, self.replica().register.logins().clone())));
+        self.user_files
+            .replace(Some(UserFiles::of(store, world, self.replica().register.logins().clone())));
     }
 
     /// Keeps the status in memory, where commands query it. Storing it in etcd would cost a write on every

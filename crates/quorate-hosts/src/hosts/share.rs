@@ -19,7 +19,9 @@ pub(super) fn directory(state: &StoredState) -> Option<String> {
 
 /// Returns whether `store` has the path of that directory.
 pub(super) fn is_directory(state: &StoredState, store: &BackupStore) -> bool {
-    directory(state).zip(path_of(store)).is_some_and(|(own, named)| Path::new(&own) == Path::new(&named))
+    directory(state)
+        .zip(path_of(store))
+        .is_some_and(|(own, named)| Path::new(&own) == Path::new(&named))
 }
 
 fn path_of(store: &BackupStore) -> Option<String> {

@@ -304,7 +304,9 @@ impl StoredState {
 
     /// Returns each member with its host.
     pub fn placed(&self) -> impl Iterator<Item = (&MemberEntry, &HostEntry)> {
-        self.members.iter().filter_map(|member| Some((member, self.host_of(&member.agent)?)))
+        self.members
+            .iter()
+            .filter_map(|member| Some((member, self.host_of(&member.agent)?)))
     }
 
     pub(super) fn member_mut(&mut self, name: &MemberName) -> Result<&mut MemberEntry> {
@@ -389,7 +391,9 @@ pub struct Replica {
 
 impl fmt::Debug for Replica {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Replica").field("register", &self.register).finish_non_exhaustive()
+        f.debug_struct("Replica")
+            .field("register", &self.register)
+            .finish_non_exhaustive()
     }
 }
 
@@ -404,8 +408,9 @@ impl Replica {
     pub fn has_pending_users(&self) -> bool {
         let (logins, states) = (self.register.logins(), &self.register.user_files.users);
         self.register.cluster.users.keys().any(|user| {
-            let refused =
-                logins.password(user, self.password.as_ref()).is_some_and(|current| current.is_too_long());
+            let refused = logins
+                .password(user, self.password.as_ref())
+                .is_some_and(|current| current.is_too_long());
             !refused && states.get(user).is_none_or(|state| *state == UserState::Pending)
         })
     }
@@ -418,12 +423,21 @@ impl Replica {
         }
         // The key of a new CA is distributed before the state that lists the CA.
         let same = other.register.stamp == self.register.stamp;
-        let (mut newer, older) =
-            if other.register.stamp > self.register.stamp { (other, self) } else { (self, other) };
+        let (mut newer, older) = if other.register.stamp > self.register.stamp {
+            (other, self)
+        } else {
+            (self, other)
+        };
         for side in Side::ALL {
-            let desired =
-                older.keys.get(side).iter().filter(|(name, _)| same || newer.register.lists(side, name));
-            newer.keys.get_mut(side).extend(desired.map(|(name, key)| (name.clone(), key.clone())));
+            let desired = older
+                .keys
+                .get(side)
+                .iter()
+                .filter(|(name, _)| same || newer.register.lists(side, name));
+            newer
+                .keys
+                .get_mut(side)
+                .extend(desired.map(|(name, key)| (name.clone(), key.clone())));
         }
         newer.merge_passwords(&older, same);
         newer.register.merge_uncommitted(&older.register);
@@ -432,7 +446,13 @@ impl Replica {
 
     /// Returns all entries of the peer or client CAs, including the private keys.
     pub(super) fn entries(&self, side: Side) -> BTreeMap<String, String> {
-        self.register.authorities.get(side).clone().into_iter().chain(self.keys.get(side).clone()).collect()
+        self.register
+            .authorities
+            .get(side)
+            .clone()
+            .into_iter()
+            .chain(self.keys.get(side).clone())
+            .collect()
     }
 
     /// Returns the peer or client CAs.
@@ -446,7 +466,11 @@ impl Replica {
     /// Adds, replaces or removes the certificates and keys of the peer or client CAs.
     pub fn change_authorities(&mut self, side: Side, changes: Entries) {
         for (name, text) in changes {
-            let stored = if name.ends_with(".key") { &mut self.keys } else { &mut self.register.authorities };
+            let stored = if name.ends_with(".key") {
+                &mut self.keys
+            } else {
+                &mut self.register.authorities
+            };
             match text {
                 Some(text) => stored.get_mut(side).insert(name, text),
                 None => stored.get_mut(side).remove(&name),
@@ -457,7 +481,9 @@ impl Replica {
 
     pub(super) fn add_authority(&mut self, side: Side, now: Timestamp) -> Result<()> {
         let name = format!("{} {side} authority", self.register.cluster.name);
-        let entries = self.authorities(side).with_another(&name, now, Policy::default().authority_life)?;
+        let entries = self
+            .authorities(side)
+            .with_another(&name, now, Policy::default().authority_life)?;
         self.change_authorities(side, entries);
         Ok(())
     }

@@ -42,7 +42,9 @@ fn stored_state() -> StoredState {
             transport: Default::default(),
         };
         let member = MemberEntry::new(MemberName(spec.name), agent, template, Timestamp::UNIX_EPOCH);
-        state.members.push(MemberEntry { started: true, admission: Some(Admission::over_data()), ..member });
+        state
+            .members
+            .push(MemberEntry { started: true, admission: Some(Admission::over_data()), ..member });
     }
     state
 }
@@ -82,7 +84,11 @@ fn the_lineage_survives_another_message_and_an_agent_that_drops_it() {
         let mut stored = json!(state);
         *stored.pointer_mut(field).unwrap() = value;
         assert_eq!(
-            serde_json::from_value::<StoredState>(stored).unwrap().stored_record().provenance().lineage,
+            serde_json::from_value::<StoredState>(stored)
+                .unwrap()
+                .stored_record()
+                .provenance()
+                .lineage,
             lineage,
             "{field}"
         );

@@ -74,8 +74,9 @@ impl Binaries {
     pub async fn find(paths: &[PathBuf]) -> Result<Self, BinaryError> {
         if paths.is_empty() {
             let installed = Self::installed(INSTALLED.as_ref());
-            let found =
-                in_path("etcd").ok_or(BinaryError::None).and_then(|path| Ok(Self::at(probe(&path)?, path)));
+            let found = in_path("etcd")
+                .ok_or(BinaryError::None)
+                .and_then(|path| Ok(Self::at(probe(&path)?, path)));
             return match found {
                 Err(_) if !installed.is_empty() => Ok(installed),
                 found => Ok(found?.or(installed)),
@@ -93,7 +94,9 @@ impl Binaries {
     /// Returns the binaries in a directory that contains `VERSION/etcd` for each version.
     pub fn installed(dir: &Path) -> Self {
         let names = quorate_util::files::names(dir).unwrap_or_default();
-        let found = names.iter().filter_map(|name| Some((name.parse().ok()?, dir.join(name).join("etcd"))));
+        let found = names
+            .iter()
+            .filter_map(|name| Some((name.parse().ok()?, dir.join(name).join("etcd"))));
         Self { paths: found.filter(|(_, path)| is_executable(path)).collect() }
     }
 
@@ -110,7 +113,11 @@ impl Binaries {
 
     /// Returns the available versions.
     pub fn versions(&self) -> impl Iterator<Item = EtcdVersion> {
-        self.paths.iter().filter_map(|(_, path)| version_of(path)).collect::<BTreeSet<_>>().into_iter()
+        self.paths
+            .iter()
+            .filter_map(|(_, path)| version_of(path))
+            .collect::<BTreeSet<_>>()
+            .into_iter()
     }
 
     /// Returns the binary for exactly this version.
@@ -167,8 +174,16 @@ impl Binaries {
     /// Returns the error message for a version that has no binary.
     pub fn missing(&self, version: EtcdVersion) -> String {
         let known: Vec<_> = self.versions().map(|version| version.to_string()).collect();
-        let or_spec = if known.is_empty() { "" } else { ", or set spec.version to an available version" };
-        let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
+        let or_spec = if known.is_empty() {
+            ""
+        } else {
+            ", or set spec.version to an available version"
+        };
+        let known = if known.is_empty() {
+            "none".to_owned()
+        } else {
+            known.join(", ")
+        };
         let replaced = self.paths.iter().find(|(expected, _)| *expected == version).map(|(_, path)| {
             let now = version_of(path).map_or("no longer works".into(), |now| format!("is now etcd {now}"));
             format!(", because {} {now}", path.display())
@@ -184,7 +199,9 @@ impl Binaries {
 
 fn in_path(binary: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH")?;
-    std::env::split_paths(&path).map(|dir| dir.join(binary)).find(|file| is_executable(file))
+    std::env::split_paths(&path)
+        .map(|dir| dir.join(binary))
+        .find(|file| is_executable(file))
 }
 
 /// Returns whether the path is an executable file.
@@ -193,7 +210,8 @@ fn is_executable(file: &Path) -> bool {
 }
 
 fn stamp(path: &Path) -> io::Result<FileStamp> {
-    path.metadata().map(|meta| (meta.dev(), meta.ino(), meta.len(), meta.ctime(), meta.ctime_nsec()))
+    path.metadata()
+        .map(|meta| (meta.dev(), meta.ino(), meta.len(), meta.ctime(), meta.ctime_nsec()))
 }
 
 /// Returns the version of a binary, from the cache if the file has not changed.
@@ -217,7 +235,10 @@ fn probe(path: &Path) -> Result<EtcdVersion, BinaryError> {
         },
         // On an overloaded machine, a timeout does not disprove what the same file has reported before.
         Err(error)
-            if PROBES.lock().get(path).is_some_and(|last| last.file == file && last.version.is_some()) =>
+            if PROBES
+                .lock()
+                .get(path)
+                .is_some_and(|last| last.file == file && last.version.is_some()) =>
         {
             return Err(not_runnable(error));
         }
@@ -226,6 +247,8 @@ fn probe(path: &Path) -> Result<EtcdVersion, BinaryError> {
         Err(error) => return Err(not_runnable(error)),
     };
     let version = found.as_ref().ok().copied();
-    PROBES.lock().insert(path.to_owned(), Probe { file, at: Instant::now(), version });
+    PROBES
+        .lock()
+        .insert(path.to_owned(), Probe { file, at: Instant::now(), version });
     found
 }

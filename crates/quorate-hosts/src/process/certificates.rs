@@ -45,7 +45,9 @@ impl Members {
     /// seconds for a thousand new users.
     pub(crate) fn distribute_credentials(&self, files: &UserFiles) -> Option<impl FnOnce() + use<>> {
         // The observation reports this error.
-        let Ok(known) = tls::read_authorities(&self.dir, Side::Client) else { return None };
+        let Ok(known) = tls::read_authorities(&self.dir, Side::Client) else {
+            return None;
+        };
         let mut last = self.last_distribution.lock();
         if last.as_ref().is_some_and(|(same, mark, at)| {
             same == files && *mark == known.mark() && at.elapsed() < USERS_INTERVAL
@@ -70,8 +72,11 @@ impl Members {
     pub(super) fn credentials(&self) -> Result<Credentials, ProcessError> {
         let identities = tls::identities(&self.dir, self.authorities()?)?;
         let credentials =
-            self.certificates.credentials(&identities, &Sides::default(), self.policy.leaf_life);
-        Ok(credentials.map_err(TlsError::from)?.with_password(tls::read_password(&self.dir)?))
+            self.certificates
+                .credentials(&identities, &Sides::default(), self.policy.leaf_life);
+        Ok(credentials
+            .map_err(TlsError::from)?
+            .with_password(tls::read_password(&self.dir)?))
     }
 
     /// Returns the state of the CAs and certificates for the planner.
@@ -206,7 +211,11 @@ impl Members {
             let http =
                 Http::with(Credentials { peer: config.clone(), client: config, ..Credentials::default() });
             let endpoint = other.cloned().unwrap_or_else(|| site.endpoint(&file.transport));
-            let url = if side == Side::Peer { endpoint.peer_url } else { endpoint.client_url };
+            let url = if side == Side::Peer {
+                endpoint.peer_url
+            } else {
+                endpoint.client_url
+            };
             if let Err(error) = http.get_as(side, &format!("{url}/version"), TRIAL_TIMEOUT).await {
                 let cause = format!(
                     "etcd at {url} does not accept a trial certificate of {} from the new {side} CA {id}, so the \

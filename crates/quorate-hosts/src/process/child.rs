@@ -45,7 +45,9 @@ pub struct ProcessId {
 impl ProcessId {
     /// Identifies a process that was just started or found. Returns `None` if no running process has this PID.
     pub fn of(pid: i32, since: Timestamp) -> Result<Option<Self>, FileError> {
-        let Some(start_ticks) = start_ticks(pid)? else { return Ok(None) };
+        let Some(start_ticks) = start_ticks(pid)? else {
+            return Ok(None);
+        };
         Ok(Some(Self { pid, start_ticks, boot: boot_id()?, since }))
     }
 
@@ -59,9 +61,15 @@ impl ProcessId {
     pub fn started(&self, now: Timestamp) -> Timestamp {
         let start = Duration::from_millis(self.start_ticks.saturating_mul(1000 / TICKS));
         let age = uptime().unwrap_or_default().saturating_sub(start);
-        let Ok(ticked) = now.checked_sub(age) else { return self.since.min(now) };
+        let Ok(ticked) = now.checked_sub(age) else {
+            return self.since.min(now);
+        };
         let set_back = self.since > now || self.since.duration_since(ticked) > MAX_CLOCK_DRIFT;
-        if self.start_ticks > 0 && set_back { ticked } else { self.since }
+        if self.start_ticks > 0 && set_back {
+            ticked
+        } else {
+            self.since
+        }
     }
 
     /// Returns `false` only if the process is proven to have exited. A zombie has exited.
@@ -88,7 +96,9 @@ impl ProcessId {
     /// # Errors
     /// Returns an error if the signal cannot be sent for any other reason.
     pub fn signal(&self, signal: Signal) -> io::Result<()> {
-        let Some(pid) = Pid::from_raw(self.pid) else { return Ok(()) };
+        let Some(pid) = Pid::from_raw(self.pid) else {
+            return Ok(());
+        };
         // Open the pidfd first and check the identity afterwards, so that PID reuse cannot redirect the
         // signal.
         #[cfg(target_os = "linux")]
@@ -185,7 +195,9 @@ fn read_proc(name: &str) -> Result<Vec<u8>, FileError> {
 }
 
 fn boot_id() -> Result<String, FileError> {
-    Ok(String::from_utf8_lossy(&read_proc("sys/kernel/random/boot_id")?).trim().to_owned())
+    Ok(String::from_utf8_lossy(&read_proc("sys/kernel/random/boot_id")?)
+        .trim()
+        .to_owned())
 }
 
 #[expect(clippy::disallowed_methods, reason = "the recorded start time is used instead")]

@@ -22,6 +22,10 @@ impl Failures {
     }
 
     pub(crate) fn all(&self) -> Vec<(OptionalPart, String)> {
-        self.0.lock().iter().map(|((part, _), reason)| (*part, reason.clone())).collect()
+        self.0
+            .lock()
+            .iter()
+            .map(|((part, _), reason)| (*part, reason.clone()))
+            .collect()
     }
 }

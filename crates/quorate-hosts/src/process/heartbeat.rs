@@ -24,7 +24,10 @@ pub fn age(dir: &ClusterDir) -> Option<Duration> {
 
 /// Describes what keeps a running `up` from writing a current status, as far as this can be seen from outside.
 pub fn obstacle(dir: &ClusterDir) -> Option<String> {
-    let pid = files::read(&dir.lock()).ok().flatten().and_then(|text| text.trim().parse().ok());
+    let pid = files::read(&dir.lock())
+        .ok()
+        .flatten()
+        .and_then(|text| text.trim().parse().ok());
     let root = dir.root().display();
     match pid {
         Some(pid) if threads::is_suspended(pid) => {
@@ -33,8 +36,10 @@ pub fn obstacle(dir: &ClusterDir) -> Option<String> {
         Some(pid) if threads::waits_for_disk(pid) => {
             Some(format!("`quorate up` is waiting for the disk that holds {root}, which is slow or hung"))
         }
-        _ => quorate_member::space(dir.root()).filter(|space| space.available < MIN_FREE_BYTES).map(|_| {
-            format!("the disk that holds {root} is full; free some space, and `quorate up` resumes")
-        }),
+        _ => quorate_member::space(dir.root())
+            .filter(|space| space.available < MIN_FREE_BYTES)
+            .map(|_| {
+                format!("the disk that holds {root} is full; free some space, and `quorate up` resumes")
+            }),
     }
 }

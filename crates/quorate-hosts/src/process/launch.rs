@@ -117,7 +117,8 @@ impl Members {
         let binary = command.as_std().get_program().to_owned();
         super::observe::refuse_copy(name, &dir)?;
         ports::check(&site, &file.transport, &[]).map_err(refuse)?;
-        self.prepare_certificates(&dir, &file).map_err(|error| refuse(error.to_string()))?;
+        self.prepare_certificates(&dir, &file)
+            .map_err(|error| refuse(error.to_string()))?;
         let errors = Stderr::replace(&dir)?;
         // Without this file, a restore only needs `--etcd`.
         let _ = fs::write(dir.binary(), binary.as_encoded_bytes());
@@ -138,7 +139,9 @@ impl Members {
             process_state.unproven = first_start;
             process_state.skips_check = false;
             process_state.joins = first_start
-                && file.admission.is_some_and(|admission| admission.state == ClusterState::Existing);
+                && file
+                    .admission
+                    .is_some_and(|admission| admission.state == ClusterState::Existing);
         }
         Ok(())
     }
@@ -167,10 +170,14 @@ impl Members {
             .as_ref()
             .ok_or_else(|| refuse("it has not been admitted to the cluster yet".into()))?;
         let binaries = self.binaries.lock().clone();
-        let binary = binaries.for_member(file.version, &dir.data()).map_err(|error| match error.kind() {
-            ErrorKind::TimedOut => FileError::io("running `etcd --version` for", dir.root(), error).into(),
-            _ => refuse(error.to_string()),
-        })?;
+        let binary = binaries
+            .for_member(file.version, &dir.data())
+            .map_err(|error| match error.kind() {
+                ErrorKind::TimedOut => {
+                    FileError::io("running `etcd --version` for", dir.root(), error).into()
+                }
+                _ => refuse(error.to_string()),
+            })?;
 
         let mut command =
             subprocess::command(binary, &arguments(dir, file, site, admission, !file.started, check));
@@ -232,8 +239,12 @@ impl Members {
             |(name, process_state): (&MemberName, &ProcessState)| process_state.joins.then(|| name.clone());
         let names: Vec<_> = self.process_states.lock().iter().filter_map(joining).collect();
         for name in names {
-            let Ok((dir, file)) = self.member(&name) else { continue };
-            let Ok(site) = Site::of(&dir, &file) else { continue };
+            let Ok((dir, file)) = self.member(&name) else {
+                continue;
+            };
+            let Ok(site) = Site::of(&dir, &file) else {
+                continue;
+            };
             let readyz = format!("{}/readyz", site.metrics_url());
             let readiness = EtcdReadiness::probe(&Http::new(), &readyz, READY_TIMEOUT).await;
             let credentials = self.credentials()?;
@@ -268,7 +279,9 @@ impl Members {
             None => running(name, &member_dir)?,
             known => known,
         };
-        let Some(process) = process else { return Ok(()) };
+        let Some(process) = process else {
+            return Ok(());
+        };
         let failed = |source| ProcessError::NotStopped(name.clone(), source);
         let was_serving = self.is_serving(name).await;
 
@@ -288,8 +301,12 @@ impl Members {
 
     /// Returns whether etcd has finished its start and reads its data. Unlike readiness, that needs no quorum.
     async fn is_serving(&self, name: &MemberName) -> bool {
-        let Ok((dir, file)) = self.member(name) else { return false };
-        let Ok(site) = Site::of(&dir, &file) else { return false };
+        let Ok((dir, file)) = self.member(name) else {
+            return false;
+        };
+        let Ok(site) = Site::of(&dir, &file) else {
+            return false;
+        };
 
         let livez = format!("{}/livez", site.metrics_url());
         matches!(Http::new().get(&livez, LIVE_TIMEOUT).await, Ok(reply) if reply.status == 200)
@@ -346,8 +363,11 @@ fn addresses(file: &MemberFile, site: &Site, admission: &Admission) -> Addresses
     let urls = |side| site.urls(side, file.transport.get(side).listen);
     let listen = |side| site.listen_urls(side, file.transport.get(side).listen);
     let (client, peer) = (urls(Side::Client), urls(Side::Peer));
-    let admitted_url =
-        admission.initial_cluster.iter().find(|entry| entry.name == file.name.0).map(|entry| &entry.url);
+    let admitted_url = admission
+        .initial_cluster
+        .iter()
+        .find(|entry| entry.name == file.name.0)
+        .map(|entry| &entry.url);
     let advertised = admitted_url.filter(|url| peer.contains(url)).or(peer.first());
     Addresses {
         listen_client_url: listen(Side::Client),
@@ -409,9 +429,14 @@ mod tests {
         // The member was observed earlier, without a process.
         members.process_states.lock().entry(name.clone()).or_default();
         let mut process = stand_in(&name, members.dir.member(&name).root());
-        members.launch(&name, InitialCheck { can_run: false, is_required: false }).unwrap();
-        let known =
-            members.process_states.lock().get(&name).and_then(|process_state| process_state.process.clone());
+        members
+            .launch(&name, InitialCheck { can_run: false, is_required: false })
+            .unwrap();
+        let known = members
+            .process_states
+            .lock()
+            .get(&name)
+            .and_then(|process_state| process_state.process.clone());
         assert_eq!(known.map(|process| process.pid.unsigned_abs()), Some(process.id()));
         members.stop_all().await.unwrap();
         assert!(process.try_wait().unwrap().is_some(), "it is stopped with the others");

@@ -108,7 +108,9 @@ impl Lock {
 
     /// Returns whether a running `up` holds the lock on a directory.
     pub fn is_held(dir: &ClusterDir) -> bool {
-        let Ok(file) = File::open(dir.lock()) else { return false };
+        let Ok(file) = File::open(dir.lock()) else {
+            return false;
+        };
         matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock))
     }
 }

@@ -23,18 +23,25 @@ pub(super) fn tail(path: &Path, limit: u64) -> String {
 
 /// Strips the log entries of earlier runs, whose cause may have been fixed since.
 pub(super) fn last_run(log: &str) -> &str {
-    let earlier = log.rsplit_once(r#""msg":"Running: ""#).and_then(|(before, _)| before.rfind('\n'));
+    let earlier = log
+        .rsplit_once(r#""msg":"Running: ""#)
+        .and_then(|(before, _)| before.rfind('\n'));
     log.get(earlier.unwrap_or_default()..).unwrap_or(log)
 }
 
 /// Returns whether etcd logged its own removal in its last run. It then exits with any status, or panics.
 pub(crate) fn shows_removal(log: &Path) -> bool {
-    last_run(&tail(log, TAIL)).lines().filter(|line| line.contains("removed")).any(reports_removal)
+    last_run(&tail(log, TAIL))
+        .lines()
+        .filter(|line| line.contains("removed"))
+        .any(reports_removal)
 }
 
 /// A member learns of its removal from its raft log or from a peer.
 fn reports_removal(line: &str) -> bool {
-    let Ok(entry) = serde_json::from_str::<Value>(line) else { return false };
+    let Ok(entry) = serde_json::from_str::<Value>(line) else {
+        return false;
+    };
     let field = |name: &str| entry.get(name).and_then(Value::as_str);
     field("error") == Some("the member has been permanently removed from the cluster")
         || field("removed-remote-peer-id").is_some_and(|id| field("local-member-id") == Some(id))

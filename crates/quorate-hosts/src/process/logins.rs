@@ -96,7 +96,12 @@ impl Logins<Password> {
     /// # Errors
     /// Returns an error if that password is unreadable.
     pub fn sealed_for(&self, dir: &ClusterDir) -> Result<Logins, FileError> {
-        Ok(self.sealed(files::read(&dir.login().join("password"))?.as_deref().map(Password::new).as_ref()))
+        Ok(self.sealed(
+            files::read(&dir.login().join("password"))?
+                .as_deref()
+                .map(Password::new)
+                .as_ref(),
+        ))
     }
 
     /// Encrypts the own passwords. An empty password becomes unreadable, and so do all without the `admin` password.
@@ -118,7 +123,10 @@ impl Logins<Password> {
 }
 
 fn read_password(path: &Path) -> Result<Password, String> {
-    let password = files::read(path).map_err(|error| error.to_string())?.as_deref().map(Password::new);
+    let password = files::read(path)
+        .map_err(|error| error.to_string())?
+        .as_deref()
+        .map(Password::new);
     password
         .filter(|password| !password.reveal().is_empty())
         .ok_or_else(|| format!("the password file {} is missing or empty", path.display()))
@@ -143,8 +151,10 @@ impl Logins {
 
     /// Encrypts the own passwords with a `new` admin password.
     pub(crate) fn reseal(&mut self, old: &Password, new: &Password) {
-        for (user, Sealed(sealed)) in
-            self.0.iter_mut().filter_map(|(user, login)| Some((user, login.password.as_mut()?)))
+        for (user, Sealed(sealed)) in self
+            .0
+            .iter_mut()
+            .filter_map(|(user, login)| Some((user, login.password.as_mut()?)))
         {
             let own = unseal(old.reveal(), user, sealed);
             *sealed = own.and_then(|own| seal(new.reveal(), user, &own)).unwrap_or_default();
@@ -154,14 +164,19 @@ impl Logins {
     /// Adds the password marks to the desired users.
     pub(crate) fn mark(&self, users: &mut Option<Users>, admin: Option<&Password>) {
         for (user, desired) in users.iter_mut().flatten().filter(|(user, _)| self.logs_in(user)) {
-            let mark =
-                admin.zip(self.password(user, admin)).map(|(admin, password)| admin.mark(user, &password));
+            let mark = admin
+                .zip(self.password(user, admin))
+                .map(|(admin, password)| admin.mark(user, &password));
             desired.push(mark.unwrap_or_else(Permission::unknown_password));
         }
     }
 
     /// Returns the users whose login differs from that in `other`.
     pub(crate) fn differences<'l>(&'l self, other: &'l Self) -> BTreeSet<&'l String> {
-        self.0.keys().chain(other.0.keys()).filter(|user| self.0.get(*user) != other.0.get(*user)).collect()
+        self.0
+            .keys()
+            .chain(other.0.keys())
+            .filter(|user| self.0.get(*user) != other.0.get(*user))
+            .collect()
     }
 }

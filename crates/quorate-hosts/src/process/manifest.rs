@@ -119,7 +119,9 @@ pub(crate) fn for_backups(dir: &ClusterDir, record: StoredRecord) -> Result<Stor
 
 /// Returns the added fields of the manifest, which `up` may not have accepted yet, or else the accepted ones.
 pub(super) fn added_fields(dir: &ClusterDir) -> Result<added::Manifest, FileError> {
-    let Some(record) = files::read_yaml(&dir.record())? else { return Ok(added::Manifest::default()) };
+    let Some(record) = files::read_yaml(&dir.record())? else {
+        return Ok(added::Manifest::default());
+    };
     Ok(accept(dir, &record, &ParseCache::default()).renewed.unwrap_or(record).added)
 }
 
@@ -168,8 +170,13 @@ pub(crate) fn effective_spec(record: &RecordFile, members: &[Transport]) -> Resu
     });
     // A restore creates the seed member before the first reconcile pass.
     desired.restores = false;
-    desired.users =
-        Some(record.users.iter().map(|(name, access)| (name.clone(), permissions(access))).collect());
+    desired.users = Some(
+        record
+            .users
+            .iter()
+            .map(|(name, access)| (name.clone(), permissions(access)))
+            .collect(),
+    );
     if let Some(join) = record.record.open_join() {
         desired.hold_for(join);
     }

@@ -125,8 +125,9 @@ impl Members {
     pub(crate) fn snapshot(&self, name: &MemberName, to: Minor) -> Result<(), ProcessError> {
         let (dir, file) = self.member(name)?;
         let url = Site::of(&dir, &file)?.endpoint(&file.transport).client_url;
-        let precheck =
-            self.program(name).and_then(|etcd| Precheck::of(file.version, &file.options, &etcd, dir.data()));
+        let precheck = self
+            .program(name)
+            .and_then(|etcd| Precheck::of(file.version, &file.options, &etcd, dir.data()));
         self.snapshots.begin_after(precheck, url, self.credentials()?, to);
         Ok(())
     }
@@ -136,11 +137,18 @@ impl Members {
     pub fn program(&self, name: &MemberName) -> Option<PathBuf> {
         let process = running(name, &self.dir.member(name)).ok()??;
         let path = fs::read_link(format!("/proc/{}/exe", process.pid)).ok()?;
-        let replaced = path.to_str().and_then(|path| path.strip_suffix(" (deleted)")).map(PathBuf::from);
+        let replaced = path
+            .to_str()
+            .and_then(|path| path.strip_suffix(" (deleted)"))
+            .map(PathBuf::from);
         let path = replaced.unwrap_or(path);
         // Under QEMU or Rosetta, the executable of the process is the emulator.
         let recorded = || files::read(&self.dir.member(name).binary()).ok().flatten().map(PathBuf::from);
-        Some(if version_of(&path).is_some() { path } else { recorded().unwrap_or(path) })
+        Some(if version_of(&path).is_some() {
+            path
+        } else {
+            recorded().unwrap_or(path)
+        })
     }
 
     /// Stops all members and keeps their data. The leader stops last, so that leadership moves at most once.
@@ -161,8 +169,10 @@ impl Members {
     /// Returns an error if a process cannot be stopped.
     pub async fn stop_known(&self) -> Result<(), ProcessError> {
         #[expect(clippy::disallowed_methods, reason = "the leader only determines the order")]
-        let leader =
-            files::read_yaml::<ClusterStatus>(&self.dir.status()).ok().flatten().and_then(|s| s.leader);
+        let leader = files::read_yaml::<ClusterStatus>(&self.dir.status())
+            .ok()
+            .flatten()
+            .and_then(|s| s.leader);
         let mut names: Vec<_> = self.process_states.lock().keys().cloned().collect();
         names.sort_by_key(|name| Some(&name.0) == leader.as_ref());
         for name in names {

@@ -277,7 +277,9 @@ impl Platform for ProcessPlatform {
 
     #[expect(clippy::disallowed_methods, reason = "a user without a known password stays unchanged")]
     fn user_password(&self, user: &str) -> Option<Password> {
-        Logins::read(&self.dir).ok()?.password(user, tls::read_password(&self.dir).ok()?.as_ref())
+        Logins::read(&self.dir)
+            .ok()?
+            .password(user, tls::read_password(&self.dir).ok()?.as_ref())
     }
 
     /// Does nothing, because `member.yaml` is updated before the first start.
@@ -404,7 +406,9 @@ impl Platform for ProcessPlatform {
         reason = "the files stay unchanged, and the status reports the error"
     )]
     fn distribute_credentials(&self, store: &Arc<AuthStore>, world: &World) {
-        let files = Logins::read(&self.dir).ok().map(|logins| tls::UserFiles::of(store, world, logins));
+        let files = Logins::read(&self.dir)
+            .ok()
+            .map(|logins| tls::UserFiles::of(store, world, logins));
         if let Some(work) = files.and_then(|files| self.members.distribute_credentials(&files)) {
             work();
         }

@@ -33,7 +33,9 @@ impl Network {
     /// Reads a member's settings. A damaged file is an error, because the defaults would expose the member.
     pub fn read(member: &MemberDir) -> Result<Self, FileError> {
         let path = Self::path(member);
-        let Some(text) = files::read(&path)? else { return Ok(Self::default()) };
+        let Some(text) = files::read(&path)? else {
+            return Ok(Self::default());
+        };
         serde_json::from_str(&text).map_err(|error| FileError::Invalid(path, error.to_string()))
     }
 
@@ -53,7 +55,11 @@ impl Network {
     /// Returns the addresses for metrics and for the agent: those that accept both peers and clients.
     pub fn shared_addresses(&self) -> BTreeSet<IpAddr> {
         let Sides { peer, client } = &self.listen;
-        if peer.is_empty() || client.is_empty() { peer | client } else { peer & client }
+        if peer.is_empty() || client.is_empty() {
+            peer | client
+        } else {
+            peer & client
+        }
     }
 }
 
@@ -113,8 +119,11 @@ impl Site {
     pub fn sockets(&self, transport: &Transport) -> Vec<SocketAddr> {
         let mut sockets = Vec::new();
         let mut add = |addresses: &BTreeSet<IpAddr>, port| {
-            sockets
-                .extend(self.bound(addresses).into_iter().map(|ports| SocketAddr::new(ports.host(), port)));
+            sockets.extend(
+                self.bound(addresses)
+                    .into_iter()
+                    .map(|ports| SocketAddr::new(ports.host(), port)),
+            );
         };
         for side in Side::ALL {
             for scheme in [Scheme::Http, Scheme::Https] {
@@ -132,6 +141,9 @@ impl Site {
         if addresses.is_empty() {
             return vec![self.ports.listening()];
         }
-        addresses.iter().map(|address| Ports { address: Some(*address), ..self.ports }).collect()
+        addresses
+            .iter()
+            .map(|address| Ports { address: Some(*address), ..self.ports })
+            .collect()
     }
 }

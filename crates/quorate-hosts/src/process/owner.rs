@@ -21,7 +21,9 @@ pub fn other_than_root(dir: &ClusterDir) -> Result<Option<u32>, FileError> {
     for path in paths {
         owners.extend(files::metadata(&path)?.map(|found| found.uid()));
     }
-    let Some(owner @ 1..) = owners.into_iter().min() else { return Ok(None) };
+    let Some(owner @ 1..) = owners.into_iter().min() else {
+        return Ok(None);
+    };
     // NFS may give root's files to another user.
     let created = tempfile::tempfile_in(dir.root()).and_then(|file| file.metadata());
     let creator = created.map_err(|error| FileError::io("writing to", dir.root(), error))?.uid();

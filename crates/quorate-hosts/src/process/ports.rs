@@ -62,7 +62,9 @@ pub fn check(site: &Site, transport: &Transport, own: &[SocketAddr]) -> Result<(
         let port = if own.iter().any(overlaps) { 0 } else { socket.port() };
         Some((socket, TcpListener::bind((socket.ip(), port)).err()?))
     };
-    let Some((socket, error)) = site.sockets(transport).into_iter().find_map(failed) else { return Ok(()) };
+    let Some((socket, error)) = site.sockets(transport).into_iter().find_map(failed) else {
+        return Ok(());
+    };
     let (address, port) = (socket.ip(), socket.port());
     Err(match error.kind() {
         ErrorKind::AddrNotAvailable => format!(
@@ -72,7 +74,11 @@ pub fn check(site: &Site, transport: &Transport, own: &[SocketAddr]) -> Result<(
         _ => format!(
             "port {port} on {} is already in use; stop the process that uses it (see \
              `ss -ltnp 'sport = :{port}'`), and the member starts automatically",
-            if address.is_unspecified() { site.host() } else { address.to_string() }
+            if address.is_unspecified() {
+                site.host()
+            } else {
+                address.to_string()
+            }
         ),
     })
 }

@@ -70,10 +70,11 @@ impl Members {
         let site = Site { ports, network: Network::default() };
 
         let mut command =
-            self.start_command(&self.dir.member(&name), &file, &site, true).map_err(|error| match error {
-                ProcessError::NotStarted { why, .. } => rejected(why),
-                error => trial_error(error),
-            })?;
+            self.start_command(&self.dir.member(&name), &file, &site, true)
+                .map_err(|error| match error {
+                    ProcessError::NotStarted { why, .. } => rejected(why),
+                    error => trial_error(error),
+                })?;
         command.current_dir(working_dir);
         Ok(command)
     }

@@ -111,8 +111,11 @@ impl ProcessState {
             (_, true) => 1,
             _ => self.failures + 1,
         };
-        self.oom_killed =
-            self.oom_counter.take().filter(|counter| !self.stopping && counter.has_risen()).map(|_| now);
+        self.oom_killed = self
+            .oom_counter
+            .take()
+            .filter(|counter| !self.stopping && counter.has_risen())
+            .map(|_| now);
         if self.oom_killed.is_some() {
             tracing::error!(member = %name, "the kernel killed etcd for lack of memory");
         }
@@ -171,9 +174,17 @@ impl ProcessState {
         }
         Process::Exited {
             // Keep the backoff from elapsing, because a start would discard the result before the planner sees it.
-            at: if self.holds_start { now } else { self.exited_at.unwrap_or(Timestamp::UNIX_EPOCH) },
+            at: if self.holds_start {
+                now
+            } else {
+                self.exited_at.unwrap_or(Timestamp::UNIX_EPOCH)
+            },
             failures: self.failures,
-            last_words: if self.failures == 0 { String::new() } else { last_output(member_dir) },
+            last_words: if self.failures == 0 {
+                String::new()
+            } else {
+                last_output(member_dir)
+            },
         }
     }
 }
@@ -182,7 +193,9 @@ impl ProcessState {
 fn last_output(member_dir: &MemberDir) -> String {
     let mut text = last_run(&tail(&member_dir.log(), TAIL)).to_owned();
     // After a fatal signal, Go prints more stacks than the end of the file holds.
-    let errors = crash::Stderr::open(member_dir).crash().unwrap_or_else(|| tail(&member_dir.stderr(), TAIL));
+    let errors = crash::Stderr::open(member_dir)
+        .crash()
+        .unwrap_or_else(|| tail(&member_dir.stderr(), TAIL));
     let errors = without_boilerplate(&errors);
     if !errors.is_empty() {
         text.push('\n');

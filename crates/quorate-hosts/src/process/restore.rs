@@ -121,8 +121,11 @@ pub(crate) async fn load_with(
 ) -> Result<(WorkDir, Restored), LoadError> {
     let (work, fresh) = prepare(dir, record)?;
     let is_new = record.record.cluster_id.is_none();
-    let credentials =
-        if is_new { origin.credentials(&record.name).await.map_err(RestoreError::from)? } else { None };
+    let credentials = if is_new {
+        origin.credentials(&record.name).await.map_err(RestoreError::from)?
+    } else {
+        None
+    };
     if let Some(credentials) = &credentials {
         import(dir, credentials).map_err(ProcessError::from)?;
     }
@@ -135,8 +138,9 @@ pub(crate) async fn load_with(
     let seed = Seed { name: &name, peer_url: &peer_url, token: &token, folder: &path };
     let seen = seen.max(record.restored.as_ref().map(|restored| restored.revision));
     let clients = Box::pin(with_former_members(client_access(dir, record)?, dir));
-    let (mut restored, parent) =
-        origin.restore_with_parent(&executables, &seed, seen, clients, on_progress).await?;
+    let (mut restored, parent) = origin
+        .restore_with_parent(&executables, &seed, seen, clients, on_progress)
+        .await?;
     restored.notes.extend(choice.note.clone());
     restored.notes.extend(credentials.as_ref().map(ClusterCredentials::note));
     restored.notes.extend(Lineage::replacing(record.record.cluster_id));
@@ -148,8 +152,11 @@ pub(crate) async fn load_with(
 /// Describes how clients log in. A new cluster without an admin password gets one, if it needs one.
 fn client_access(dir: &ClusterDir, record: &RecordFile) -> Result<ClientAccess, ProcessError> {
     let desired = desired(dir, record, &Binaries::default(), Vec::new())?;
-    let admin =
-        if desired.needs_password() { Some(tls::ensure_password(dir)?) } else { tls::read_password(dir)? };
+    let admin = if desired.needs_password() {
+        Some(tls::ensure_password(dir)?)
+    } else {
+        tls::read_password(dir)?
+    };
     Ok(ClientAccess::of(&desired, admin))
 }
 
@@ -189,17 +196,25 @@ pub(crate) async fn observe_with_spec(dir: &ClusterDir, record: &RecordFile) -> 
 #[expect(clippy::disallowed_methods, reason = "the restore then asks for --etcd")]
 pub(crate) fn binaries_of_members(dir: &ClusterDir) -> Binaries {
     let members = Members::new(dir.clone(), Binaries::default());
-    let used = readable_members(dir).unwrap_or_default().into_iter().filter_map(|(member, file)| {
-        let recorded = files::read(&member.binary()).ok().flatten().map(PathBuf::from);
-        Some(Binaries::at(file.version, recorded.or_else(|| members.program(&file.name))?))
-    });
+    let used = readable_members(dir)
+        .unwrap_or_default()
+        .into_iter()
+        .filter_map(|(member, file)| {
+            let recorded = files::read(&member.binary()).ok().flatten().map(PathBuf::from);
+            Some(Binaries::at(file.version, recorded.or_else(|| members.program(&file.name))?))
+        });
     used.fold(Binaries::default(), Binaries::or)
 }
 
 /// Gives a cluster that has never formed the CAs and the admin password from its backup.
 fn import(dir: &ClusterDir, credentials: &ClusterCredentials) -> Result<(), FileError> {
-    credentials.sides().try_for_each(|(side, entries)| tls::mirror_authorities(dir, side, entries))?;
-    credentials.password.iter().try_for_each(|password| import_password(dir, password))
+    credentials
+        .sides()
+        .try_for_each(|(side, entries)| tls::mirror_authorities(dir, side, entries))?;
+    credentials
+        .password
+        .iter()
+        .try_for_each(|password| import_password(dir, password))
 }
 
 /// Stores the admin password from a backup or from the agents. A different password is kept, because other backups
@@ -237,8 +252,9 @@ pub(super) fn replaced_exposed_members(dir: &ClusterDir) -> Option<bool> {
     let former = ClusterDir::new(dir.replaced().join(files::names(&dir.replaced()).ok()?.pop()?));
     let spec = |dir: &ClusterDir| Some(files::read_yaml::<RecordFile>(&dir.record()).ok()??.spec);
     let members = readable_members(&former).ok().filter(|members| !members.is_empty())?;
-    let is_exposed =
-        members.iter().all(|(_, file)| server_only::is_exposed(file.version, file.options.is_server_only()));
+    let is_exposed = members
+        .iter()
+        .all(|(_, file)| server_only::is_exposed(file.version, file.options.is_server_only()));
     Some(is_exposed && spec(&former)? == spec(dir)?)
 }
 
@@ -309,7 +325,11 @@ impl ProcessPlatform {
     /// Returns an error if the member does not exist.
     pub fn place(&self, name: &MemberName) -> Result<(PathBuf, String), ProcessError> {
         let (dir, file) = self.members.member(name)?;
-        let peer_url = file.ports.urls(Side::Peer, file.transport.peer.listen).pop().unwrap_or_default();
+        let peer_url = file
+            .ports
+            .urls(Side::Peer, file.transport.peer.listen)
+            .pop()
+            .unwrap_or_default();
         Ok((dir.root().to_owned(), peer_url))
     }
 

@@ -34,7 +34,9 @@ pub fn prepare_with(
     remove_partial_dirs(dir)?;
     let found = files::read_yaml::<RecordFile>(&dir.record())?;
     let names = observe::member_names(dir)?;
-    names.iter().try_for_each(|name| observe::refuse_copy(name, &dir.member(name)))?;
+    names
+        .iter()
+        .try_for_each(|name| observe::refuse_copy(name, &dir.member(name)))?;
     let none_exists = names.is_empty();
     if let Some(record) = found.filter(|found| found.record != Record::default() || !none_exists) {
         return Ok(record);

@@ -207,7 +207,11 @@ impl Ports {
             Side::Client => (self.client, self.client.saturating_add(SECOND)),
             Side::Peer => (self.peer, self.peer.saturating_add(SECOND)),
         };
-        if *self.secured.get(side) == (scheme == Scheme::Https) { first } else { second }
+        if *self.secured.get(side) == (scheme == Scheme::Https) {
+            first
+        } else {
+            second
+        }
     }
 
     /// Returns the peer or client URL for a scheme.
@@ -246,7 +250,9 @@ impl Ports {
     pub fn in_use(self, transport: &Transport) -> Vec<u16> {
         let sides = Side::ALL.into_iter().flat_map(|side| {
             let listen = transport.get(side).listen;
-            let schemes = [Scheme::Http, Scheme::Https].into_iter().filter(move |scheme| listen.has(*scheme));
+            let schemes = [Scheme::Http, Scheme::Https]
+                .into_iter()
+                .filter(move |scheme| listen.has(*scheme));
             schemes.map(move |scheme| self.port(side, scheme))
         });
         sides.chain([self.metrics]).collect()

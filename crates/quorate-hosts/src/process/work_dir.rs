@@ -66,9 +66,12 @@ impl WorkDir {
     /// Deletes a work directory of this user and ends its processes, unless a command is working in it.
     #[expect(clippy::disallowed_methods, reason = "nothing is deleted after an error")]
     pub fn clear_if_abandoned(dir: PathBuf) {
-        let Ok(locked_dir) = File::open(&dir) else { return };
-        let is_own =
-            locked_dir.metadata().is_ok_and(|found| found.uid() == rustix::process::geteuid().as_raw());
+        let Ok(locked_dir) = File::open(&dir) else {
+            return;
+        };
+        let is_own = locked_dir
+            .metadata()
+            .is_ok_and(|found| found.uid() == rustix::process::geteuid().as_raw());
         if is_own && locked_dir.try_lock().is_ok() {
             drop(Self { dir, _locked_dir: locked_dir, done: false });
         }
@@ -103,7 +106,9 @@ pub(crate) fn for_backups(scratch: &Path) -> PathBuf {
 
 /// Deletes what killed processes have left in `scratch`, and in the directory for backups beside it.
 pub fn clear_scratch(scratch: PathBuf) {
-    [for_backups(&scratch), scratch].into_iter().for_each(WorkDir::clear_if_abandoned);
+    [for_backups(&scratch), scratch]
+        .into_iter()
+        .for_each(WorkDir::clear_if_abandoned);
 }
 
 /// Kills the processes whose data is in the directory, and deletes its contents.

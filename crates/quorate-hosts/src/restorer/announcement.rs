@@ -43,7 +43,9 @@ impl Announcement {
         let cluster_id = record.record.cluster_id.filter(|_| provenance.is_successor())?;
         let sent = async {
             let own = async {
-                let Some(policy) = &record.spec.backup else { return Ok(()) };
+                let Some(policy) = &record.spec.backup else {
+                    return Ok(());
+                };
                 Ok::<_, HostsError>(
                     announce(&open(&policy.store).await?, owner, cluster_id, provenance).await?,
                 )

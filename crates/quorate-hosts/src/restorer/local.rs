@@ -70,7 +70,9 @@ pub struct Loaded {
 impl Cluster<'_> {
     /// Returns the first port to try for the new member.
     pub fn first_port(&self) -> u16 {
-        self.port.or_else(|| restore::first_port(self.dir, self.record)).unwrap_or(DEFAULT_PORT)
+        self.port
+            .or_else(|| restore::first_port(self.dir, self.record))
+            .unwrap_or(DEFAULT_PORT)
     }
 
     /// Returns the members that a recovery can start from, or only the member `named`. Their snapshots are in `work`.
@@ -153,7 +155,11 @@ impl Cluster<'_> {
     async fn binaries(&self) -> Result<Binaries> {
         let (found, used) = (Binaries::find(self.etcd).await, restore::binaries_of_members(self.dir));
         let is_known = self.etcd.is_empty() && used.versions().next().is_some();
-        Ok(if is_known { used.or(found.unwrap_or_default()) } else { found? })
+        Ok(if is_known {
+            used.or(found.unwrap_or_default())
+        } else {
+            found?
+        })
     }
 
     async fn snapshot(

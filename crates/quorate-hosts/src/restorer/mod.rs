@@ -125,7 +125,9 @@ pub enum RestorerError {
 /// # Errors
 /// Returns an error if the spec is invalid.
 pub fn desired_version(cluster: &RecordFile) -> Result<EtcdVersion> {
-    Ok(validate::check(&cluster.name, &cluster.spec).map_err(RestorerError::InvalidSpec)?.version)
+    Ok(validate::check(&cluster.name, &cluster.spec)
+        .map_err(RestorerError::InvalidSpec)?
+        .version)
 }
 
 /// Returns the etcd and etcdutl binaries of the cluster's desired version.
@@ -137,8 +139,9 @@ pub fn etcd_binaries(cluster: &RecordFile, binaries: &Binaries) -> Result<EtcdBi
 }
 
 fn locate(version: EtcdVersion, binaries: &Binaries) -> Result<EtcdBinaries> {
-    let etcd =
-        binaries.get(version).ok_or_else(|| RestorerError::MissingBinary(binaries.missing(version)))?;
+    let etcd = binaries
+        .get(version)
+        .ok_or_else(|| RestorerError::MissingBinary(binaries.missing(version)))?;
     Ok(EtcdBinaries::locate(etcd)?)
 }
 
@@ -150,8 +153,12 @@ fn expected_version(world: &World, binaries: &Binaries) -> Option<EtcdVersion> {
 
 /// Returns the newest backup of a cluster in local mode or on hosts, with what its store can restore now.
 async fn newest_backup(cluster: &impl ClusterAccess, world: World) -> Option<VerifiedBackup> {
-    let store =
-        cluster.read_record().await.ok().and_then(|record| record.spec.backup).map(|policy| policy.store);
+    let store = cluster
+        .read_record()
+        .await
+        .ok()
+        .and_then(|record| record.spec.backup)
+        .map(|policy| policy.store);
     let checked = OptionFuture::from(store.as_ref().map(|store| check(cluster, store)))
         .await
         .and_then(|checked| checked.ok());

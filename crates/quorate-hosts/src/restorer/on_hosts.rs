@@ -63,7 +63,11 @@ impl<'a> Cluster<'a> {
     /// Refuses a store that only the hosts have. Returns a warning if they do not share it.
     pub async fn check_store(&self, store: &BackupStore) -> Result<Option<String>> {
         self.admin.check_share(&self.replica.register, store).await?;
-        Ok(self.admin.share(&self.replica.register, store).await.and_then(|share| share.problem()))
+        Ok(self
+            .admin
+            .share(&self.replica.register, store)
+            .await
+            .and_then(|share| share.problem()))
     }
 
     /// Returns the highest revision that a member reports.
@@ -184,7 +188,11 @@ impl<'a> Cluster<'a> {
         let mut announcement = purpose.declare(
             &mut record,
             previous,
-            if let Data::Backup(origin) = data { Some(origin) } else { None },
+            if let Data::Backup(origin) = data {
+                Some(origin)
+            } else {
+                None
+            },
         );
         if let Some(policy) = &record.spec.backup
             && admin.check_share(&self.replica.register, &policy.store).await.is_err()
@@ -216,7 +224,11 @@ impl<'a> Cluster<'a> {
 }
 
 fn highest_revision(world: &World) -> Option<i64> {
-    world.incarnations.iter().filter_map(|member| Some(member.report.as_ref()?.revision)).max()
+    world
+        .incarnations
+        .iter()
+        .filter_map(|member| Some(member.report.as_ref()?.revision))
+        .max()
 }
 
 /// Returns the etcd binaries from `--etcd`, from the cluster directory and from `PATH`.
@@ -225,5 +237,9 @@ fn highest_revision(world: &World) -> Option<i64> {
 /// Returns an error if a named binary cannot be run.
 pub async fn binaries(admin: &Admin, named: &[PathBuf]) -> Result<Binaries> {
     let (found, known) = (Binaries::find(named).await, admin.folder.binaries());
-    Ok(if named.is_empty() { known.or(found.unwrap_or_default()) } else { found?.or(known) })
+    Ok(if named.is_empty() {
+        known.or(found.unwrap_or_default())
+    } else {
+        found?.or(known)
+    })
 }

@@ -23,8 +23,10 @@ pub fn added_status(cluster: &Cluster) -> AddedStatus {
     if progressing == Some(Reason::Settled) {
         return AddedStatus { decision: None, losses: None, rejections: Vec::new(), ..status.added };
     }
-    let annotated: Option<AnnotatedDecision> =
-        cluster.annotations().get(labels::DECISION).and_then(|text| serde_json::from_str(text).ok());
+    let annotated: Option<AnnotatedDecision> = cluster
+        .annotations()
+        .get(labels::DECISION)
+        .and_then(|text| serde_json::from_str(text).ok());
     if status.added.decision.is_some() && (annotated.is_none() || annotated == AnnotatedDecision::of(&status))
     {
         return status.added;

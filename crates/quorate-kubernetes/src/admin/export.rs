@@ -16,8 +16,13 @@ pub fn deployment(member: &EtcdMember, status: &ClusterStatus, pod: Pod) -> Opti
     let flags = flags::of_member(member, status, Some(&pod))?;
     let (name, mut spec) = (member.name_any(), pod.spec?);
     (spec.node_name, spec.readiness_gates, spec.ephemeral_containers) = (None, None, None);
-    spec.init_containers.as_mut()?.retain(|container| container.name != labels::INIT_CONTAINER);
-    let etcd = spec.containers.iter_mut().find(|container| container.name == labels::CONTAINER)?;
+    spec.init_containers
+        .as_mut()?
+        .retain(|container| container.name != labels::INIT_CONTAINER);
+    let etcd = spec
+        .containers
+        .iter_mut()
+        .find(|container| container.name == labels::CONTAINER)?;
     etcd.command = Some(vec![render::etcd_path(member).unwrap_or("etcd").to_owned()]);
     etcd.args = Some(flags.iter().map(|flag| render::literal(flag)).collect());
     etcd.env.as_mut()?.retain(|variable| variable.name != ASSIGNMENT);

@@ -42,7 +42,9 @@ impl Forwarder {
             ),
             error => failed(&chain(&error)),
         })?;
-        forwarder.take_stream(port).ok_or_else(|| failed("the API server opened no stream"))
+        forwarder
+            .take_stream(port)
+            .ok_or_else(|| failed("the API server opened no stream"))
     }
 
     /// Forwards the connections to a new local port until `tasks` is dropped. Returns the local address.
@@ -86,8 +88,11 @@ impl Server {
         listeners: &mut JoinSet<()>,
     ) -> Result<Vec<MemberClient>, AdminError> {
         let status = cluster.status.clone().unwrap_or_default();
-        let mut voters: Vec<_> =
-            status.members.iter().filter(|member| member.role() != Some(Role::Learner)).collect();
+        let mut voters: Vec<_> = status
+            .members
+            .iter()
+            .filter(|member| member.role() != Some(Role::Learner))
+            .collect();
         // The status can be out of date, so a member that is not ready is only tried last.
         voters.sort_by_key(|member| (!member.ready, status.leader.as_ref() != Some(&member.name)));
         let (http, forwarder) = (Http::with(self.credentials(cluster).await?), Forwarder::new(self));

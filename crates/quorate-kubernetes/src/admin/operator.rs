@@ -55,7 +55,8 @@ impl OperatorState {
     pub fn warning(&self) -> Option<String> {
         let missing = "no operator seems to be running, because no Deployment has the label \
                        app.kubernetes.io/name=quorate; install it with the Helm chart or deploy/quorate.yaml";
-        self.outage().or_else(|| (*self == Self::NotInstalled).then(|| missing.to_owned()))
+        self.outage()
+            .or_else(|| (*self == Self::NotInstalled).then(|| missing.to_owned()))
     }
 }
 
@@ -163,13 +164,22 @@ impl Server {
 
     /// Returns a Lease and its age by the API server's clock, so the clocks of this machine and of the operator do not matter.
     async fn lease(&self, key: Option<&str>) -> Option<(Lease, Duration)> {
-        let (namespace, name) =
-            key?.split_once('/').filter(|(namespace, name)| is_name(namespace) && is_name(name))?;
+        let (namespace, name) = key?
+            .split_once('/')
+            .filter(|(namespace, name)| is_name(namespace) && is_name(name))?;
         let path = format!("/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases/{name}");
-        let response = self.client.send(hyper::Request::get(path).body(Body::empty()).ok()?).await.ok()?;
+        let response = self
+            .client
+            .send(hyper::Request::get(path).body(Body::empty()).ok()?)
+            .await
+            .ok()?;
         let now = rfc2822::parse(response.headers().get("date")?.to_str().ok()?).ok()?.timestamp();
         let lease: Lease = serde_json::from_slice(&response.into_body().collect_bytes().await.ok()?).ok()?;
-        let written = lease.managed_fields().iter().filter_map(|entry| Some(entry.time.as_ref()?.0)).max()?;
+        let written = lease
+            .managed_fields()
+            .iter()
+            .filter_map(|entry| Some(entry.time.as_ref()?.0))
+            .max()?;
         Some((lease, now.duration_since(written).try_into().unwrap_or_default()))
     }
 }
@@ -187,12 +197,16 @@ fn lease_name(deployment: &Deployment) -> Option<&str> {
 }
 
 fn state(deployments: Option<&[Deployment]>) -> OperatorState {
-    let Some(found) = deployments else { return OperatorState::Unknown };
+    let Some(found) = deployments else {
+        return OperatorState::Unknown;
+    };
     let ready = |one: &Deployment| one.status.as_ref()?.get("readyReplicas")?.as_i64();
     if found.iter().any(|item| ready(item).is_some_and(|ready| ready > 0)) {
         return OperatorState::Running;
     }
-    let desired = found.iter().find(|item| item.spec.get("replicas").and_then(Value::as_i64) != Some(0));
+    let desired = found
+        .iter()
+        .find(|item| item.spec.get("replicas").and_then(Value::as_i64) != Some(0));
     match (desired, found.first()) {
         (Some(one), _) => OperatorState::NotReady(one.namespace().unwrap_or_default()),
         (None, Some(one)) => OperatorState::ScaledToZero(one.namespace().unwrap_or_default()),

@@ -47,8 +47,12 @@ pub fn survivors(cluster: &Cluster, named: Option<&str>) -> Result<Survivors<Bac
     if candidates.len() != 1 && candidates.iter().all(|item| item.revision.or(item.raft_index).is_none()) {
         let is_offered =
             |name: &&str| revisions.is_empty() || revisions.keys().any(|survivor| survivor.0 == *name);
-        let names: Vec<_> =
-            status.members.iter().map(|member| member.name.as_str()).filter(is_offered).collect();
+        let names: Vec<_> = status
+            .members
+            .iter()
+            .map(|member| member.name.as_str())
+            .filter(is_offered)
+            .collect();
         return Err(AdminError::NotFound(format!(
             "cannot choose a member to recover from: no member reports its revision; use --member with one of {}",
             names.join(", ")
@@ -89,7 +93,9 @@ fn check_recovery(
     {
         return Ok(losses);
     } else {
-        let shown = status.get(ConditionType::QuorumLost).map_or("no status yet", |lost| &lost.message);
+        let shown = status
+            .get(ConditionType::QuorumLost)
+            .map_or("no status yet", |lost| &lost.message);
         format!(
             "a quorum may still have its data ({shown}); if nodes or volumes are permanently lost, delete those Nodes \
              or PVCs first"
@@ -181,7 +187,11 @@ mod tests {
         assert_eq!(candidates(&both, Some("b")).unwrap(), ["b"]);
         assert!(candidates(&both, Some("c")).unwrap_err().contains("no member with that name"));
         assert_eq!(candidates(&with(json!({"b": null})), None).unwrap(), ["b"]);
-        assert!(candidates(&with(json!({"b": null, "c": null})), None).unwrap_err().ends_with("one of b, c"));
+        assert!(
+            candidates(&with(json!({"b": null, "c": null})), None)
+                .unwrap_err()
+                .ends_with("one of b, c")
+        );
     }
 
     #[test]

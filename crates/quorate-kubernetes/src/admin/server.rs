@@ -76,8 +76,12 @@ impl Server {
             }
         }
         let description = format!("cannot list EtcdClusters in namespace {namespace}");
-        let mut found =
-            self.clusters().list(&ListParams::default()).await.map_err(self.failed(&description))?.items;
+        let mut found = self
+            .clusters()
+            .list(&ListParams::default())
+            .await
+            .map_err(self.failed(&description))?
+            .items;
         match (name, found.len()) {
             (None, 1) => found.pop().ok_or(AdminError::Failed(description)),
             (_, 0) => Err(self.no_cluster_error(name).await),
@@ -131,8 +135,12 @@ impl Server {
         }
         let description = format!("cannot list EtcdMembers in namespace {namespace}");
         let list = self.api::<EtcdMember>().list_metadata(&ListParams::default()).await;
-        let names: Vec<_> =
-            list.map_err(self.failed(&description))?.items.iter().map(ResourceExt::name_any).collect();
+        let names: Vec<_> = list
+            .map_err(self.failed(&description))?
+            .items
+            .iter()
+            .map(ResourceExt::name_any)
+            .collect();
         let others = match names.is_empty() {
             true => "the namespace has no members, so select another with -n".to_owned(),
             false => format!("the members are {}", names.join(", ")),
@@ -214,8 +222,10 @@ impl Server {
             None => (Api::all_with(client, &kind), "all namespaces".to_owned()),
         };
         let description = format!("cannot list {}s in {location}", kind.kind);
-        let found =
-            api.list(&ListParams::default().labels(selector)).await.map_err(self.failed(&description))?;
+        let found = api
+            .list(&ListParams::default().labels(selector))
+            .await
+            .map_err(self.failed(&description))?;
         Ok(found.items.iter().map(serde_json::to_value).collect::<Result<_, _>>()?)
     }
 
@@ -237,7 +247,11 @@ impl Server {
     pub async fn create_backup(&self, backup: &EtcdBackup) -> Result<(), AdminError> {
         let description =
             format!("cannot create EtcdBackup {} in namespace {}", backup.name_any(), self.namespace);
-        self.api().create(&PostParams::default(), backup).await.map(drop).map_err(self.failed(&description))
+        self.api()
+            .create(&PostParams::default(), backup)
+            .await
+            .map(drop)
+            .map_err(self.failed(&description))
     }
 
     /// Returns the EtcdBackup called `name`.
@@ -253,7 +267,10 @@ impl Server {
             format!("cannot update spec.size of EtcdCluster {name} in namespace {}", self.namespace);
         // The UID is a precondition, so that a cluster that was recreated in the meantime is not changed.
         let change = json!({ "metadata": { "uid": cluster.uid() }, "spec": { "size": size } });
-        let patched = self.clusters().patch(&name, &PatchParams::default(), &Patch::Merge(&change)).await;
+        let patched = self
+            .clusters()
+            .patch(&name, &PatchParams::default(), &Patch::Merge(&change))
+            .await;
         patched.map(drop).map_err(self.failed(&description))
     }
 
@@ -261,12 +278,14 @@ impl Server {
     ///
     /// The time has sub-second precision, because the request may refer to an event in the same second.
     pub async fn request_on_cluster(&self, cluster: &Cluster, request: &str) -> Result<(), AdminError> {
-        self.annotate::<EtcdCluster>(cluster, json!({ request: Timestamp::now().to_string() })).await
+        self.annotate::<EtcdCluster>(cluster, json!({ request: Timestamp::now().to_string() }))
+            .await
     }
 
     /// Sets the annotation `request` on a member to the current time.
     pub async fn request_on_member(&self, member: &EtcdMember, request: &str) -> Result<(), AdminError> {
-        self.annotate::<EtcdMember>(member, json!({ request: Timestamp::now().to_string() })).await
+        self.annotate::<EtcdMember>(member, json!({ request: Timestamp::now().to_string() }))
+            .await
     }
 
     /// Annotates a cluster with a request to replace its data.
@@ -284,7 +303,8 @@ impl Server {
     /// Annotates a cluster with a request to finish or abandon its migration.
     pub async fn request_join_end(&self, cluster: &Cluster, request: JoinRequest) -> Result<(), AdminError> {
         let text = format!("{}/{}", cluster.uid().unwrap_or_default(), json!(request));
-        self.annotate::<EtcdCluster>(cluster, json!({ labels::JOIN_REQUEST: text })).await
+        self.annotate::<EtcdCluster>(cluster, json!({ labels::JOIN_REQUEST: text }))
+            .await
     }
 
     /// Returns the contents of a Secret, which are empty if the Secret does not exist.

@@ -67,7 +67,9 @@ pub async fn newest_backup(
 pub async fn announce_restore(server: &Server, cluster: &Cluster, store: &BackupStore, warn: &dyn Fn(&str)) {
     let is_due =
         |(_, provenance): &(_, Provenance)| provenance.is_successor() && provenance.lineage.parent.is_some();
-    let Some((cluster_id, provenance)) = render::last_restore(cluster).filter(is_due) else { return };
+    let Some((cluster_id, provenance)) = render::last_restore(cluster).filter(is_due) else {
+        return;
+    };
     let pod = StorePod { options: TaskOptions::announcing(provenance), ..StorePod::new(server) };
     let checked = check(
         pod,
@@ -152,7 +154,10 @@ impl<'s> StorePod<'s> {
         let pod = render::store_pod(task, store, template, &members, &context).ok_or_else(unknown)?;
         let mut pod = pod.map_err(|error| AdminError::Refused(error.to_string()))?;
         self.options.apply(&mut pod);
-        let name = self.name.insert(writer.create_backup_pod(&pod, template).await?.name_any()).clone();
+        let name = self
+            .name
+            .insert(writer.create_backup_pod(&pod, template).await?.name_any())
+            .clone();
         let start = Instant::now();
         on_progress(format!("reading the backup store in Pod {name}"));
         while let PodProgress::Starts(reason) = self.progress().await? {
@@ -225,7 +230,9 @@ impl<'s> StorePod<'s> {
 
     /// Deletes the Pod. A failure is only reported, because the operator deletes the Pod later.
     pub async fn delete(self, warn: &dyn Fn(&str)) {
-        let Some(name) = self.name else { return };
+        let Some(name) = self.name else {
+            return;
+        };
         let mut pod = k8s_openapi::api::core::v1::Pod::default();
         (pod.metadata.name, pod.metadata.namespace) = (Some(name), Some(self.server.namespace.clone()));
         if let Err(error) = self.server.writer().delete_of_backups(&pod).await {

@@ -104,7 +104,11 @@ impl ClusterObjects {
     }
 
     fn versions<V: View>(&self, store: &Store<V>) -> Vec<u64> {
-        store.of_cluster(&self.namespace, &self.name).iter().map(|view| view.identity().version).collect()
+        store
+            .of_cluster(&self.namespace, &self.name)
+            .iter()
+            .map(|view| view.identity().version)
+            .collect()
     }
 
     /// Returns the added fields of the EtcdCluster.

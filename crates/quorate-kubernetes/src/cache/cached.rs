@@ -148,7 +148,10 @@ fn container(status: &PodStatus) -> ContainerView {
         .find(|container| !container.ready && container.state.running.is_none())
         .map(view)
         .filter(|view| view.waiting.as_ref().is_some_and(|(reason, _)| reason != "PodInitializing"));
-    let etcd = status.container_statuses.iter().find(|container| container.name == labels::CONTAINER);
+    let etcd = status
+        .container_statuses
+        .iter()
+        .find(|container| container.name == labels::CONTAINER);
     stuck.or_else(|| etcd.map(view)).unwrap_or_default()
 }
 
@@ -173,7 +176,9 @@ fn view(status: &ContainerStatus) -> ContainerView {
 
 fn controller(meta: &kube::core::ObjectMeta) -> Option<String> {
     let mut owners = meta.owner_references.iter().flatten();
-    owners.find(|owner| owner.controller == Some(true)).map(|owner| owner.uid.clone())
+    owners
+        .find(|owner| owner.controller == Some(true))
+        .map(|owner| owner.uid.clone())
 }
 
 /// The cached part of a PVC.
@@ -267,7 +272,11 @@ impl ObjectView {
         Self {
             identity: Identity::of(&metadata),
             owner: controller(&metadata),
-            fingerprint: metadata.annotations.iter().find_map(|all| all.get(labels::FINGERPRINT)).cloned(),
+            fingerprint: metadata
+                .annotations
+                .iter()
+                .find_map(|all| all.get(labels::FINGERPRINT))
+                .cloned(),
             owned: owned(&metadata),
         }
     }

@@ -23,8 +23,11 @@ pub fn owned(meta: &ObjectMeta) -> Option<usize> {
 /// autoscaler may also increase the size.
 pub fn owns_requested_size(meta: &ObjectMeta) -> bool {
     let size = "/f:spec/f:resources/f:requests/f:storage";
-    let mut owned =
-        meta.managed_fields.iter().flatten().filter(|entry| entry.manager.as_deref() == Some(MANAGER));
+    let mut owned = meta
+        .managed_fields
+        .iter()
+        .flatten()
+        .filter(|entry| entry.manager.as_deref() == Some(MANAGER));
     owned.any(|entry| entry.fields_v1.as_ref().is_some_and(|fields| fields.0.pointer(size).is_some()))
 }
 
@@ -45,7 +48,14 @@ fn count_managed(field: &Value) -> usize {
 }
 
 fn count_applied(field: &Value) -> usize {
-    match field.as_array().into_iter().flatten().filter_map(Value::as_object).map(Map::len).sum() {
+    match field
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_object)
+        .map(Map::len)
+        .sum()
+    {
         0 => 1,
         fields => fields,
     }

@@ -50,8 +50,12 @@ pub fn progress(pod: &Pod) -> PodProgress {
     }
     let waiting =
         |one: &ContainerStatus| one.state.waiting.clone().filter(|condition| !condition.message.is_empty());
-    let stuck =
-        pod.status.init_container_statuses.iter().chain(&pod.status.container_statuses).find_map(waiting);
+    let stuck = pod
+        .status
+        .init_container_statuses
+        .iter()
+        .chain(&pod.status.container_statuses)
+        .find_map(waiting);
     let stuck = stuck.map(|condition| format!("{}: {}", condition.reason, condition.message));
     let unscheduled = pod
         .status
@@ -79,7 +83,10 @@ pub(crate) fn is_marked_unready(pod: &Pod) -> bool {
 }
 
 pub(crate) fn container(pod: &Pod) -> Option<&ContainerStatus> {
-    pod.status.container_statuses.iter().find(|status| status.name == labels::BACKUP_CONTAINER)
+    pod.status
+        .container_statuses
+        .iter()
+        .find(|status| status.name == labels::BACKUP_CONTAINER)
 }
 
 pub(crate) fn exit_message(pod: &Pod, end: &Terminated) -> String {
@@ -121,7 +128,11 @@ fn memory_remedy(pod: &Pod) -> String {
         "the backup container in spec.backup.podTemplate"
     };
 
-    let container = pod.spec.containers.iter().find(|container| container.name == labels::BACKUP_CONTAINER);
+    let container = pod
+        .spec
+        .containers
+        .iter()
+        .find(|container| container.name == labels::BACKUP_CONTAINER);
     match container.and_then(|container| container.resources.limits.memory.as_ref()) {
         Some(limit) => format!("raise resources.limits.memory (now {}) of {location}", limit.0),
         None => format!("raise resources.requests.memory of {location}"),

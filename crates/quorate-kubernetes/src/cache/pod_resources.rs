@@ -63,8 +63,14 @@ impl From<Pod> for PodResources {
 
 /// A container for which the kubelet reports nothing yet will start with the resources of the Pod's spec.
 fn applied<'a>(pod: &'a Pod, container: &'a Container) -> &'a Resources {
-    let status = pod.status.container_statuses.iter().find(|status| status.name == container.name);
-    status.and_then(|status| status.resources.as_ref()).unwrap_or(&container.resources)
+    let status = pod
+        .status
+        .container_statuses
+        .iter()
+        .find(|status| status.name == container.name);
+    status
+        .and_then(|status| status.resources.as_ref())
+        .unwrap_or(&container.resources)
 }
 
 fn unapplied(pod: &Pod) -> Option<String> {
@@ -78,6 +84,10 @@ fn unapplied(pod: &Pod) -> Option<String> {
         return Some(condition.message.clone());
     }
 
-    let differs = pod.spec.containers.iter().any(|container| *applied(pod, container) != container.resources);
+    let differs = pod
+        .spec
+        .containers
+        .iter()
+        .any(|container| *applied(pod, container) != container.resources);
     (condition.is_some() || differs).then(|| "the kubelet has not confirmed the resize".into())
 }

@@ -63,7 +63,11 @@ impl Identity {
             namespace: meta.namespace.clone().unwrap_or_default(),
             name: meta.name.clone().unwrap_or_default(),
             uid: meta.uid.clone().unwrap_or_default(),
-            version: meta.resource_version.as_deref().and_then(|text| text.parse().ok()).unwrap_or_default(),
+            version: meta
+                .resource_version
+                .as_deref()
+                .and_then(|text| text.parse().ok())
+                .unwrap_or_default(),
             deleting: meta.deletion_timestamp.is_some(),
             cluster: cluster.cloned(),
         }
@@ -192,8 +196,12 @@ impl<V: View> Inner<V> {
 
     fn remove(&mut self, key: &Key) {
         self.added.remove(key);
-        let Some(old) = self.objects.remove(key) else { return };
-        let Some(cluster) = old.cluster_key() else { return };
+        let Some(old) = self.objects.remove(key) else {
+            return;
+        };
+        let Some(cluster) = old.cluster_key() else {
+            return;
+        };
         if let Some(siblings) = self.by_cluster.get_mut(&cluster) {
             siblings.retain(|object| !Arc::ptr_eq(object, &old));
             if siblings.is_empty() {
@@ -219,12 +227,22 @@ impl<V: View> Store<V> {
     where
         V: HasAdded,
     {
-        self.inner.lock().added.get(key).and_then(|added| added.downcast_ref().cloned()).unwrap_or_default()
+        self.inner
+            .lock()
+            .added
+            .get(key)
+            .and_then(|added| added.downcast_ref().cloned())
+            .unwrap_or_default()
     }
 
     /// Returns the objects of a cluster, sorted by name.
     pub fn of_cluster(&self, namespace: &str, cluster: &str) -> Vec<Arc<V>> {
-        self.inner.lock().by_cluster.get(&Key::new(namespace, cluster)).cloned().unwrap_or_default()
+        self.inner
+            .lock()
+            .by_cluster
+            .get(&Key::new(namespace, cluster))
+            .cloned()
+            .unwrap_or_default()
     }
 
     /// Returns the keys of all objects.
@@ -291,7 +309,11 @@ impl<V: View> Store<V> {
     pub fn forget(&self, identity: &Identity) {
         let mut inner = self.inner.lock();
         let key = identity.key();
-        if inner.objects.get(&key).is_some_and(|known| known.identity().uid == identity.uid) {
+        if inner
+            .objects
+            .get(&key)
+            .is_some_and(|known| known.identity().uid == identity.uid)
+        {
             inner.remove(&key);
             inner.written.remove(&key);
         }
@@ -306,13 +328,18 @@ impl<V: View> Store<V> {
             .deleted
             .insert(identity.uid.clone(), Some(Tombstone { received: now, version: identity.version }));
         inner.deleted.retain(|_, tombstone| {
-            tombstone.as_ref().is_none_or(|tombstone| now.duration_since(tombstone.received) < TOMBSTONE_TTL)
+            tombstone
+                .as_ref()
+                .is_none_or(|tombstone| now.duration_since(tombstone.received) < TOMBSTONE_TTL)
         });
     }
 
     /// Marks the start of a list of one namespace, or of all namespaces.
     pub fn begin_list(&self, namespace: Option<&str>) {
-        self.inner.lock().written.retain(|key| namespace.is_some_and(|namespace| namespace != key.namespace));
+        self.inner
+            .lock()
+            .written
+            .retain(|key| namespace.is_some_and(|namespace| namespace != key.namespace));
     }
 
     /// Records a complete list. Objects that are not in the list are removed, unless the operator wrote them
@@ -387,7 +414,11 @@ mod tests {
     fn objects_are_indexed_by_their_current_cluster_label() {
         let store = Store::<TestObject>::default();
         let names = |cluster: &str| -> Vec<_> {
-            store.of_cluster("ns", cluster).iter().map(|object| object.0.name.clone()).collect()
+            store
+                .of_cluster("ns", cluster)
+                .iter()
+                .map(|object| object.0.name.clone())
+                .collect()
         };
         for (name, version) in [("b", 1), ("a", 2), ("c", 3), ("b", 4)] {
             store.learn(test_object(name, name, version));

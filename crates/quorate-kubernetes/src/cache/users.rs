@@ -49,7 +49,11 @@ impl UserView {
     /// names from different namespaces cannot collide.
     pub fn name(&self) -> String {
         let Identity { namespace, name, .. } = &self.identity;
-        if *namespace == self.cluster.namespace { name.clone() } else { format!("{namespace}/{name}") }
+        if *namespace == self.cluster.namespace {
+            name.clone()
+        } else {
+            format!("{namespace}/{name}")
+        }
     }
 
     /// Returns whether the cluster accepts users from this user's namespace.
@@ -59,7 +63,10 @@ impl UserView {
 
     /// Returns whether the status describes the current spec.
     pub(crate) fn is_observed(&self) -> bool {
-        self.status.conditions.first().is_some_and(|ready| ready.observed_generation == self.generation)
+        self.status
+            .conditions
+            .first()
+            .is_some_and(|ready| ready.observed_generation == self.generation)
     }
 }
 
@@ -97,7 +104,11 @@ impl CredentialSpecs {
     }
 
     pub fn of(&self, user: &UserView) -> CredentialSpec {
-        self.0.lock().get(&user.identity.uid).map(|(_, form)| form.clone()).unwrap_or_default()
+        self.0
+            .lock()
+            .get(&user.identity.uid)
+            .map(|(_, form)| form.clone())
+            .unwrap_or_default()
     }
 
     pub fn forget(&self, user: &UserView) {
@@ -107,7 +118,11 @@ impl CredentialSpecs {
 
 fn allows(cluster: &EtcdCluster, namespace: &String) -> bool {
     cluster.metadata.namespace.as_ref() == Some(namespace)
-        || cluster.spec.auth.as_ref().is_some_and(|auth| auth.allowed_namespaces.contains(namespace))
+        || cluster
+            .spec
+            .auth
+            .as_ref()
+            .is_some_and(|auth| auth.allowed_namespaces.contains(namespace))
 }
 
 /// State shared between the cluster tasks and the user controller.

@@ -52,7 +52,11 @@ pub struct Stores {
 impl Stores {
     /// Returns the EtcdMembers of a cluster, except those that cannot be parsed.
     pub fn members_of(&self, namespace: &str, cluster: &str) -> Vec<Arc<MemberView>> {
-        self.members.of_cluster(namespace, cluster).iter().filter_map(|object| object.readable()).collect()
+        self.members
+            .of_cluster(namespace, cluster)
+            .iter()
+            .filter_map(|object| object.readable())
+            .collect()
     }
 }
 
@@ -165,7 +169,11 @@ impl Scope {
 
 /// Returns the namespace of each watch that covers `namespaces`. `None` stands for all namespaces.
 pub(crate) fn scopes(namespaces: &[String]) -> Vec<Option<String>> {
-    if namespaces.is_empty() { vec![None] } else { namespaces.iter().cloned().map(Some).collect() }
+    if namespaces.is_empty() {
+        vec![None]
+    } else {
+        namespaces.iter().cloned().map(Some).collect()
+    }
 }
 
 /// A change that a watch has made to a cache.

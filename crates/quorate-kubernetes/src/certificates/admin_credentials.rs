@@ -40,10 +40,12 @@ impl ClusterCertificates<'_> {
             OperatorIdentity::Nothing => None,
         };
         let sealed =
-            member_certificate.zip(credentials).and_then(|(member_certificate, (certificate, key))| {
-                SnapshotCredentials { certificate, key: key.reveal().into(), password }
-                    .seal(&member_certificate.key)
-            });
+            member_certificate
+                .zip(credentials)
+                .and_then(|(member_certificate, (certificate, key))| {
+                    SnapshotCredentials { certificate, key: key.reveal().into(), password }
+                        .seal(&member_certificate.key)
+                });
         sealed.ok_or_else(|| KubernetesError::Refused {
             name: self.cluster.name_any(),
             why: format!(
@@ -71,7 +73,9 @@ impl ClusterCertificates<'_> {
         }
         let password = known.unwrap_or_else(Password::generate);
         let data = [("username".into(), ADMIN.into()), ("password".into(), password.reveal().into())];
-        self.secrets.create(&render::login_secret(self.cluster, name, data.into())).await?;
+        self.secrets
+            .create(&render::login_secret(self.cluster, name, data.into()))
+            .await?;
         Ok(password)
     }
 }

@@ -30,8 +30,9 @@ impl ClusterCertificates<'_> {
         let known = found.as_ref().map(|secret| Authorities::of(&secret.held)).unwrap_or_default();
         let common_name = format!("{} {side} authority", self.cluster.name_any());
         let lifetime = Policy::kubernetes().authority_life;
-        let entries =
-            known.with_another(&common_name, Timestamp::now(), lifetime).map_err(LeafError::from)?;
+        let entries = known
+            .with_another(&common_name, Timestamp::now(), lifetime)
+            .map_err(LeafError::from)?;
         let create = |data| render::authority_secret(self.cluster, name.clone(), data);
         match self.write(found.as_ref(), entries, create).await {
             // An earlier attempt created the Secret and its response was lost. The next pass observes it.
@@ -47,7 +48,8 @@ impl ClusterCertificates<'_> {
         entries: Entries,
     ) -> Result<(), KubernetesError> {
         let (name, found) = self.authority_secret(side).await?;
-        self.write(found.as_ref(), entries, |data| render::authority_secret(self.cluster, name, data)).await
+        self.write(found.as_ref(), entries, |data| render::authority_secret(self.cluster, name, data))
+            .await
     }
 
     /// Applies `entries` to the CA Secret, which must exist.

@@ -53,8 +53,9 @@ impl CertificateRequests {
     /// Creates missing Certificates, and updates those that differ from the spec.
     pub(crate) async fn ensure(&self, certificates: &ClusterCertificates<'_>) {
         let result = Box::pin(self.reconcile(certificates)).await;
-        self.0.lock().problem =
-            result.err().map(|error| format!("cannot request certificates from cert-manager: {error}"));
+        self.0.lock().problem = result
+            .err()
+            .map(|error| format!("cannot request certificates from cert-manager: {error}"));
     }
 
     /// Returns why the last call of [`Self::ensure`] failed, if it did.
@@ -79,7 +80,10 @@ impl CertificateRequests {
             let is_current = |found: &FullCertificate| {
                 found.spec == certificate.spec && found.added.spec == certificate.added.spec
             };
-            match writer.read_certificate(&certificates.namespace(), &certificate.name_any()).await? {
+            match writer
+                .read_certificate(&certificates.namespace(), &certificate.name_any())
+                .await?
+            {
                 None => writer.create_certificate(certificate).await?,
                 Some(found) if !is_owned(found.meta(), certificate.meta()) => {
                     return Err(KubernetesError::Foreign {
@@ -110,8 +114,13 @@ async fn needs_new_ca(certificates: &ClusterCertificates<'_>, side: Side, certif
         return false;
     };
     let given = certificates.ca_bundle(side).await.unwrap_or_default();
-    let cas: Vec<_> =
-        files.get("ca.crt").into_iter().chain(&given).flat_map(|pem| pki::bundle(pem)).flatten().collect();
+    let cas: Vec<_> = files
+        .get("ca.crt")
+        .into_iter()
+        .chain(&given)
+        .flat_map(|pem| pki::bundle(pem))
+        .flatten()
+        .collect();
     let due = files.get("tls.crt").and_then(|pem| {
         early_renewal(&pki::Certificate::read(pem).ok()?, &pki::first_expiring_ca(pem, &cas)?)
     });
@@ -138,7 +147,9 @@ async fn set_secret_owner(
     certificate: &Certificate,
 ) -> Result<bool, KubernetesError> {
     let found = certificates.secret(&certificate.spec.secret_name).await?;
-    let Some(secret) = found else { return Ok(false) };
+    let Some(secret) = found else {
+        return Ok(false);
+    };
     if secret.owner.is_some() {
         return Ok(true);
     }

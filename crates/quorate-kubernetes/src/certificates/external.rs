@@ -33,14 +33,21 @@ impl ClusterCertificates<'_> {
         }
         let (now, names) = (Timestamp::now(), render::shared_names(self.cluster, self.cluster_domain, side));
         let found = ExternalCertificate::of(&files.members, now);
-        if let Some(reason) =
-            found.authorities.observed().problem.or_else(|| found.lacks(&names, true, side == Side::Peer))
+        if let Some(reason) = found
+            .authorities
+            .observed()
+            .problem
+            .or_else(|| found.lacks(&names, true, side == Side::Peer))
         {
             return Err(format!("Secret {members}: {reason}"));
         }
         let request = self.request(&format!("{name}-trial"), side, &[]);
         // The operator issues its own client certificate from a CA.
-        let usages = if found.leaf.is_some() { leaves::usages(side) } else { &Usage::BOTH };
+        let usages = if found.leaf.is_some() {
+            leaves::usages(side)
+        } else {
+            &Usage::BOTH
+        };
         trial::sample(found.leaf.as_ref(), &found.authorities, &request, now)
             .and_then(|certificate| pki::verify(&certificate, &found.authorities.bundle(), usages, now))
             .map_err(|rejection| format!("Secret {members}: {rejection}"))?;
@@ -75,11 +82,14 @@ impl ClusterCertificates<'_> {
     pub(crate) async fn external_versions(&self) -> Result<Vec<Option<u64>>, KubernetesError> {
         let mut versions = Vec::new();
         for side in Side::ALL {
-            let Some(location) = Tls::external_source(self.cluster.spec.tls.as_ref(), side) else { continue };
+            let Some(location) = Tls::external_source(self.cluster.spec.tls.as_ref(), side) else {
+                continue;
+            };
             let [members, clients] = self.external_secret_names(side, &location);
             let bundle = self.added_tls().side(side).ca_bundle.clone().map(|bundle| bundle.secret_name);
-            for name in
-                [Some(members), (side == Side::Client).then_some(clients), bundle].into_iter().flatten()
+            for name in [Some(members), (side == Side::Client).then_some(clients), bundle]
+                .into_iter()
+                .flatten()
             {
                 versions.push(self.secret(&name).await?.map(|secret| secret.identity.version));
             }
@@ -99,7 +109,9 @@ impl ClusterCertificates<'_> {
 
     /// Reads the CAs that `caBundle` refers to, if it is set.
     pub(super) async fn ca_bundle(&self, side: Side) -> Result<Option<String>, String> {
-        let Some(bundle) = self.added_tls().side(side).ca_bundle.clone() else { return Ok(None) };
+        let Some(bundle) = self.added_tls().side(side).ca_bundle.clone() else {
+            return Ok(None);
+        };
         let (name, key) = (&bundle.secret_name, bundle.key.as_deref().unwrap_or("ca.crt"));
         let pem = self.external_secret(name).await?.and_then(|mut data| data.remove(key));
         let pem = pem.ok_or_else(|| {

@@ -52,7 +52,9 @@ impl ClusterCertificates<'_> {
         for (side, entries) in authorities {
             let name = labels::authority_secret(&self.cluster.name_any(), side);
             if self.secret(&name).await?.is_none() {
-                self.secrets.create(&render::authority_secret(self.cluster, name, entries)).await?;
+                self.secrets
+                    .create(&render::authority_secret(self.cluster, name, entries))
+                    .await?;
             }
         }
         Ok(())

@@ -39,7 +39,11 @@ pub(super) async fn handshake(
     client: &Identity,
     expected: &str,
 ) -> Handshake {
-    let port = if side == Side::Peer { PEER_TLS_PORT } else { CLIENT_TLS_PORT };
+    let port = if side == Side::Peer {
+        PEER_TLS_PORT
+    } else {
+        CLIENT_TLS_PORT
+    };
     let attempt = async {
         let connector = TlsConnector::from(Arc::new(client.config().map_err(invalid)?));
         let name = ServerName::try_from(name.to_owned()).map_err(invalid)?;

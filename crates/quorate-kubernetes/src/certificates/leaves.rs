@@ -22,7 +22,9 @@ use crate::{error::LeafError, render::SecretData};
 
 /// Returns the sides (peer, client) on which a member listens with TLS.
 pub(super) fn sides(member: &EtcdMember) -> impl Iterator<Item = Side> {
-    Side::ALL.into_iter().filter(|side| member.spec.transport.get(*side).listen != Listen::Plain)
+    Side::ALL
+        .into_iter()
+        .filter(|side| member.spec.transport.get(*side).listen != Listen::Plain)
 }
 
 /// Returns the entries to write to a member's Secret. The result is empty if the Secret is up to date.
@@ -138,7 +140,9 @@ fn issue_if_due(
             _ => Err(LeafError::NobodySigns(side)),
         };
     };
-    let Some(reason) = issuer.renews(&stored, request, now) else { return Ok(Entries::new()) };
+    let Some(reason) = issuer.renews(&stored, request, now) else {
+        return Ok(Entries::new());
+    };
     if !source.trust.all_accept(issuer.id()) {
         return keep_until_trusted(&stored, side, issuer.id());
     }
@@ -197,7 +201,10 @@ pub(super) fn stored_certificate(
 ) -> StoredCertificate {
     let key = data.get(files.key).map(|text| SecretKey::new(text.as_str()));
     // The certificate may be signed by a CA that is being retired.
-    let former = data.get(files.authorities).and_then(|pem| pki::bundle(pem).ok()).unwrap_or_default();
+    let former = data
+        .get(files.authorities)
+        .and_then(|pem| pki::bundle(pem).ok())
+        .unwrap_or_default();
     let known: Vec<_> = authorities.candidates().into_iter().chain(former).collect();
     pki::stored_certificate(data.get(files.certificate).map(String::as_str).zip(key.as_ref()), &known)
 }

@@ -50,8 +50,9 @@ impl ClusterCertificates<'_> {
             _ => self.rejected.lock().insert(member.identity.key(), rejected),
         };
         let entries = self.entries(&member.object, &inputs, &kept)?;
-        let replaces =
-            Side::ALL.into_iter().any(|side| entries.contains_key(EntryNames::of_member(side).certificate));
+        let replaces = Side::ALL
+            .into_iter()
+            .any(|side| entries.contains_key(EntryNames::of_member(side).certificate));
         self.store(member, &inputs, entries).await?;
         if replaces && let Some(pod) = self.running_pod(member) {
             // Any change of a Pod makes the kubelet update its mounted Secrets, which otherwise takes a minute or more.
@@ -173,8 +174,10 @@ impl ClusterCertificates<'_> {
     async fn external_names(&self) -> Result<Vec<String>, KubernetesError> {
         let spec = &self.cluster.spec;
         let mut names = Tls::extra_names(spec.tls.as_ref());
-        let kind =
-            spec.services.as_ref().and_then(|services| services.client.as_ref()?.pointer("/spec/type"));
+        let kind = spec
+            .services
+            .as_ref()
+            .and_then(|services| services.client.as_ref()?.pointer("/spec/type"));
         if kind.is_some_and(|kind| kind == "LoadBalancer") {
             let service = labels::client_service(&self.cluster.name_any());
             names.extend(self.secrets.writer.load_balancer(&self.namespace(), &service).await?);

@@ -84,7 +84,10 @@ pub(super) struct ObservedCertificates {
 /// Returns whether a Secret belongs to the cluster or member with this UID. Either the label or the owner
 /// reference is enough.
 fn is_owned(secret: &SecretView, uid: &str) -> bool {
-    [&secret.cluster_uid, &secret.owner].into_iter().flatten().any(|candidate| candidate == uid)
+    [&secret.cluster_uid, &secret.owner]
+        .into_iter()
+        .flatten()
+        .any(|candidate| candidate == uid)
 }
 
 /// Returns whether a Secret belongs to a member or to the member's cluster.
@@ -111,11 +114,18 @@ impl ClusterCertificates<'_> {
     }
 
     fn members(&self) -> Vec<Arc<MemberView>> {
-        self.secrets.writer.stores.members_of(&self.namespace(), &self.cluster.name_any())
+        self.secrets
+            .writer
+            .stores
+            .members_of(&self.namespace(), &self.cluster.name_any())
     }
 
     fn enables_authentication(&self) -> bool {
-        self.cluster.spec.auth.as_ref().is_some_and(|auth| auth.mode.as_deref() == Some("Enabled"))
+        self.cluster
+            .spec
+            .auth
+            .as_ref()
+            .is_some_and(|auth| auth.mode.as_deref() == Some("Enabled"))
     }
 
     /// Returns the added fields of `spec.tls`.
@@ -196,8 +206,10 @@ impl ClusterCertificates<'_> {
         side: Side,
         known: &mut ObservedCertificates,
     ) {
-        let listening: Vec<_> =
-            members.iter().filter(|member| leaves::sides(&member.object).any(|of| of == side)).collect();
+        let listening: Vec<_> = members
+            .iter()
+            .filter(|member| leaves::sides(&member.object).any(|of| of == side))
+            .collect();
         if *desired.tls.get(side) == Source::None && listening.is_empty() {
             return;
         }
@@ -211,8 +223,11 @@ impl ClusterCertificates<'_> {
             let name = labels::member_secret(holder);
             // A problem would block the switch to another source, which may be the fix.
             if source.change.as_ref().is_none_or(|change| change.is_switched)
-                && let Some(cause) =
-                    self.rejected.lock().get(&member.identity.key()).and_then(|sides| sides.get(side).clone())
+                && let Some(cause) = self
+                    .rejected
+                    .lock()
+                    .get(&member.identity.key())
+                    .and_then(|sides| sides.get(side).clone())
             {
                 certificates.problem.get_or_insert(cause);
             }
@@ -232,7 +247,9 @@ impl ClusterCertificates<'_> {
                     }
                 }
                 Err(error) => {
-                    certificates.problem.get_or_insert_with(|| format!("cannot read Secret {name}: {error}"));
+                    certificates
+                        .problem
+                        .get_or_insert_with(|| format!("cannot read Secret {name}: {error}"));
                 }
             }
         }

@@ -44,7 +44,10 @@ pub struct SecretView {
 impl fmt::Debug for SecretView {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let names: Vec<_> = self.held.keys().collect();
-        f.debug_struct("SecretView").field("identity", &self.identity).field("entries", &names).finish()
+        f.debug_struct("SecretView")
+            .field("identity", &self.identity)
+            .field("entries", &names)
+            .finish()
     }
 }
 
@@ -58,7 +61,9 @@ impl SecretView {
             owner: owner.map(|owner| owner.uid.clone()),
             identity: Identity::of(&secret.metadata),
             cluster_uid: labels.and_then(|labels| labels.get(labels::CLUSTER_UID)).cloned(),
-            held: data.filter_map(|(name, bytes)| Some((name, String::from_utf8(bytes.0).ok()?))).collect(),
+            held: data
+                .filter_map(|(name, bytes)| Some((name, String::from_utf8(bytes.0).ok()?)))
+                .collect(),
         }
     }
 }

@@ -40,7 +40,9 @@ impl CertificateSource {
 
     /// Returns whether a member's Secret lacks the external certificate although every member trusts its CA.
     pub(super) fn needs_external_copy(&self, data: &SecretData, side: Side) -> bool {
-        let Some((facts, issued)) = &self.members else { return false };
+        let Some((facts, issued)) = &self.members else {
+            return false;
+        };
         let same = EntryNames::of_member(side)
             .of(data)
             .is_some_and(|current| current.certificate == issued.certificate);
@@ -65,7 +67,10 @@ impl CertificateSource {
     /// Returns the identity with which the operator connects to members. Falls back to the stored identity,
     /// `stored`, if the source is external or some member does not trust the signing CA yet.
     pub(super) fn operator_identity(self, stored: Option<Identity>) -> OperatorIdentity {
-        let signs = self.authorities.issuer().is_some_and(|issuer| self.trust.all_accept(issuer.id()));
+        let signs = self
+            .authorities
+            .issuer()
+            .is_some_and(|issuer| self.trust.all_accept(issuer.id()));
         match stored {
             _ if signs && !self.is_external => OperatorIdentity::Signed(Box::new(self.authorities)),
             Some(stored) => OperatorIdentity::Kept(stored),

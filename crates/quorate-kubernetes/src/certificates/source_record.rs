@@ -100,7 +100,10 @@ impl ClusterCertificates<'_> {
         let Some(mut record) = record else {
             return self.change_authorities(side, Authorities::without(id)).await;
         };
-        if !source.change.is_some_and(|change| change.is_switched && change.retiring.contains(id)) {
+        if !source
+            .change
+            .is_some_and(|change| change.is_switched && change.retiring.contains(id))
+        {
             return Ok(());
         }
         if record.former_managed_ca.take_if(|former| former == id).is_some()
@@ -135,7 +138,11 @@ impl ClusterCertificates<'_> {
             // The record ends when the return to the managed CAs is complete.
             (Requested::Managed(desired), Some(record)) => {
                 let (record, change) = follow(record, desired);
-                if change.is_some() { (record, change) } else { (None, None) }
+                if change.is_some() {
+                    (record, change)
+                } else {
+                    (None, None)
+                }
             }
             // The first external source starts from what the members trust.
             (Requested::External(desired), None) => {
@@ -211,7 +218,9 @@ impl ClusterCertificates<'_> {
             Ok(found) => found,
             Err(reason) => return unusable(Some(reason), None),
         };
-        let Some(candidate) = Candidate::external(side, &files, now) else { return unusable(None, warning) };
+        let Some(candidate) = Candidate::external(side, &files, now) else {
+            return unusable(None, warning);
+        };
         let has_lost_ca = trust.by_all.is_some() && !in_use.is_external && in_use.candidate.is_none();
         if side == Side::Client
             && has_lost_ca
@@ -322,6 +331,7 @@ impl ClusterCertificates<'_> {
             side.name().to_owned(),
             record.map(|record| serde_json::json!(record).to_string()),
         )]);
-        self.write(found.as_ref(), entries, |data| render::authority_secret(self.cluster, name, data)).await
+        self.write(found.as_ref(), entries, |data| render::authority_secret(self.cluster, name, data))
+            .await
     }
 }

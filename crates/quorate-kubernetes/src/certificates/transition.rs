@@ -65,8 +65,9 @@ impl Candidate {
     /// Returns `None` if a certificate is not valid at the time `now`.
     pub fn external(side: Side, files: &ExternalFiles, now: Timestamp) -> Option<Self> {
         let CertificateSource { authorities, members, clients, .. } = files.source(now);
-        let issuer =
-            members.map(|(facts, _)| facts.issuer).or_else(|| Some(authorities.issuer()?.id().clone()))?;
+        let issuer = members
+            .map(|(facts, _)| facts.issuer)
+            .or_else(|| Some(authorities.issuer()?.id().clone()))?;
         let mut candidate =
             Self { files: Some(files.clone()), ..Self::new(side, &authorities, issuer, CLIENT) };
         if files.clients.is_some() {
@@ -81,10 +82,16 @@ impl Candidate {
         let ids = authorities.observed().trusted().into_iter();
         Self {
             files: None,
-            cas: ids.filter_map(|id| authorities.certificate(&id).map(|pem| (id, pem.to_owned()))).collect(),
+            cas: ids
+                .filter_map(|id| authorities.certificate(&id).map(|pem| (id, pem.to_owned())))
+                .collect(),
             client_issuer: issuer.clone(),
             issuer,
-            operator: if side == Side::Client { operator.to_owned() } else { String::new() },
+            operator: if side == Side::Client {
+                operator.to_owned()
+            } else {
+                String::new()
+            },
             issues_user_certificates: side == Side::Client && authorities.issuer().is_some(),
         }
     }
@@ -218,8 +225,9 @@ mod tests {
     /// Returns what cert-manager provides if the two certificates come from these CAs.
     fn issued(server: &Authority, client: &Authority, operator: &str) -> Candidate {
         let files = |ca: &Authority, name: &str| {
-            let leaf =
-                ca.issue(&Request { common_name: name.into(), names: Vec::new() }, at(0), YEAR).unwrap();
+            let leaf = ca
+                .issue(&Request { common_name: name.into(), names: Vec::new() }, at(0), YEAR)
+                .unwrap();
             let bundle = [server.certificate(), client.certificate()].concat();
             let all =
                 [("ca.crt", bundle), ("tls.crt", leaf.certificate), ("tls.key", leaf.key.reveal().into())];

@@ -148,8 +148,11 @@ impl ClusterCertificates<'_> {
         }
         // A member that is down may be down because of its certificate, and its Pod must not wait for handshakes.
         if self.running_pod(member).is_none() {
-            let rejection =
-                self.rejected.lock().get(&member.identity.key()).and_then(|sides| sides.get(side).clone());
+            let rejection = self
+                .rejected
+                .lock()
+                .get(&member.identity.key())
+                .and_then(|sides| sides.get(side).clone());
             return Ok(rejection.map_or(Verdict::Replace, Verdict::Rejected));
         }
         let members = self.members();
@@ -165,10 +168,17 @@ impl ClusterCertificates<'_> {
     ) -> Result<Option<Participant>, KubernetesError> {
         let (name, source, files) =
             (&member.identity.name, inputs.sources.get(side), EntryNames::of_member(side));
-        let Some(pod) = self.running_pod(member) else { return Ok(None) };
-        let data =
-            self.secret(&labels::member_secret(name)).await?.map(|secret| secret.held).unwrap_or_default();
-        let (Some(address), Some(own)) = (&pod.address, files.of(&data)) else { return Ok(None) };
+        let Some(pod) = self.running_pod(member) else {
+            return Ok(None);
+        };
+        let data = self
+            .secret(&labels::member_secret(name))
+            .await?
+            .map(|secret| secret.held)
+            .unwrap_or_default();
+        let (Some(address), Some(own)) = (&pod.address, files.of(&data)) else {
+            return Ok(None);
+        };
         // Peers also connect with their certificates, so etcd is asked to accept its own.
         let client = match side {
             Side::Peer => None,
@@ -198,8 +208,11 @@ impl ClusterCertificates<'_> {
         data: &SecretData,
         entries: &Entries,
     ) -> Result<(), String> {
-        let pod =
-            self.members().iter().filter_map(|member| self.running_pod(member)).find(|pod| pod.ready.is);
+        let pod = self
+            .members()
+            .iter()
+            .filter_map(|member| self.running_pod(member))
+            .find(|pod| pod.ready.is);
         let identities = CLIENT_ENTRIES.of(data).zip(CLIENT_ENTRIES.of(&leaves::merged(data, entries)));
         let (Some(address), Some((old, new))) = (pod.and_then(|pod| pod.address.clone()), identities) else {
             return Ok(());
@@ -214,7 +227,12 @@ impl ClusterCertificates<'_> {
     }
 
     pub(super) fn running_pod(&self, member: &MemberView) -> Option<Arc<PodView>> {
-        let pod = self.secrets.writer.stores.pods.get(&member.identity.namespace, &member.identity.name);
+        let pod = self
+            .secrets
+            .writer
+            .stores
+            .pods
+            .get(&member.identity.namespace, &member.identity.name);
         pod.filter(|pod| pod.container.running.is_some() && !pod.identity.deleting)
     }
 }

@@ -30,11 +30,14 @@ impl Secrets {
         source: &UserPassword,
         admin: &Password,
     ) -> Result<Password, String> {
-        let Some(name) = &source.secret_name else { return Ok(admin.of_user(&user.name())) };
+        let Some(name) = &source.secret_name else {
+            return Ok(admin.of_user(&user.name()));
+        };
         let key = source.key.as_deref().unwrap_or("password");
         let found = self.get(&user.identity.namespace, name, PASSWORD_MAX_AGE).await;
-        let found =
-            found.map_err(|error| error.to_string())?.ok_or_else(|| format!("Secret {name} not found"))?;
+        let found = found
+            .map_err(|error| error.to_string())?
+            .ok_or_else(|| format!("Secret {name} not found"))?;
         let password = found.held.get(key).map(|text| Password::new(text));
         password
             .filter(|password| !password.reveal().is_empty())
@@ -71,8 +74,10 @@ impl UserSource {
             user.name,
         );
         let issued = leaf.is_some_and(|leaf| authorities.iter().any(|ca| ca.id == leaf.issuer));
-        let has_password =
-            user.password.as_ref().is_some_and(|password| password.reveal() == entry("password"));
+        let has_password = user
+            .password
+            .as_ref()
+            .is_some_and(|password| password.reveal() == entry("password"));
         restore_of(secret.labels()).is_some()
             && secret.owner_references().is_empty()
             && entry("username") == user.name
@@ -101,10 +106,16 @@ impl ClusterCertificates<'_> {
     /// the password cannot be read, or the cluster has no status.
     pub(crate) async fn of_users(&self, with_passwords: bool) -> Option<UserSource> {
         let source = self.source(Side::Client).await;
-        let password = if with_passwords { Some(self.password().await.ok()??) } else { None };
+        let password = if with_passwords {
+            Some(self.password().await.ok()??)
+        } else {
+            None
+        };
         let members = &self.cluster.status.as_ref()?.members;
         let plain = with_passwords
-            && members.iter().any(|member| Scheme::of(&member.client_url) == Scheme::Http && member.ready);
+            && members
+                .iter()
+                .any(|member| Scheme::of(&member.client_url) == Scheme::Http && member.ready);
         let (scheme, port) = if plain || source.trust.by_all.is_none() {
             ("http", CLIENT_PORT)
         } else {
@@ -115,7 +126,10 @@ impl ClusterCertificates<'_> {
             labels::client_service(&self.cluster.name_any()),
             self.namespace()
         );
-        let trusted = source.authorities.issuer().is_none_or(|issuer| source.trust.all_accept(issuer.id()));
+        let trusted = source
+            .authorities
+            .issuer()
+            .is_none_or(|issuer| source.trust.all_accept(issuer.id()));
         trusted.then_some(UserSource { authorities: source.authorities, password, endpoints })
     }
 
@@ -131,15 +145,19 @@ impl ClusterCertificates<'_> {
         let (name, in_etcd) =
             (form.name.clone().unwrap_or_else(|| format!("{}-etcd", owner.name)), user.name());
         let user = source.credentials(&in_etcd, form, password);
-        let mut found = writer.secret(&owner.namespace, &name).await.map_err(|error| error.to_string())?;
+        let mut found = writer
+            .secret(&owner.namespace, &name)
+            .await
+            .map_err(|error| error.to_string())?;
         if let Some(restored) = found.as_ref().filter(|secret| source.is_restored(secret, &user)) {
             let rendered =
                 render::user_secret(&owner.namespace, name.clone(), (&owner.name, &owner.uid), [].into());
             let adopted = writer.set_secret_owners(restored, rendered.owner_references()).await;
             found = Some(adopted.map_err(|error| error.to_string())?);
         }
-        let is_tls =
-            found.as_ref().is_some_and(|secret| secret.type_.as_deref() == Some("kubernetes.io/tls"));
+        let is_tls = found
+            .as_ref()
+            .is_some_and(|secret| secret.type_.as_deref() == Some("kubernetes.io/tls"));
         let found = found.map(SecretView::of);
         if found.as_ref().is_some_and(|secret| secret.owner.as_ref() != Some(&owner.uid)) {
             return Err(format!(
@@ -149,7 +167,9 @@ impl ClusterCertificates<'_> {
         }
         let data = found.as_ref().map(|secret| secret.held.clone()).unwrap_or_default();
         let desired =
-            source.authorities.files_of(&user, &data, Timestamp::now(), Policy::kubernetes().leaf_life);
+            source
+                .authorities
+                .files_of(&user, &data, Timestamp::now(), Policy::kubernetes().leaf_life);
         let desired = desired.map_err(|error| error.to_string())?;
         let certificate = desired.get(user.name_of("tls.crt")).and_then(|pem| Certificate::read(pem).ok());
         let written = match found.map(|secret| (secret, changes(&user, &data, desired.clone(), is_tls))) {
@@ -193,8 +213,10 @@ mod tests {
 
     fn source(tls: bool) -> UserSource {
         let entries = Authorities::default().with_another("demo", Timestamp::now(), LIFETIME).unwrap();
-        let data =
-            entries.into_iter().filter_map(|(name, text)| Some((name, text.filter(|_| tls)?))).collect();
+        let data = entries
+            .into_iter()
+            .filter_map(|(name, text)| Some((name, text.filter(|_| tls)?)))
+            .collect();
         let password = (!tls).then(Password::generate);
         UserSource { authorities: Authorities::of(&data), password, endpoints: String::new() }
     }
@@ -217,7 +239,9 @@ mod tests {
             };
             assert!(!is_restored(&rendered, &ownerless(&secret), "app"), "somebody made a copy");
             let velero = ["velero.io/backup-name", "velero.io/restore-name"];
-            secret.labels_mut().extend(velero.map(|name| (name.to_owned(), "nightly".to_owned())));
+            secret
+                .labels_mut()
+                .extend(velero.map(|name| (name.to_owned(), "nightly".to_owned())));
             assert!(!is_restored(&rendered, &secret, "app"), "it has an owner");
             let restored = ownerless(&secret);
             assert!(is_restored(&rendered, &restored, "app"));

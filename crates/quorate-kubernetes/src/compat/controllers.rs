@@ -20,7 +20,10 @@ fn state_of(shared: Arc<Shared>) -> Arc<OperatorState> {
     static STATES: Mutex<Vec<Weak<OperatorState>>> = Mutex::new(Vec::new());
     let mut states = STATES.lock();
     states.retain(|state| state.strong_count() > 0);
-    let known = states.iter().filter_map(Weak::upgrade).find(|state| Arc::ptr_eq(&state.released, &shared));
+    let known = states
+        .iter()
+        .filter_map(Weak::upgrade)
+        .find(|state| Arc::ptr_eq(&state.released, &shared));
     known.unwrap_or_else(|| {
         let state = OperatorState::new(shared);
         states.push(Arc::downgrade(&state));

@@ -295,7 +295,8 @@ impl Driver<KubernetesPlatform> for TaskDriver {
         let before = self.before.take();
         if let Ok(pass) = result {
             self.task.metrics.operator().reconciled(NAME, "done");
-            self.recorder.record_pass(before.as_deref(), &pass.status, &pass.decision, &pass.outcomes);
+            self.recorder
+                .record_pass(before.as_deref(), &pass.status, &pass.decision, &pass.outcomes);
         }
         ControlFlow::Continue(())
     }

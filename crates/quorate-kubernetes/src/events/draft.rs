@@ -110,9 +110,13 @@ impl Reported {
 
     /// Infers from the published status what a previous operator process already reported.
     fn remember(&mut self, previous: Option<&ClusterStatus>) {
-        let Some(status) = previous else { return };
-        let forming =
-            status.operation.as_ref().is_some_and(|item| item.kind() == Some(OperationKind::Bootstrap));
+        let Some(status) = previous else {
+            return;
+        };
+        let forming = status
+            .operation
+            .as_ref()
+            .is_some_and(|item| item.kind() == Some(OperationKind::Bootstrap));
         self.settled = status.cluster_id.is_some();
         self.bootstrap_started = forming || self.settled;
         self.degraded = self.settled && status.holds(Degraded);
@@ -120,8 +124,11 @@ impl Reported {
 
     fn act(&mut self, decision: &Decision, outcomes: &[Outcome]) -> Option<EventDraft> {
         let operation = decision.operation()?.kind;
-        let mut steps =
-            outcomes.iter().filter(|outcome| outcome.error.is_none()).map(|outcome| &outcome.step).peekable();
+        let mut steps = outcomes
+            .iter()
+            .filter(|outcome| outcome.error.is_none())
+            .map(|outcome| &outcome.step)
+            .peekable();
         steps.peek()?;
         let reported: Vec<_> = steps.filter(|step| is_reported(operation, step)).collect();
         let first =

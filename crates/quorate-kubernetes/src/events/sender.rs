@@ -141,7 +141,10 @@ fn render(queued: &QueuedEvent, instance: &str) -> Event {
             namespace: regarding.namespace.clone(),
             ..ObjectMeta::default()
         },
-        note: draft.note.get(..draft.note.floor_char_boundary(MAX_NOTE_BYTES)).map(str::to_owned),
+        note: draft
+            .note
+            .get(..draft.note.floor_char_boundary(MAX_NOTE_BYTES))
+            .map(str::to_owned),
         reason: Some(draft.reason.clone()),
         regarding: Some(regarding.clone()),
         reporting_controller: Some("quorate".to_owned()),

@@ -54,7 +54,10 @@ fn wait(kind: Option<OperationKind>, reason: &str) -> Decision {
 }
 
 fn done(steps: &[Step]) -> Vec<Outcome> {
-    steps.iter().map(|step| Outcome { step: step.clone(), error: None, is_deferred: false }).collect()
+    steps
+        .iter()
+        .map(|step| Outcome { step: step.clone(), error: None, is_deferred: false })
+        .collect()
 }
 
 fn reasons(events: &[EventDraft]) -> Vec<&str> {

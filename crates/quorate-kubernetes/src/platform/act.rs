@@ -67,7 +67,11 @@ impl Platform for KubernetesPlatform {
     async fn record_configurations(&self, record: &ConfigurationRecord) -> Result<(), KubernetesError> {
         let cluster = Identity::of(&self.objects.cluster()?.metadata);
         let value = format!("{}/{}", self.objects.uid, json!(record));
-        Ok(self.objects.writer.annotate_cluster(&cluster, labels::CONFIGURATIONS, &value).await?)
+        Ok(self
+            .objects
+            .writer
+            .annotate_cluster(&cluster, labels::CONFIGURATIONS, &value)
+            .await?)
     }
 
     async fn reserve(
@@ -114,11 +118,16 @@ impl Platform for KubernetesPlatform {
             return self.adopt(name, false, &self.released_adoption(&transport)?).await;
         };
         // The member controller creates a missing Pod.
-        let Some(pod) = self.objects.pod(&name.0) else { return Ok(()) };
+        let Some(pod) = self.objects.pod(&name.0) else {
+            return Ok(());
+        };
         let response = self.shared.guards.query(&pod).await;
         let waits = response.is_some_and(|(guard, _)| guard.phase == Phase::Waiting);
         if let Some(admission) = member.object.spec.admission.as_ref().filter(|_| waits) {
-            self.shared.guards.start(Some(&pod), &name.0, &member.identity.uid, admission).await?;
+            self.shared
+                .guards
+                .start(Some(&pod), &name.0, &member.identity.uid, admission)
+                .await?;
         }
         Ok(())
     }
@@ -168,7 +177,10 @@ impl Platform for KubernetesPlatform {
             let transport = render::transport_annotation(&config.transport);
             let annotations = json!({ labels::VERSION: config.version, labels::TRANSPORT: transport });
             let change = json!({ "metadata": { "annotations": annotations } });
-            self.objects.writer.change::<PersistentVolumeClaim>(&pvc.identity, change).await?;
+            self.objects
+                .writer
+                .change::<PersistentVolumeClaim>(&pvc.identity, change)
+                .await?;
         }
         if old != new {
             // A merge patch keeps the fields that it omits, so removed fields are set to null.
@@ -178,7 +190,10 @@ impl Platform for KubernetesPlatform {
             if let Some(fields) = change.as_object_mut() {
                 fields.insert("draining".to_owned(), json!(since));
             }
-            self.objects.writer.change::<EtcdMember>(&member.identity, json!({ "spec": change })).await?;
+            self.objects
+                .writer
+                .change::<EtcdMember>(&member.identity, json!({ "spec": change }))
+                .await?;
         }
         self.stop(name).await
     }
@@ -215,7 +230,11 @@ impl Platform for KubernetesPlatform {
     }
 
     fn backlog(&self) -> Option<Backlog> {
-        self.shared.backlogs.lock().get(&Key::new(&self.objects.namespace, &self.objects.name)).copied()
+        self.shared
+            .backlogs
+            .lock()
+            .get(&Key::new(&self.objects.namespace, &self.objects.name))
+            .copied()
     }
 
     fn user_password(&self, user: &str) -> Option<Password> {
@@ -229,7 +248,11 @@ impl Platform for KubernetesPlatform {
             true => json!({ "draining": now }),
             false => json!({ "draining": null, "returned": now }),
         };
-        Ok(self.objects.writer.change::<EtcdMember>(&member.identity, json!({ "spec": change })).await?)
+        Ok(self
+            .objects
+            .writer
+            .change::<EtcdMember>(&member.identity, json!({ "spec": change }))
+            .await?)
     }
 
     /// Deletes a member's objects in an order that is safe to resume after a crash. The EtcdMember is deleted
@@ -248,7 +271,10 @@ impl Platform for KubernetesPlatform {
         if let Some(member) = self.objects.member(name) {
             // An earlier step of this pass may have raised the serial.
             let cluster = self.objects.cluster()?;
-            let written = cluster.annotations().get(labels::SERIAL).and_then(|text| text.parse::<i64>().ok());
+            let written = cluster
+                .annotations()
+                .get(labels::SERIAL)
+                .and_then(|text| text.parse::<i64>().ok());
             let newest = self.objects.members().iter().map(|member| member.object.spec.serial).max()
                 == Some(member.object.spec.serial);
             if newest && written < Some(member.object.spec.serial) {
@@ -314,7 +340,11 @@ impl Platform for KubernetesPlatform {
             return Ok(());
         }
         let change = json!({ "metadata": { "annotations": annotations } });
-        Ok(self.objects.writer.change::<EtcdCluster>(&Identity::of(&cluster.metadata), change).await?)
+        Ok(self
+            .objects
+            .writer
+            .change::<EtcdCluster>(&Identity::of(&cluster.metadata), change)
+            .await?)
     }
 
     async fn withdraw_restore(&self, withdrawal: &Withdrawal) -> Result<(), KubernetesError> {
@@ -330,7 +360,11 @@ impl Platform for KubernetesPlatform {
     async fn confirm(&self, step: &Step) -> Result<(), KubernetesError> {
         let member = step.member();
         if member.is_empty()
-            || self.objects.writer.refresh(&self.objects.namespace, &self.objects.name, member).await?
+            || self
+                .objects
+                .writer
+                .refresh(&self.objects.namespace, &self.objects.name, member)
+                .await?
         {
             return Ok(());
         }
@@ -341,7 +375,8 @@ impl Platform for KubernetesPlatform {
         // The planner has not decided about a Pod that was created since the observation.
         let is_observed =
             |name: &&MemberName| self.objects.pod(&name.0).is_some_and(|pod| self.was_observed(&pod));
-        self.set_gates(&Vec::from_iter(open.iter().filter(is_observed).cloned()), closed).await
+        self.set_gates(&Vec::from_iter(open.iter().filter(is_observed).cloned()), closed)
+            .await
     }
 
     /// Opens only readiness gates that were never set, so a drain in progress is not undone.
@@ -359,8 +394,15 @@ impl Platform for KubernetesPlatform {
 
     /// Passes the auth state to the user controller, which issues credentials outside the reconcile pass.
     fn distribute_credentials(&self, store: &Arc<AuthStore>, world: &World) {
-        self.shared.rejected_logins.lock().insert(self.objects.uid.clone(), world.rejected_logins.clone());
-        self.shared.users.in_etcd.lock().insert(self.objects.uid.clone(), Arc::clone(store));
+        self.shared
+            .rejected_logins
+            .lock()
+            .insert(self.objects.uid.clone(), world.rejected_logins.clone());
+        self.shared
+            .users
+            .in_etcd
+            .lock()
+            .insert(self.objects.uid.clone(), Arc::clone(store));
         if !self.is_idle() && world.desired.users.as_ref().is_some_and(|users| !users.is_empty()) {
             self.shared.users.changed.notify_one();
         }
@@ -412,13 +454,19 @@ impl KubernetesPlatform {
         let cluster = &parsed.cluster;
         let pod = self.pod_settings(config)?;
         let mut member = render::new_member(cluster, name, serial, config, &pod, admission.cloned());
-        let restored_over = if member.spec.restores.is_some() { parsed.record.cluster_id } else { None };
+        let restored_over = if member.spec.restores.is_some() {
+            parsed.record.cluster_id
+        } else {
+            None
+        };
         for (annotation, value) in [
             (labels::REPLACES, restored_over.map(|id| id.to_string())),
             (labels::SUCCEEDS, predecessor.map(ToString::to_string)),
             (labels::VOLUME_SIZE, Storage::volume_size(cluster.spec.storage.as_ref()).map(|size| size.0)),
         ] {
-            member.annotations_mut().extend(value.map(|value| (annotation.to_owned(), value)));
+            member
+                .annotations_mut()
+                .extend(value.map(|value| (annotation.to_owned(), value)));
         }
         self.objects.resource_defaults().mark(&mut member);
         let member = render::with_added_fields(member, cluster, &parsed.added);

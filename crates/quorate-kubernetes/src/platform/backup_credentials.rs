@@ -41,7 +41,9 @@ impl KubernetesPlatform {
         if let Some(mut outdated) = known.take_if(|fetch| Some(&fetch.subject) != subject.as_ref()) {
             self.delete_credentials_pod(&mut outdated).await;
         }
-        let Some(subject) = subject else { return };
+        let Some(subject) = subject else {
+            return;
+        };
         let is_done = known.as_ref().is_some_and(|fetch| fetch.waiting.is_none());
         let mut fetch = known.unwrap_or_else(|| Box::new(Fetch { subject, ..Fetch::default() }));
         if !is_done {
@@ -64,7 +66,10 @@ impl KubernetesPlatform {
         }
         let credentials = self.read_credentials(fetch, cluster, desired).await?;
         let found = credentials.describe();
-        certificates.import(desired, credentials).await.map_err(|error| fetch.fail(&error))?;
+        certificates
+            .import(desired, credentials)
+            .await
+            .map_err(|error| fetch.fail(&error))?;
         if !found.is_empty() {
             info!(found, "created the missing Secrets from the backup");
         }
@@ -103,7 +108,9 @@ impl KubernetesPlatform {
             None => Err(format!("Pod {name} was deleted")),
         };
         self.delete_credentials_pod(fetch).await;
-        received.map_err(|error| fetch.fail(&error))?.ok_or_else(|| "reading their next part".to_owned())
+        received
+            .map_err(|error| fetch.fail(&error))?
+            .ok_or_else(|| "reading their next part".to_owned())
     }
 
     async fn create_credentials_pod(
@@ -120,7 +127,11 @@ impl KubernetesPlatform {
         member.metadata.creation_timestamp = Some(Time(Timestamp::now()));
         let context = self.shared.render_context(&self.objects.namespace);
         let (pod, template) = render::credentials_pod(&member, fetch.receiver.next_part(), &context)?;
-        self.objects.writer.create_backup_pod(&pod, Some(&template)).await.map_err(|error| error.to_string())
+        self.objects
+            .writer
+            .create_backup_pod(&pod, Some(&template))
+            .await
+            .map_err(|error| error.to_string())
     }
 
     async fn delete_credentials_pod(&self, fetch: &mut Fetch) {

@@ -227,12 +227,18 @@ impl KubernetesPlatform {
     /// not seen. Fails like [`ClusterObjects::cluster`], so that no step follows a deletion.
     pub(crate) fn parsed(&self) -> Result<Arc<ParsedCluster>, KubernetesError> {
         self.objects.cluster()?;
-        self.observed.lock().clone().map_or_else(|| ParsedCluster::of(&self.objects), Ok)
+        self.observed
+            .lock()
+            .clone()
+            .map_or_else(|| ParsedCluster::of(&self.objects), Ok)
     }
 
     /// Returns whether the observed spec replaces a member when its node is drained, instead of letting it be evicted.
     pub(super) fn moves_on_drain(&self) -> bool {
-        self.observed.lock().as_ref().is_some_and(|parsed| parsed.added.replaces_on_drain())
+        self.observed
+            .lock()
+            .as_ref()
+            .is_some_and(|parsed| parsed.added.replaces_on_drain())
     }
 
     /// Returns a hash of everything that the cluster's own Secrets depend on, or `None` if that is unknown.

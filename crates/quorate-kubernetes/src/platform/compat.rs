@@ -86,7 +86,10 @@ pub(super) async fn annotate(objects: &ClusterObjects, status: &Status) -> Resul
         return Ok(());
     }
     let change = json!({ "metadata": { "annotations": { labels::DECISION: desired } } });
-    Ok(objects.writer.change::<EtcdCluster>(&Identity::of(&cluster.metadata), change).await?)
+    Ok(objects
+        .writer
+        .change::<EtcdCluster>(&Identity::of(&cluster.metadata), change)
+        .await?)
 }
 
 impl super::cluster::KubernetesPlatform {
@@ -117,7 +120,12 @@ impl super::cluster::KubernetesPlatform {
         let context = self.shared.render_context(&self.objects.namespace);
         for member in self.objects.members() {
             let has_no_pod = self.creation_error(&member).is_some();
-            if self.in_place.observe(&self.objects, &cluster, &member, has_no_pod).due.is_some() {
+            if self
+                .in_place
+                .observe(&self.objects, &cluster, &member, has_no_pod)
+                .due
+                .is_some()
+            {
                 self.in_place.apply(&self.objects, &cluster, &context, &member).await?;
             }
         }

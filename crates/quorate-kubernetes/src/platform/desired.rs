@@ -66,17 +66,26 @@ fn desired(
     desired.joins &= super::velero::evidence::former_cluster(cluster).is_none();
     // During and after a migration, ignore a rotation request that predates the EtcdCluster. It came with a
     // copied manifest, and would retire the imported CA and invalidate its clients' certificates.
-    let created = cluster.creation_timestamp().filter(|_| record.join.is_some()).map(|time| time.0);
+    let created = cluster
+        .creation_timestamp()
+        .filter(|_| record.join.is_some())
+        .map(|time| time.0);
     desired.rotate = annotation(cluster, labels::ROTATE).filter(|requested| Some(*requested) >= created);
     desired.restores = render::first_data(cluster).is_some();
     desired.not_applied.clone_from(&effective.not_applied);
     desired.not_applied.extend(check_added_fields(objects, effective)?);
     if let Some(error) = request_error {
-        desired.not_applied.push(format!("annotation {} is not applied: {error}", labels::REPLACE_DATA));
+        desired
+            .not_applied
+            .push(format!("annotation {} is not applied: {error}", labels::REPLACE_DATA));
     }
     desired.warnings = render::warnings(&spec);
-    desired.warnings.extend(validate::sample_key_warning(cluster.spec.backup.as_ref()));
-    desired.warnings.extend(objects.resource_defaults().advice(spec.pod_template.as_ref()));
+    desired
+        .warnings
+        .extend(validate::sample_key_warning(cluster.spec.backup.as_ref()));
+    desired
+        .warnings
+        .extend(objects.resource_defaults().advice(spec.pod_template.as_ref()));
     desired.warnings.extend(kept_settings(cluster, &desired));
     desired.join_request = parse_own_annotation(cluster, labels::JOIN_REQUEST);
     if let Some(join) = record.open_join() {
@@ -85,7 +94,9 @@ fn desired(
     desired.pod = Some(render::desired_pod(cluster, desired.version));
     desired.unfit = member::incompatibilities(&desired.options, desired.version);
     if effective.has_invalid_configuration {
-        desired.unfit.push("the members keep their settings until the spec is corrected".into());
+        desired
+            .unfit
+            .push("the members keep their settings until the spec is corrected".into());
     }
     desired.not_applied.extend(desired.unfit.iter().cloned());
     Ok(desired)
@@ -116,9 +127,15 @@ pub(crate) fn sources(objects: &ClusterObjects, cluster: &EtcdCluster) -> Sides<
     };
     let pvcs = objects.pvcs();
     Sides::each(|side| {
-        let members: Vec<_> =
-            members.iter().map(|member| member.object.spec.transport.get(side).listen).collect();
-        let left: Vec<_> = pvcs.iter().filter(left).map(|member| member.transport.get(side).listen).collect();
+        let members: Vec<_> = members
+            .iter()
+            .map(|member| member.object.spec.transport.get(side).listen)
+            .collect();
+        let left: Vec<_> = pvcs
+            .iter()
+            .filter(left)
+            .map(|member| member.transport.get(side).listen)
+            .collect();
         let requested = Tls::requested_source(cluster.spec.tls.as_ref(), side);
         Source::of(requested, formed(cluster).is_some(), &members, &left)
     })

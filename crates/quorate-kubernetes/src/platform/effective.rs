@@ -51,8 +51,10 @@ impl Effective {
             return Self { cluster, added, not_applied, has_invalid_configuration: false };
         }
 
-        let mut has_invalid_configuration =
-            core.pod_template.as_ref().is_some_and(|template| render::check(template).is_err());
+        let mut has_invalid_configuration = core
+            .pod_template
+            .as_ref()
+            .is_some_and(|template| render::check(template).is_err());
         for problem in validate::check(&cluster.name_any(), core).err().unwrap_or_default() {
             match problem.field.split('.').nth(1) {
                 Some("version" | "image" | "imagePullPolicy" | "etcd" | "podTemplate") => {
@@ -93,7 +95,9 @@ impl Effective {
 /// Returns the spec without its optional sections, and with the omitted settings that the cluster keeps.
 pub(super) fn core_spec(objects: &ClusterObjects, cluster: &EtcdCluster) -> EtcdClusterSpec {
     let pinned = pinned_defaults(objects).unwrap_or_else(|| {
-        record(cluster).join().map_or_else(PinnedDefaults::of_new_cluster, PinnedDefaults::of_join)
+        record(cluster)
+            .join()
+            .map_or_else(PinnedDefaults::of_new_cluster, PinnedDefaults::of_join)
     });
     EtcdClusterSpec { backup: None, services: None, ..cluster.spec.completed(pinned) }
 }
@@ -111,7 +115,10 @@ pub(super) fn check_added_fields(
         Some("bootstrap") if formed(cluster).is_some() => Ok(problem.to_string()),
         _ => Err(KubernetesError::Refused { name: objects.name.clone(), why: problem.to_string() }),
     };
-    validate::added::check_cluster(&cluster.spec, added).into_iter().map(check).collect()
+    validate::added::check_cluster(&cluster.spec, added)
+        .into_iter()
+        .map(check)
+        .collect()
 }
 
 /// Returns the members' current values for the settings that a spec may omit. The newest version is used,
@@ -122,7 +129,9 @@ fn pinned_defaults(objects: &ClusterObjects) -> Option<PinnedDefaults> {
     // A PVC records its version even after the member's other objects are gone.
     let pvcs = objects.pvcs();
     let owned = pvcs.iter().filter(|pvc| pvc.cluster_uid.as_ref() == Some(&objects.uid));
-    let version = of_members.chain(owned.filter_map(|pvc| pvc.version.as_ref()?.parse().ok())).max()?;
+    let version = of_members
+        .chain(owned.filter_map(|pvc| pvc.version.as_ref()?.parse().ok()))
+        .max()?;
     let oldest = members.iter().min_by_key(|member| member.object.spec.serial);
     Some(PinnedDefaults::of_members(
         version,
@@ -140,7 +149,9 @@ mod tests {
     fn in_effect(spec: Value, is_formed: bool) -> (Value, bool) {
         let cluster: EtcdCluster =
             serde_json::from_value(json!({ "metadata": { "name": "demo" }, "spec": spec })).unwrap();
-        let core = cluster.spec.completed(PinnedDefaults::of_members("3.5.35", &Default::default()));
+        let core = cluster
+            .spec
+            .completed(PinnedDefaults::of_members("3.5.35", &Default::default()));
         let effective = Effective::isolating(Arc::new(cluster), Default::default(), &core, is_formed);
         let is_changed = json!(effective.cluster.spec) != spec;
         assert!(!is_changed || !effective.not_applied.is_empty(), "{spec} was replaced silently");

@@ -115,10 +115,14 @@ impl KubernetesPlatform {
     async fn adopt_secrets(&self, cluster: &EtcdCluster, from: Option<&str>) -> Result<(), KubernetesError> {
         let name = &self.objects.name;
         let authorities = Side::ALL.map(|side| labels::authority_secret(name, side));
-        for secret in
-            authorities.into_iter().chain([labels::client_secret(name), labels::source_secret(name)])
+        for secret in authorities
+            .into_iter()
+            .chain([labels::client_secret(name), labels::source_secret(name)])
         {
-            self.shared.secrets.adopt_from(from, cluster, &secret, &render::owner(cluster)).await?;
+            self.shared
+                .secrets
+                .adopt_from(from, cluster, &secret, &render::owner(cluster))
+                .await?;
         }
         Ok(())
     }
@@ -155,8 +159,11 @@ impl KubernetesPlatform {
             });
         }
         let services = &self.objects.writer.stores.services;
-        let exists =
-            || services.get(&self.objects.namespace, &labels::client_service(&self.objects.name)).is_some();
+        let exists = || {
+            services
+                .get(&self.objects.namespace, &labels::client_service(&self.objects.name))
+                .is_some()
+        };
         let service = match render::client_service(cluster, &listens) {
             // An invalid template leaves an existing Service unchanged, but clients are not left without one.
             Err(_) if !exists() => {

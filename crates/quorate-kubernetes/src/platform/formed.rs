@@ -15,7 +15,11 @@ use crate::{cache::cached::ClusterView, labels, render};
 pub(crate) fn formed(cluster: &EtcdCluster) -> Option<ClusterId> {
     let uid = cluster.uid()?;
     let own_id = |written: &String| id(written.strip_prefix(&uid)?.strip_prefix('/')?);
-    cluster.annotations().get(labels::FORMED).and_then(own_id).or_else(|| id_in_status(cluster))
+    cluster
+        .annotations()
+        .get(labels::FORMED)
+        .and_then(own_id)
+        .or_else(|| id_in_status(cluster))
 }
 
 /// Returns the cluster ID and the migration state.
@@ -26,8 +30,14 @@ pub(super) fn record(cluster: &EtcdCluster) -> Record {
 
 /// Parses an annotation of the form `<uid>/<json>`. Returns `None` unless the UID is this object's.
 pub(super) fn parse_own_annotation<T: DeserializeOwned>(cluster: &EtcdCluster, name: &str) -> Option<T> {
-    serde_json::from_str(cluster.annotations().get(name)?.strip_prefix(&cluster.uid()?)?.strip_prefix('/')?)
-        .ok()
+    serde_json::from_str(
+        cluster
+            .annotations()
+            .get(name)?
+            .strip_prefix(&cluster.uid()?)?
+            .strip_prefix('/')?,
+    )
+    .ok()
 }
 
 /// Returns the ID of the cluster that a member belongs to. Returns `None` for a member that was created to
@@ -39,7 +49,11 @@ pub(crate) fn formed_with(cluster: &EtcdCluster, member: &EtcdMember) -> Option<
 /// Returns whether a member's cluster may have formed, in which case the member may have data. Assumes so if
 /// the EtcdCluster cannot be parsed.
 pub(crate) fn may_have_formed(cluster: &ClusterView, member: &EtcdMember) -> bool {
-    cluster.object.as_ref().ok().is_none_or(|cluster| formed_with(cluster, member).is_some())
+    cluster
+        .object
+        .as_ref()
+        .ok()
+        .is_none_or(|cluster| formed_with(cluster, member).is_some())
 }
 
 /// Formats the value of the annotation [`labels::FORMED`].

@@ -15,12 +15,19 @@ impl KubernetesPlatform {
     /// Returns the PVCs that a restore has set aside, which the status offers after a loss of quorum. They are not
     /// watched, so they are listed only then.
     pub(super) async fn former_pvcs(&self, parsed: &ParsedCluster) -> Vec<MemberName> {
-        let is_lost =
-            parsed.cluster.status.as_ref().is_some_and(|status| status.holds(ConditionType::QuorumLost));
+        let is_lost = parsed
+            .cluster
+            .status
+            .as_ref()
+            .is_some_and(|status| status.holds(ConditionType::QuorumLost));
         if !is_lost || parsed.provenance.lineage.replaces.is_none() {
             return Vec::new();
         }
-        let names = self.objects.writer.former_pvcs(&self.objects.namespace, &self.objects.name).await;
+        let names = self
+            .objects
+            .writer
+            .former_pvcs(&self.objects.namespace, &self.objects.name)
+            .await;
         names.unwrap_or_default().into_iter().map(MemberName).collect()
     }
 
@@ -36,9 +43,11 @@ impl KubernetesPlatform {
             member.object.spec.restores.is_some() && formed_with(&parsed.cluster, &member.object).is_some()
         });
         let held = match first {
-            Some(first) => {
-                self.restore_source.blocked(&self.objects, first).await.map(|pvc| (&first.identity.name, pvc))
-            }
+            Some(first) => self
+                .restore_source
+                .blocked(&self.objects, first)
+                .await
+                .map(|pvc| (&first.identity.name, pvc)),
             None => None,
         };
         // During a restore, the old PVCs may be the only copy of the data.
@@ -46,7 +55,9 @@ impl KubernetesPlatform {
         let (namespace, label) = (&self.objects.namespace, labels::FORMER_DATA_OF);
         for member in members {
             let name = &member.identity.name;
-            let Some(observed) = incarnations.iter_mut().find(|item| item.name.0 == *name) else { continue };
+            let Some(observed) = incarnations.iter_mut().find(|item| item.name.0 == *name) else {
+                continue;
+            };
             if let Some((_, pvc)) = held.filter(|(holder, _)| *holder == name) {
                 let message = format!("its Pod has to release PVC {pvc}");
                 observed.drift = Some(Drift::new(DriftCause::RestoreSource, message));

@@ -60,10 +60,18 @@ impl Guards {
     /// Like [`Self::query`], with the code of the guard's reason.
     pub(crate) async fn report(&self, pod: &PodView) -> Option<(GuardReport, Option<Timestamp>)> {
         let address = pod.address.as_ref().filter(|_| pod.container.running.is_some())?;
-        let http = if self.keep.load(Ordering::Relaxed) { &self.keep_alive } else { &self.one_shot };
-        let reply =
-            http.get(&format!("{}/state", url(Scheme::Http, address, GUARD_PORT)), DEADLINE).await.ok()?;
-        let state = (reply.status == 200).then(|| serde_json::from_slice(&reply.body).ok()).flatten()?;
+        let http = if self.keep.load(Ordering::Relaxed) {
+            &self.keep_alive
+        } else {
+            &self.one_shot
+        };
+        let reply = http
+            .get(&format!("{}/state", url(Scheme::Http, address, GUARD_PORT)), DEADLINE)
+            .await
+            .ok()?;
+        let state = (reply.status == 200)
+            .then(|| serde_json::from_slice(&reply.body).ok())
+            .flatten()?;
         Some((state, reply.date))
     }
 
@@ -85,8 +93,9 @@ impl Guards {
         let metrics = format!("{}/metrics", url(Scheme::Http, address, METRICS_PORT));
         let reply = self.one_shot.get(&metrics, DEADLINE).await.ok()?;
         let text = String::from_utf8_lossy(&reply.body);
-        let value =
-            text.lines().find_map(|line| line.strip_prefix("etcd_debugging_mvcc_current_revision "))?;
+        let value = text
+            .lines()
+            .find_map(|line| line.strip_prefix("etcd_debugging_mvcc_current_revision "))?;
         value.parse::<f64>().ok().map(|revision| revision as i64)
     }
 
@@ -128,7 +137,8 @@ impl Guards {
         uid: &str,
         request: &TakeSealedSnapshot,
     ) -> Result<(), GuardError> {
-        self.post(pod, name, uid, "sealed-snapshot", serde_json::to_vec(request).unwrap_or_default()).await
+        self.post(pod, name, uid, "sealed-snapshot", serde_json::to_vec(request).unwrap_or_default())
+            .await
     }
 
     /// Tells the guard to reopen a stream of its member.
@@ -139,7 +149,8 @@ impl Guards {
         uid: &str,
         stream: IdleStream,
     ) -> Result<(), GuardError> {
-        self.post(pod, name, uid, "reconnect", serde_json::to_vec(&stream).unwrap_or_default()).await
+        self.post(pod, name, uid, "reconnect", serde_json::to_vec(&stream).unwrap_or_default())
+            .await
     }
 
     /// Has the guard start a scratch etcd with other options.
@@ -154,7 +165,8 @@ impl Guards {
         request: &TryOptions,
     ) -> Result<Option<String>, GuardError> {
         let body = serde_json::to_vec(request).unwrap_or_default();
-        self.post_within(TRIAL_WAIT + PATIENCE, Some(pod), name, uid, "trial", body).await
+        self.post_within(TRIAL_WAIT + PATIENCE, Some(pod), name, uid, "trial", body)
+            .await
     }
 
     async fn post(
@@ -181,8 +193,9 @@ impl Guards {
         description: &'static str,
         body: Vec<u8>,
     ) -> Result<Option<String>, GuardError> {
-        let address =
-            pod.and_then(|pod| pod.address.as_ref()).ok_or_else(|| GuardError::NoAddress(name.to_owned()))?;
+        let address = pod
+            .and_then(|pod| pod.address.as_ref())
+            .ok_or_else(|| GuardError::NoAddress(name.to_owned()))?;
         let reply = self
             .one_shot
             .post(&format!("{}/{description}", url(Scheme::Http, address, GUARD_PORT)), uid, body, deadline)

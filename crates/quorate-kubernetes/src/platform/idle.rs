@@ -97,7 +97,9 @@ impl Idleness {
     }
 
     pub(super) fn is_idle(&self, now: Timestamp) -> bool {
-        self.unchanged.as_ref().is_some_and(|(since, _)| elapsed(*since, now) >= IDLE_AFTER)
+        self.unchanged
+            .as_ref()
+            .is_some_and(|(since, _)| elapsed(*since, now) >= IDLE_AFTER)
     }
 
     /// Returns whether the latest pass skips the Secrets.
@@ -107,7 +109,10 @@ impl Idleness {
 
     /// Returns the facts that this pass uses in place of the Secrets.
     pub(super) fn certificates(&self) -> Option<Sides<Certificates>> {
-        self.unchanged.as_ref().filter(|_| self.reuses).map(|(_, facts)| facts.certificates.clone())
+        self.unchanged
+            .as_ref()
+            .filter(|_| self.reuses)
+            .map(|(_, facts)| facts.certificates.clone())
     }
 }
 

@@ -17,7 +17,9 @@ use crate::{cache::store::Identity, error::KubernetesError, labels};
 impl KubernetesPlatform {
     /// Inspects the source cluster, claims it for this EtcdCluster, and imports its CAs.
     pub(super) async fn begin_join(&self, cluster: &EtcdCluster) -> Result<(), KubernetesError> {
-        let Some(spec) = cluster.spec.join() else { return Ok(()) };
+        let Some(spec) = cluster.spec.join() else {
+            return Ok(());
+        };
         let access = self.access(spec).await?;
         let old = Inspection::of(&spec.endpoints, &access).await?;
         self.check_conflicts(old.cluster_id, |_| true)?;
@@ -37,7 +39,11 @@ impl KubernetesPlatform {
         let (cluster, uid) = (self.objects.cluster()?, &self.objects.uid);
         let annotations = json!({ labels::FORMED: formed::annotation(uid, join.cluster_id), labels::JOIN: format!("{uid}/{}", json!(join)) });
         let change = json!({ "metadata": { "annotations": annotations } });
-        Ok(self.objects.writer.change::<EtcdCluster>(&Identity::of(&cluster.metadata), change).await?)
+        Ok(self
+            .objects
+            .writer
+            .change::<EtcdCluster>(&Identity::of(&cluster.metadata), change)
+            .await?)
     }
 
     async fn access(&self, spec: &JoinSpec) -> Result<Access, KubernetesError> {
@@ -48,7 +54,9 @@ impl KubernetesPlatform {
             })?;
             let found = self.shared.secrets.get(&self.objects.namespace, name, Duration::ZERO).await?;
             let data = found.ok_or_else(|| JoinError(format!("Secret {name} does not exist")))?.held;
-            access.0.extend(data.into_iter().filter(|(name, _)| entries.contains(&name.as_str())));
+            access
+                .0
+                .extend(data.into_iter().filter(|(name, _)| entries.contains(&name.as_str())));
         }
         Ok(access)
     }
@@ -57,7 +65,9 @@ impl KubernetesPlatform {
     /// because anyone who can edit an EtcdCluster can forge its migration annotation. If two EtcdClusters
     /// migrate the same members, the older one continues.
     pub(super) fn check_join(&self, cluster: &EtcdCluster) -> Result<(), JoinError> {
-        let Some(id) = formed::record(cluster).open_join().map(|join| join.cluster_id) else { return Ok(()) };
+        let Some(id) = formed::record(cluster).open_join().map(|join| join.cluster_id) else {
+            return Ok(());
+        };
         self.check_conflicts(id, |other| {
             formed::record(other).open_join().is_none()
                 || other.creation_timestamp() <= cluster.creation_timestamp()
@@ -73,7 +83,10 @@ impl KubernetesPlatform {
                 && record.join().is_none_or(|join| join.phase != JoinPhase::Abandoned)
         };
         let clusters = &self.objects.writer.stores.clusters;
-        let mut all = clusters.keys().into_iter().filter_map(|key| clusters.get(&key.namespace, &key.name));
+        let mut all = clusters
+            .keys()
+            .into_iter()
+            .filter_map(|key| clusters.get(&key.namespace, &key.name));
         match all.any(|view| view.object.as_ref().is_ok_and(|other| conflicts(other) && wins(other))) {
             true => {
                 Err(JoinError("another EtcdCluster already manages or is migrating these members".into()))

@@ -56,8 +56,9 @@ impl Nodes {
     ) -> Host {
         let hurried =
             |nodes: &[Node]| in_doubt || moves_on_drain || nodes.iter().any(|node| problem(node).is_some());
-        let found =
-            self.list(writer, &named(name), |nodes| if hurried(nodes) { SHORT_TTL } else { LONG_TTL }).await;
+        let found = self
+            .list(writer, &named(name), |nodes| if hurried(nodes) { SHORT_TTL } else { LONG_TTL })
+            .await;
         let host = match found.as_deref() {
             Some([node, ..]) => Host { leaving: moves_on_drain && is_drained(node), ..host(node) },
             Some([]) if in_doubt => Host { trouble: Some(deleted(name)), ..Host::default() },
@@ -69,7 +70,9 @@ impl Nodes {
     /// Returns whether a node is known to be ready, and to have no taint that keeps away a Pod with this template.
     pub(super) async fn accepts(&self, writer: &ApiWriter, name: &str, template: Option<&Value>) -> bool {
         let found = self.list(writer, &named(name), |_| SHORT_TTL).await.unwrap_or_default();
-        found.iter().any(|node| problem(node).is_none() && !is_drained(node) && tolerates(template, node))
+        found
+            .iter()
+            .any(|node| problem(node).is_none() && !is_drained(node) && tolerates(template, node))
     }
 
     /// Returns whether a cloud provider runs a node that [`Self::host`] has read.
@@ -93,8 +96,9 @@ impl Nodes {
         members: &[Incarnation],
         is_idle: bool,
     ) -> Option<Host> {
-        let first =
-            used.first().filter(|_| members.iter().filter(|member| !member.node.is_empty()).count() > 1)?;
+        let first = used
+            .first()
+            .filter(|_| members.iter().filter(|member| !member.node.is_empty()).count() > 1)?;
         let params = match used {
             [only] => ListParams::default().fields(&format!("metadata.name!={}", only.name)),
             _ if !first.zone.is_empty() && used.iter().all(|host| host.zone == first.zone) => {
@@ -103,9 +107,13 @@ impl Nodes {
             _ => return None,
         };
         let own = self.list(writer, &named(&first.name), |_| LONG_TTL).await?;
-        let others =
-            self.list(writer, &params.limit(SAMPLE), |_| if is_idle { LONG_TTL } else { OTHERS_TTL }).await?;
-        others.iter().find(|other| own.iter().any(|own| is_equivalent_node(other, own))).map(host)
+        let others = self
+            .list(writer, &params.limit(SAMPLE), |_| if is_idle { LONG_TTL } else { OTHERS_TTL })
+            .await?;
+        others
+            .iter()
+            .find(|other| own.iter().any(|own| is_equivalent_node(other, own)))
+            .map(host)
     }
 
     /// Returns the cached list unless it is older than `ttl` says. After a failed request, the last result stands.
@@ -143,7 +151,10 @@ fn named(node: &str) -> ListParams {
 
 /// kind and k3s set a provider ID too, but add no nodes.
 fn is_in_cloud(node: &Node) -> bool {
-    node.spec.provider_id.split_once("://").is_some_and(|(provider, _)| !["kind", "k3s"].contains(&provider))
+    node.spec
+        .provider_id
+        .split_once("://")
+        .is_some_and(|(provider, _)| !["kind", "k3s"].contains(&provider))
 }
 
 fn is_drained(node: &Node) -> bool {
@@ -153,10 +164,17 @@ fn is_drained(node: &Node) -> bool {
 /// Returns whether a Pod template has a toleration for the key of each taint of a node.
 fn tolerates(template: Option<&Value>, node: &Node) -> bool {
     let tolerations = template.and_then(|template| template.pointer("/spec/tolerations")?.as_array());
-    let keys =
-        || tolerations.into_iter().flatten().map(|toleration| toleration.get("key").and_then(Value::as_str));
+    let keys = || {
+        tolerations
+            .into_iter()
+            .flatten()
+            .map(|toleration| toleration.get("key").and_then(Value::as_str))
+    };
     // A toleration without a key matches every taint.
-    node.spec.taints.iter().all(|taint| keys().any(|key| key.is_none_or(|key| key == taint.key)))
+    node.spec
+        .taints
+        .iter()
+        .all(|taint| keys().any(|key| key.is_none_or(|key| key == taint.key)))
 }
 
 /// Drops the metadata and conditions that are never read, which take most of a node's memory.
@@ -181,7 +199,10 @@ fn problem(node: &Node) -> Option<String> {
         .find(|condition| condition.kind == "Ready")
         .filter(|condition| condition.status != "True")?;
     let name = node.name_any();
-    let since = ready.last_transition_time.map(|time| format!(" since {time:.0}")).unwrap_or_default();
+    let since = ready
+        .last_transition_time
+        .map(|time| format!(" since {time:.0}"))
+        .unwrap_or_default();
     let state = match ready.status.as_str() {
         "Unknown" => format!("silent{since}"),
         _ => format!("not ready{since} ({})", ready.message),

@@ -41,10 +41,13 @@ impl KubernetesPlatform {
             &self.shared.cluster_domain,
         ));
         let pvcs = self.objects.pvcs();
-        let (owned, former): (Vec<_>, Vec<_>) =
-            pvcs.into_iter().partition(|pvc| pvc.cluster_uid.as_ref() == Some(&self.objects.uid));
+        let (owned, former): (Vec<_>, Vec<_>) = pvcs
+            .into_iter()
+            .partition(|pvc| pvc.cluster_uid.as_ref() == Some(&self.objects.uid));
         let volumes = self.volumes.observe(&self.objects.writer, &cluster, &members, &owned).await;
-        desired.not_applied.extend(volumes.refused.iter().chain(&volumes.missing_class).cloned());
+        desired
+            .not_applied
+            .extend(volumes.refused.iter().chain(&volumes.missing_class).cloned());
         let certificates = self.shared.certificates(&cluster);
         let reused = self.idleness.lock().certificates();
         let known = match reused {
@@ -59,13 +62,19 @@ impl KubernetesPlatform {
         if unread && let Ok(found) = Box::pin(certificates.password()).await {
             *self.password.lock() = Some(found);
         }
-        desired.users = Box::pin(self.desired_users(&cluster)).await.filter(|_| record.open_join().is_none());
+        desired.users = Box::pin(self.desired_users(&cluster))
+            .await
+            .filter(|_| record.open_join().is_none());
         let credentials = certificates
             .credentials(&self.credentials, &known.operator_identities)?
             .with_password(self.password.lock().clone().flatten());
         known.outdated.into_iter().for_each(|member| self.shared.enqueue_member(member));
         self.record_readiness();
-        let clients = if desired.tls.client.under_tls() { Scheme::Https } else { Scheme::Http };
+        let clients = if desired.tls.client.under_tls() {
+            Scheme::Https
+        } else {
+            Scheme::Http
+        };
         let observations = join_all(
             members
                 .iter()
@@ -75,8 +84,10 @@ impl KubernetesPlatform {
         desired.not_applied.extend(self.in_place.failure());
         desired.warnings.extend(ignored_variables_warning(&observations));
         let name = |member: &ObservedMember| member.incarnation.name.clone();
-        let endpoints =
-            observations.iter().filter_map(|member| Some((name(member), member.endpoint.clone()?))).collect();
+        let endpoints = observations
+            .iter()
+            .filter_map(|member| Some((name(member), member.endpoint.clone()?)))
+            .collect();
         let snapshots = observations.iter().flat_map(|member| member.snapshots.clone()).collect();
         let restored = observations.iter().find_map(|member| member.restored.clone());
         let restored = restored.or_else(|| recorded_restore(&cluster));
@@ -109,7 +120,10 @@ impl KubernetesPlatform {
             let former = former.iter().filter(|pvc| !pvc.identity.deleting).chain(without_member);
             orphaned.extend(former.map(|pvc| MemberName(pvc.identity.name.clone())));
             orphaned.extend(
-                self.objects.orphaned_members().iter().map(|member| MemberName(member.identity.name.clone())),
+                self.objects
+                    .orphaned_members()
+                    .iter()
+                    .map(|member| MemberName(member.identity.name.clone())),
             );
         }
         let successor = successor(&parsed, &members, &mut incarnations);
@@ -120,7 +134,9 @@ impl KubernetesPlatform {
         self.record_data_loss(&mut incarnations);
         self.renew_old_guard(&mut desired, &mut incarnations);
         if record.cluster_id.is_some() {
-            let search = self.nodes.alternative(&self.objects.writer, &hosts, &incarnations, self.is_idle());
+            let search = self
+                .nodes
+                .alternative(&self.objects.writer, &hosts, &incarnations, self.is_idle());
             let alternative = Box::pin(search).await;
             hosts.extend(alternative);
         }
@@ -165,8 +181,11 @@ impl KubernetesPlatform {
 
 /// Names the `ETCD_*` variables that the spec does not show, because they come from `envFrom`, the image or a webhook.
 fn ignored_variables_warning(members: &[ObservedMember]) -> Option<String> {
-    let names: BTreeSet<_> =
-        members.iter().flat_map(|member| &member.ignored_variables).map(String::as_str).collect();
+    let names: BTreeSet<_> = members
+        .iter()
+        .flat_map(|member| &member.ignored_variables)
+        .map(String::as_str)
+        .collect();
     if names.is_empty() {
         return None;
     }

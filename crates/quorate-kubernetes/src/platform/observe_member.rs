@@ -67,8 +67,10 @@ fn stale(member: &MemberView, pod: Option<&PodView>, formed: bool) -> Option<Dri
         return Some(Drift::new(DriftCause::Guard, "its Pod no longer belongs to its EtcdMember"));
     }
     // Recreating a restored Pod too early would interrupt Velero, which may be copying files through it.
-    let fingerprint =
-        pod.filter(|pod| !pod.identity.deleting && pod.owner.is_some())?.fingerprint.as_ref()?;
+    let fingerprint = pod
+        .filter(|pod| !pod.identity.deleting && pod.owner.is_some())?
+        .fingerprint
+        .as_ref()?;
     let message = "its Pod was created before the last change to its EtcdMember";
     (*fingerprint != render::pod_fingerprint(&member.object))
         .then(|| Drift::new(DriftCause::StalePod(fingerprint.clone()), message))
@@ -143,14 +145,19 @@ impl KubernetesPlatform {
         let guard_blocker = report.as_ref().and_then(GuardReport::blocker);
         let guard_contents = report.as_ref().and_then(|report| report.data.clone()).map(Contents::from);
         let space = report.as_ref().and_then(|report| report.space);
-        let ignored_variables =
-            report.as_ref().map(|report| report.ignored_variables.clone()).unwrap_or_default();
+        let ignored_variables = report
+            .as_ref()
+            .map(|report| report.ignored_variables.clone())
+            .unwrap_or_default();
         let pod_wait = match &pod {
             Some(pod) => Box::pin(self.pod_wait(member, pod, pvc.as_deref())).await,
             None => None,
         };
         let (guard, measured) = report.map(|report| (report.state, report.resources)).unzip();
-        let measured = pod.as_ref().map(|pod| self.last_resource_report(pod, measured)).unwrap_or_default();
+        let measured = pod
+            .as_ref()
+            .map(|pod| self.last_resource_report(pod, measured))
+            .unwrap_or_default();
         let clock_offset = date.flatten().map(|date| date.duration_since(now));
         let creation_error = self.creation_error(member);
         let formed = formed_with(cluster, &member.object);
@@ -203,8 +210,9 @@ impl KubernetesPlatform {
             peer_url: url(&address, transport.peer.listen, PEER_PORT, PEER_TLS_PORT),
             metrics_url: Some(guards::url(Scheme::Http, &address, METRICS_PORT)),
         });
-        let (snapshots, restored) =
-            guard.map(|guard| (guard.snapshots, formed.and(guard.restored))).unwrap_or_default();
+        let (snapshots, restored) = guard
+            .map(|guard| (guard.snapshots, formed.and(guard.restored)))
+            .unwrap_or_default();
         ObservedMember {
             incarnation,
             host,
@@ -237,7 +245,10 @@ impl KubernetesPlatform {
         let restart = measured
             .needs_restart
             .then(|| "etcd follows its new memory limit only after a restart".to_owned());
-        let message = self.in_place.unchangeable(&self.objects, member, pod?, &parsed.cluster).or(restart)?;
+        let message = self
+            .in_place
+            .unchangeable(&self.objects, member, pod?, &parsed.cluster)
+            .or(restart)?;
         Some(Drift::new(DriftCause::InPlaceUpdate, message))
     }
 
@@ -248,19 +259,32 @@ impl KubernetesPlatform {
         pod: Option<&PodView>,
         node: Option<&str>,
     ) -> (Option<(GuardReport, Option<Timestamp>)>, Option<Host>) {
-        let (Some(pod), Some(node)) = (pod, node) else { return (None, None) };
+        let (Some(pod), Some(node)) = (pod, node) else {
+            return (None, None);
+        };
         let (guards, deleting) = (&self.shared.guards, pod.identity.deleting);
         let response = if deleting { None } else { guards.report(pod).await };
-        let starting = pod.created.is_some_and(|created| elapsed(created, Timestamp::now()) < POD_STARTUP);
+        let starting = pod
+            .created
+            .is_some_and(|created| elapsed(created, Timestamp::now()) < POD_STARTUP);
         let in_doubt = !starting && (response.is_none() || !pod.ready.is);
         let host =
             Box::pin(self.nodes.host(&self.objects.writer, node, in_doubt, self.moves_on_drain())).await;
-        (if deleting && host.trouble.is_some() { guards.report(pod).await } else { response }, Some(host))
+        (
+            if deleting && host.trouble.is_some() {
+                guards.report(pod).await
+            } else {
+                response
+            },
+            Some(host),
+        )
     }
 
     /// Returns whether the Pods of all initial members have IP addresses. True for a member that joins later.
     pub(crate) fn peers_placed(&self, member: &MemberView) -> bool {
-        let Some(admission) = &member.object.spec.admission else { return true };
+        let Some(admission) = &member.object.spec.admission else {
+            return true;
+        };
         admission.state == ClusterState::Existing
             || admission
                 .initial_cluster
@@ -273,7 +297,11 @@ impl KubernetesPlatform {
         let name = MemberName(pvc.identity.name.clone());
         let (peer_url, second_peer_url) = domain.peer_urls(&name, pvc.transport.peer.listen);
         let assumed = configuration::assumed(&parsed.desired, &parsed.configurations, pvc.transport.clone());
-        let version = pvc.version.as_ref().and_then(|text| text.parse().ok()).unwrap_or(assumed.version);
+        let version = pvc
+            .version
+            .as_ref()
+            .and_then(|text| text.parse().ok())
+            .unwrap_or(assumed.version);
         let member_template = MemberTemplate { version, ..assumed };
         let created = pvc.created.unwrap_or(Timestamp::UNIX_EPOCH);
         let namespace = &self.objects.namespace;
@@ -294,7 +322,12 @@ impl KubernetesPlatform {
     /// Records when each Pod was first observed in its current readiness state. Kubernetes records the
     /// transition only in whole seconds.
     pub(crate) fn record_readiness(&self) {
-        let pods = self.objects.writer.stores.pods.of_cluster(&self.objects.namespace, &self.objects.name);
+        let pods = self
+            .objects
+            .writer
+            .stores
+            .pods
+            .of_cluster(&self.objects.namespace, &self.objects.name);
         let mut seen = self.seen.lock();
         let (before, now) = (std::mem::take(&mut *seen), Timestamp::now());
         let states = pods.iter().map(|pod| (pod.identity.uid.clone(), pod.ready.is));

@@ -28,7 +28,10 @@ impl KubernetesPlatform {
             return None;
         }
         let lookup = async { Ok(self.look_up_wait(member, pod, pvc).await) };
-        self.pod_waits.get(&format!("{}/{:?}", pod.identity.uid, pod.node), lookup).await.ok()?
+        self.pod_waits
+            .get(&format!("{}/{:?}", pod.identity.uid, pod.node), lookup)
+            .await
+            .ok()?
     }
 
     async fn look_up_wait(

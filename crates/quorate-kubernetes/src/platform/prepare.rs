@@ -50,8 +50,9 @@ impl KubernetesPlatform {
             }
         };
         // A second Pod of the successor would count toward the quotas twice.
-        let has_pod =
-            successor.as_ref().is_some_and(|member| self.objects.pod(&member.identity.name).is_some());
+        let has_pod = successor
+            .as_ref()
+            .is_some_and(|member| self.objects.pod(&member.identity.name).is_some());
         let member = successor.map_or_else(|| self.objects.existing_member(name), Ok)?;
         let EtcdMemberSpec { serial, admission, storage, .. } = member.object.spec.clone();
         let settings = self.pod_settings(config)?;
@@ -59,8 +60,12 @@ impl KubernetesPlatform {
             render::new_member(&parsed.cluster, name, serial.cast_unsigned(), config, &settings, admission);
         let next = EtcdMember { spec: EtcdMemberSpec { storage, ..fresh.spec }, ..member.object.clone() };
         let pod = render::pod(&next, true, &self.shared.render_context(&self.objects.namespace))?;
-        Box::pin(self.shared.certificates(&parsed.cluster).prepare_member_secret(&member, &config.transport))
-            .await?;
+        Box::pin(
+            self.shared
+                .certificates(&parsed.cluster)
+                .prepare_member_secret(&member, &config.transport),
+        )
+        .await?;
         references::check(writer, &pod).await?;
         // A member that does not serve may lack the CPU for a trial, and has nothing to lose.
         if matches!(change, Change::Restart(_)) && observed.report.as_ref().is_some_and(|report| report.ready)
@@ -102,7 +107,9 @@ impl KubernetesPlatform {
         let Some((pod, pvc)) = self.objects.pod(&name.0).zip(self.objects.pvc(&name.0)) else {
             return Ok(None);
         };
-        let Some(cause) = self.in_place.missing_room(&member, &pod, &parsed.cluster) else { return Ok(None) };
+        let Some(cause) = self.in_place.missing_room(&member, &pod, &parsed.cluster) else {
+            return Ok(None);
+        };
         if !volumes::is_local(&self.objects.writer, &pvc).await? {
             return Ok(None);
         }
@@ -120,7 +127,9 @@ impl KubernetesPlatform {
         settings: &PodSettings,
     ) -> Result<(), KubernetesError> {
         let (name, current) = (&member.identity.name, &member.object.spec);
-        let Some(pod) = self.objects.pod(name) else { return Ok(()) };
+        let Some(pod) = self.objects.pod(name) else {
+            return Ok(());
+        };
         if render::pod_difference(current, settings).is_some() {
             return Ok(());
         }
@@ -157,8 +166,12 @@ impl KubernetesPlatform {
             ("version", moves && kept.version != sent.version),
             ("options", moves && kept.options != sent.options),
         ];
-        let altered = fields.into_iter().find_map(|(field, differs)| differs.then(|| field.to_owned()));
-        let Some(altered) = altered.or_else(|| render::pod_difference(kept, settings)) else { return Ok(()) };
+        let altered = fields
+            .into_iter()
+            .find_map(|(field, differs)| differs.then(|| field.to_owned()));
+        let Some(altered) = altered.or_else(|| render::pod_difference(kept, settings)) else {
+            return Ok(());
+        };
         Err(unworkable(
             format!("EtcdMember {}", member.name_any()),
             format!(

@@ -36,7 +36,11 @@ fn usage(pod: &PodSpec, resource: &str) -> Option<Amount> {
             sidecars = together;
         }
     }
-    let running = pod.containers.iter().map(|container| of(&container.resources)).fold(sidecars, add);
+    let running = pod
+        .containers
+        .iter()
+        .map(|container| of(&container.resources))
+        .fold(sidecars, add);
     let overhead = pod.overhead.as_ref().and_then(|overhead| amount(&overhead.get(name)?.0));
     add(of(&pod.resources).or(running.max(peak)), overhead)
 }

@@ -29,7 +29,10 @@ impl KubernetesPlatform {
             *report != ResourceReport::default()
                 && self.objects.pod(name).is_some_and(|pod| container(&pod) == *source)
         });
-        reports.get(&pod.identity.name).map(|(_, report)| report.clone()).unwrap_or_default()
+        reports
+            .get(&pod.identity.name)
+            .map(|(_, report)| report.clone())
+            .unwrap_or_default()
     }
 
     pub(super) fn resources(
@@ -49,7 +52,9 @@ impl KubernetesPlatform {
             database_revision: report.database_revision,
             ..Resources::default()
         };
-        let Some(pod) = pod else { return resources };
+        let Some(pod) = pod else {
+            return resources;
+        };
 
         if pod.container.running.is_none()
             && let Some(termination) = &pod.container.ended

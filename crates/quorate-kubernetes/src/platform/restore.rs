@@ -39,7 +39,9 @@ pub(super) fn successor(
 /// Returns the successor's member and its message if its restore cannot succeed as requested.
 pub(crate) fn refusal(successor: &Successor) -> Option<(MemberName, String)> {
     let member = successor.member.as_ref()?;
-    let Some(Blocker::RestoreRefused(reason)) = &member.blocker else { return None };
+    let Some(Blocker::RestoreRefused(reason)) = &member.blocker else {
+        return None;
+    };
     Some((member.name.clone(), reason.clone()))
 }
 
@@ -84,7 +86,10 @@ impl KubernetesPlatform {
         // The API server rejects the write if it has a request that the cache has not received yet.
         let metadata = json!({ "resourceVersion": current.resource_version(), "annotations": annotations });
         let change = json!({ "metadata": metadata });
-        self.objects.writer.change::<EtcdCluster>(&Identity::of(&current.metadata), change).await?;
+        self.objects
+            .writer
+            .change::<EtcdCluster>(&Identity::of(&current.metadata), change)
+            .await?;
         Ok(true)
     }
 
@@ -104,8 +109,10 @@ impl KubernetesPlatform {
             let added = self.shared.writer.stores.members.added(&member.identity.key());
             let intent = Some(intent(parsed, added.spec.restores.drill));
             let lineage = guards.lineage(&pod).await.ok_or_else(stale)?;
-            let supersede =
-                parsed.request.as_ref().is_some_and(|request| request.intent == Some(Intent::Successor));
+            let supersede = parsed
+                .request
+                .as_ref()
+                .is_some_and(|request| request.intent == Some(Intent::Successor));
             return Ok((guard.restored, lineage.map(|lineage| Provenance { lineage, intent, supersede })));
         }
         let adopts = parsed.cluster.spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.adopt);
@@ -113,8 +120,10 @@ impl KubernetesPlatform {
             return Ok((None, None));
         }
         // The annotations were deleted with the previous EtcdCluster, but a restored volume keeps its lineage.
-        let pods: Vec<_> =
-            members.iter().filter_map(|member| self.objects.pod(&member.identity.name)).collect();
+        let pods: Vec<_> = members
+            .iter()
+            .filter_map(|member| self.objects.pod(&member.identity.name))
+            .collect();
         let responses = join_all(pods.iter().map(|pod| guards.lineage(pod))).await;
         let lineage = responses.into_iter().find_map(Option::flatten);
         Ok((None, lineage.map(|lineage| Provenance::from(lineage).declaring(Some(Intent::Independent)))))

@@ -74,14 +74,22 @@ impl RestoreSource {
                 return Ok(Mount::Released);
             }
         }
-        let deleted = writer.pvc(&pod.namespace, pvc).await?.and_then(|pvc| pvc.metadata.deletion_timestamp);
+        let deleted = writer
+            .pvc(&pod.namespace, pvc)
+            .await?
+            .and_then(|pvc| pvc.metadata.deletion_timestamp);
         let waits = |other: &Pod| {
-            let is_late =
-                other.creation_timestamp().is_some_and(|at| elapsed(at.0, Timestamp::now()) >= USUAL_START);
+            let is_late = other
+                .creation_timestamp()
+                .is_some_and(|at| elapsed(at.0, Timestamp::now()) >= USUAL_START);
             is_late && other.status.phase == "Pending" && other.spec.node_name != *node
         };
         let blocks = deleted.is_some()
-            || writer.store_users(&pod.namespace, &render::store_label(pvc)).await?.iter().any(waits)
+            || writer
+                .store_users(&pod.namespace, &render::store_label(pvc))
+                .await?
+                .iter()
+                .any(waits)
                 && writer.is_single_node(&pod.namespace, pvc).await?;
         Ok(if blocks { Mount::Blocks } else { Mount::Held })
     }

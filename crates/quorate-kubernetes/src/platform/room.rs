@@ -29,7 +29,9 @@ enum Lack {
 
 fn lack(scheduler_message: &str) -> Option<Lack> {
     let has = |words: &str| scheduler_message.contains(words);
-    let is_full = ["Insufficient ", "Too many pods", "didn't have free ports"].into_iter().any(has);
+    let is_full = ["Insufficient ", "Too many pods", "didn't have free ports"]
+        .into_iter()
+        .any(has);
     if has("didn't satisfy existing pods anti-affinity rules") {
         Some(Lack::AntiAffinity)
     } else {
@@ -57,7 +59,12 @@ fn frees_quota(quota: &ExceededQuota, pvc: Option<&PvcView>) -> bool {
 
 fn requires_anti_affinity(member: &MemberView) -> bool {
     let path = "/spec/affinity/podAntiAffinity/requiredDuringSchedulingIgnoredDuringExecution/0";
-    member.object.spec.pod_template.as_ref().is_some_and(|template| template.pointer(path).is_some())
+    member
+        .object
+        .spec
+        .pod_template
+        .as_ref()
+        .is_some_and(|template| template.pointer(path).is_some())
 }
 
 impl KubernetesPlatform {

@@ -12,9 +12,14 @@ impl KubernetesPlatform {
         open: &[MemberName],
         closed: &[MemberName],
     ) -> Result<(), KubernetesError> {
-        let gates = open.iter().map(|name| (name, true)).chain(closed.iter().map(|name| (name, false)));
+        let gates = open
+            .iter()
+            .map(|name| (name, true))
+            .chain(closed.iter().map(|name| (name, false)));
         for (name, open) in gates {
-            let Some(pod) = self.objects.pod(&name.0).filter(|pod| !pod.identity.deleting) else { continue };
+            let Some(pod) = self.objects.pod(&name.0).filter(|pod| !pod.identity.deleting) else {
+                continue;
+            };
             if pod.in_service.unwrap_or(false) != open {
                 let reason = if open { "Voter" } else { "Leaving" };
                 match self.objects.writer.set_in_service(&pod.identity, open, reason).await {
@@ -38,7 +43,9 @@ impl KubernetesPlatform {
         }
 
         for member in world.incarnations.iter().filter(|member| is_down_with_its_node(world, member)) {
-            let Some(pod) = self.objects.pod(&member.name.0) else { continue };
+            let Some(pod) = self.objects.pod(&member.name.0) else {
+                continue;
+            };
             if !pod.ready.is || pod.identity.deleting || !self.was_observed(&pod) {
                 continue;
             }
@@ -60,7 +67,10 @@ impl KubernetesPlatform {
 /// Neither sign is enough: the operator may be cut off from a healthy member, and a member may serve on a node that is
 /// not ready.
 fn is_down_with_its_node(world: &World, member: &Incarnation) -> bool {
-    let has_node_failed = world.hosts.iter().any(|host| host.name == member.node && host.trouble.is_some());
+    let has_node_failed = world
+        .hosts
+        .iter()
+        .any(|host| host.name == member.node && host.trouble.is_some());
     let is_silent = member.report.is_none() && !member.supervisor_responded;
 
     has_node_failed && is_silent

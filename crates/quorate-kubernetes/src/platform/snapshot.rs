@@ -14,8 +14,11 @@ impl KubernetesPlatform {
         // Requests to the guard are unencrypted, so the password is sent as it is only if etcd receives it that way too.
         if !member.object.spec.transport.client.listen.has(Scheme::Http) {
             let cluster = self.parsed()?.cluster.clone();
-            let credentials =
-                self.shared.certificates(&cluster).seal_credentials(&name.0, password.take()).await?;
+            let credentials = self
+                .shared
+                .certificates(&cluster)
+                .seal_credentials(&name.0, password.take())
+                .await?;
             let request = TakeSealedSnapshot { credentials, to };
             let store = self.shared.users.in_etcd.lock().get(&self.objects.uid).cloned();
             match guards.sealed_snapshot(pod.as_deref(), &name.0, uid, &request).await {
@@ -28,12 +31,16 @@ impl KubernetesPlatform {
                 result => return Ok(result?),
             }
         }
-        Ok(guards.snapshot(pod.as_deref(), &name.0, uid, &TakeSnapshot { to, password }).await?)
+        Ok(guards
+            .snapshot(pod.as_deref(), &name.0, uid, &TakeSnapshot { to, password })
+            .await?)
     }
 
     /// Defers the version change until the Pod whose guard could not take the snapshot has been recreated.
     pub(super) fn renew_old_guard(&self, desired: &mut Desired, members: &mut [Incarnation]) {
-        let Some(uid) = self.old_guard.lock().clone() else { return };
+        let Some(uid) = self.old_guard.lock().clone() else {
+            return;
+        };
         let is_old = |member: &&mut Incarnation| {
             member.version.minor() != desired.version.minor()
                 && self.objects.pod(&member.name.0).is_some_and(|pod| pod.identity.uid == uid)

@@ -13,7 +13,9 @@ impl KubernetesPlatform {
             Ok(parsed) => restore::progress(&parsed, world.successor.as_ref(), published),
             Err(_) => published,
         };
-        let Some(losses) = &mut status.losses else { return };
+        let Some(losses) = &mut status.losses else {
+            return;
+        };
         for survivor in &mut losses.survivors {
             // An etcd that has started without a quorum serves only its metrics.
             if survivor.revision.is_none()

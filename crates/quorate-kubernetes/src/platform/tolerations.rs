@@ -40,9 +40,15 @@ impl KubernetesPlatform {
                     && pod.address.is_some()
                     && !pod.identity.deleting
             });
-            let Some(pod) = owned else { continue };
+            let Some(pod) = owned else {
+                continue;
+            };
             let known = self.examined.lock().contains(&pod.identity.uid);
-            match if known { Ok(()) } else { Box::pin(self.tolerate(&member, &pod)).await } {
+            match if known {
+                Ok(())
+            } else {
+                Box::pin(self.tolerate(&member, &pod)).await
+            } {
                 Err(error) if error.passes() || error.conflict() || error.not_found() => continue,
                 Err(error) => {
                     warn!(member = pod.identity.name, %error, "cannot protect the member from eviction")
@@ -63,9 +69,13 @@ impl KubernetesPlatform {
         if !pinned {
             return Ok(());
         }
-        let Some(current) = writer.pod(&pod.identity.namespace, name).await? else { return Ok(()) };
-        let chosen =
-            spec.pod_template.as_ref().and_then(|template| template.pointer("/spec/tolerations")?.as_array());
+        let Some(current) = writer.pod(&pod.identity.namespace, name).await? else {
+            return Ok(());
+        };
+        let chosen = spec
+            .pod_template
+            .as_ref()
+            .and_then(|template| template.pointer("/spec/tolerations")?.as_array());
         let desired = unlimited(&current.spec.tolerations, chosen.map_or(&[], Vec::as_slice));
         let disruption = current.annotations().get(DO_NOT_DISRUPT);
         if desired != current.spec.tolerations || disruption.is_none() {
@@ -89,7 +99,11 @@ fn unlimited(current: &[Value], chosen: &[Value]) -> Vec<Value> {
     // A toleration without a key matches every taint.
     let is_chosen = |taint: &str| chosen.iter().map(key).any(|key| key == taint || key.is_empty());
     for taint in TAINTS.into_iter().filter(|taint| !is_chosen(taint)) {
-        match all.iter_mut().find(|toleration| key(toleration) == taint).and_then(Value::as_object_mut) {
+        match all
+            .iter_mut()
+            .find(|toleration| key(toleration) == taint)
+            .and_then(Value::as_object_mut)
+        {
             Some(fields) => _ = fields.remove("tolerationSeconds"),
             None => all.push(json!({ "key": taint, "operator": "Exists", "effect": "NoExecute" })),
         }

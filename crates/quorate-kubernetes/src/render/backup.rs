@@ -108,7 +108,9 @@ pub fn recorder(
 ) -> Option<Result<Pod, RenderError>> {
     let (name, status, template) =
         (cluster.name_any(), cluster.status.as_ref(), policy.pod_template.as_ref());
-    let plain = members.iter().all(|member| member.spec.transport.client.listen.has(Scheme::Http));
+    let plain = members
+        .iter()
+        .all(|member| member.spec.transport.client.listen.has(Scheme::Http));
     let scheme = if plain { Scheme::Http } else { Scheme::Https }.name();
     let service =
         format!("{}.{}.svc.{}", labels::client_service(&name), context.namespace, context.cluster_domain);
@@ -256,7 +258,11 @@ fn merged(
         // Take only labels and annotations. Otherwise the user could choose a namespace in which they have
         // no permissions.
         let part = |pointer| {
-            desired.pointer(pointer).cloned().filter(|part| !part.is_null()).unwrap_or_else(|| json!({}))
+            desired
+                .pointer(pointer)
+                .cloned()
+                .filter(|part| !part.is_null())
+                .unwrap_or_else(|| json!({}))
         };
         let metadata =
             json!({"labels": part("/metadata/labels"), "annotations": part("/metadata/annotations")});
@@ -271,7 +277,10 @@ fn merged(
 
 /// Returns the member with the newest etcd, which during an upgrade can read the data of both versions.
 fn newest<'m>(members: &[&'m EtcdMember]) -> Option<&'m EtcdMember> {
-    members.iter().copied().max_by_key(|member| (member.spec.version, member.spec.serial))
+    members
+        .iter()
+        .copied()
+        .max_by_key(|member| (member.spec.version, member.spec.serial))
 }
 
 /// Renders a Pod that connects to the members and writes to the store.
@@ -293,12 +302,19 @@ fn writing_pod(
         format!("--cluster-uid={}", member.spec.cluster_uid),
     ]);
     arguments.extend(policy.into_iter().flat_map(encoding_flags));
-    let keep = policy.filter(|policy| policy.store == *store).and_then(|policy| policy.keep.as_ref());
+    let keep = policy
+        .filter(|policy| policy.store == *store)
+        .and_then(|policy| policy.keep.as_ref());
     arguments.extend(keep.map(|keep| format!("--keep-when-full={keep}")));
-    arguments
-        .extend(status.and_then(|status| status.cluster_id.as_ref()).map(|id| format!("--cluster-id={id}")));
+    arguments.extend(
+        status
+            .and_then(|status| status.cluster_id.as_ref())
+            .map(|id| format!("--cluster-id={id}")),
+    );
     arguments.extend(lineage.flags());
-    let under_tls = members.iter().any(|member| member.spec.transport.client.listen != Listen::Plain);
+    let under_tls = members
+        .iter()
+        .any(|member| member.spec.transport.client.listen != Listen::Plain);
     let mut volumes: Vec<_> = under_tls.then(|| client_certificates(cluster)).into_iter().collect();
     // Few clusters have admin credentials, and only those whose certificates Quorate issues have CAs.
     volumes.push(optional_secret("login", &labels::login_secret(cluster), pod::LOGIN));
@@ -402,7 +418,9 @@ fn request_scratch_space(pod: &mut Value, status: Option<&ClusterStatus>, templa
     if sets("requests") || sets("limits") || template::container(template, "volumes", WORK).is_some() {
         return;
     }
-    let Some(mib) = database_mib(status).filter(|mib| *mib >= OVERHEAD_MIB) else { return };
+    let Some(mib) = database_mib(status).filter(|mib| *mib >= OVERHEAD_MIB) else {
+        return;
+    };
     let resources = json!({"requests": {"ephemeral-storage": format!("{}Mi", 2 * mib + OVERHEAD_MIB)}});
     let container = json!({"name": labels::BACKUP_CONTAINER, "resources": resources});
     merge::merge(pod, &json!({"spec": {"containers": [container]}}));
@@ -410,7 +428,12 @@ fn request_scratch_space(pod: &mut Value, status: Option<&ClusterStatus>, templa
 
 /// Returns the size of the largest member's database in MiB.
 fn database_mib(status: Option<&ClusterStatus>) -> Option<i64> {
-    status?.members.iter().filter_map(|member| member.db_size).max().map(|bytes| bytes >> 20)
+    status?
+        .members
+        .iter()
+        .filter_map(|member| member.db_size)
+        .max()
+        .map(|bytes| bytes >> 20)
 }
 
 /// Returns the volume and the mount for the client certificate.
@@ -426,7 +449,9 @@ fn client_certificates(cluster: &str) -> (Value, Value) {
 fn encoding_flags(policy: &BackupPolicy) -> impl Iterator<Item = String> {
     let flags = [
         policy.compresses().then(|| "--compress".to_owned()),
-        policy.recipients().map(|recipients| format!("--recipients={}", recipients.join(","))),
+        policy
+            .recipients()
+            .map(|recipients| format!("--recipients={}", recipients.join(","))),
         policy.includes_credentials().then(|| "--include-credentials".to_owned()),
     ];
     flags.into_iter().flatten()

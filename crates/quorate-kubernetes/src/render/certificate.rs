@@ -80,10 +80,12 @@ pub fn issued_sides(cluster: &EtcdCluster) -> impl Iterator<Item = Side> {
 }
 
 fn issuers(cluster: &EtcdCluster) -> impl Iterator<Item = (Side, IssuerRef)> {
-    Side::ALL.into_iter().filter_map(|side| match Tls::external_source(cluster.spec.tls.as_ref(), side)? {
-        ExternalCertificates::Issuer(issuer) => Some((side, issuer)),
-        ExternalCertificates::Secrets { .. } => None,
-    })
+    Side::ALL
+        .into_iter()
+        .filter_map(|side| match Tls::external_source(cluster.spec.tls.as_ref(), side)? {
+            ExternalCertificates::Issuer(issuer) => Some((side, issuer)),
+            ExternalCertificates::Secrets { .. } => None,
+        })
 }
 
 /// Renders a cluster's Certificates with the default options.
@@ -178,7 +180,11 @@ pub fn shared_names(cluster: &EtcdCluster, cluster_domain: &str, side: Side) -> 
         }
     };
     let loopback = (side == Side::Client).then(|| "127.0.0.1".to_owned());
-    [format!("*.{peers}"), shared].into_iter().chain(loopback).map(|name| name.to_lowercase()).collect()
+    [format!("*.{peers}"), shared]
+        .into_iter()
+        .chain(loopback)
+        .map(|name| name.to_lowercase())
+        .collect()
 }
 
 #[cfg(test)]
@@ -200,7 +206,9 @@ mod tests {
         let all = cluster(json!({ "peer": issuer, "client": issuer }));
         let names: Vec<_> = all.iter().map(|certificate| certificate.spec.secret_name.as_str()).collect();
         assert_eq!(names, ["demo-peer-issued", "demo-client-issued", "demo-issued"]);
-        let [peer, members, clients] = all.as_slice() else { panic!("{names:?}") };
+        let [peer, members, clients] = all.as_slice() else {
+            panic!("{names:?}")
+        };
         let peers = ["*.demo-peers.ns.svc.cluster.local", "demo-peers.ns.svc.cluster.local", "localhost"];
         assert_eq!(peer.spec.dns_names, peers);
         assert!(members.spec.dns_names.iter().any(|name| name == "demo.ns.svc"));

@@ -38,10 +38,17 @@ pub(crate) fn credentials_pod(
 /// Returns the parts of a member's Pod that may be needed to reach the store, or to be admitted to the namespace, as
 /// the template of a backup Pod. This includes the priority, because the cluster cannot start without this Pod.
 fn store_access(member: &EtcdMember) -> Value {
-    let of_member =
-        member.spec.pod_template.as_ref().map(|all| reserved::strip_pod(all).0).unwrap_or_default();
+    let of_member = member
+        .spec
+        .pod_template
+        .as_ref()
+        .map(|all| reserved::strip_pod(all).0)
+        .unwrap_or_default();
     let pick = |from: Option<&Value>, names: &[&str]| -> Map<String, Value> {
-        names.iter().filter_map(|name| Some(((*name).to_owned(), from?.get(name)?.clone()))).collect()
+        names
+            .iter()
+            .filter_map(|name| Some(((*name).to_owned(), from?.get(name)?.clone())))
+            .collect()
     };
     let etcd = template::container(Some(&of_member), "containers", labels::CONTAINER);
     let mut container = pick(etcd, &["env", "envFrom", "resources", "securityContext", "volumeMounts"]);
@@ -52,7 +59,9 @@ fn store_access(member: &EtcdMember) -> Value {
     );
     spec.insert("containers".into(), json!([container]));
     let variables = member.spec.options.extra_env.iter();
-    let env: Vec<_> = variables.map(|(name, value)| json!({"name": name, "value": literal(value)})).collect();
+    let env: Vec<_> = variables
+        .map(|(name, value)| json!({"name": name, "value": literal(value)}))
+        .collect();
     let mut template = json!({"spec": {"containers": [{"name": labels::BACKUP_CONTAINER, "env": env}]}});
     let metadata = pick(of_member.get("metadata"), &["annotations", "labels"]);
     merge::merge(&mut template, &json!({"metadata": metadata, "spec": spec}));

@@ -79,7 +79,10 @@ impl InPlaceFields {
             .resources
             .keys()
             .chain(other.resources.keys().filter(|name| !self.resources.contains_key(*name)));
-        names.filter(|name| self.resources.get(*name) != other.resources.get(*name)).cloned().collect()
+        names
+            .filter(|name| self.resources.get(*name) != other.resources.get(*name))
+            .cloned()
+            .collect()
     }
 
     /// Returns a container's CPU and memory resources, or null if the template sets none.
@@ -93,7 +96,9 @@ impl InPlaceFields {
 
     /// Returns whether a container has a lower limit of `kind` than in `other`. Any limit is lower than none.
     pub(crate) fn has_lower_limit(&self, other: &Self, container: &str, kind: &str) -> bool {
-        let Some(limit) = self.amount(container, "limits", kind) else { return false };
+        let Some(limit) = self.amount(container, "limits", kind) else {
+            return false;
+        };
         other.amount(container, "limits", kind).is_none_or(|other| limit < other)
     }
 
@@ -117,7 +122,9 @@ impl InPlaceFields {
         differing.map(String::as_str).find(|key| {
             let domain = key.split_once('/').map_or("", |(domain, _)| domain);
             let is_in = |above: &str| above.is_empty() || above.ends_with('.');
-            READ_ONCE.iter().any(|entry| entry == key || domain.strip_suffix(entry).is_some_and(is_in))
+            READ_ONCE
+                .iter()
+                .any(|entry| entry == key || domain.strip_suffix(entry).is_some_and(is_in))
         })
     }
 
@@ -176,7 +183,11 @@ pub fn fixed_part(template: Option<&Value>) -> Value {
         metadata.remove("labels");
         metadata.remove("annotations");
     }
-    for container in rest.pointer_mut("/spec/containers").and_then(Value::as_array_mut).into_iter().flatten()
+    for container in rest
+        .pointer_mut("/spec/containers")
+        .and_then(Value::as_array_mut)
+        .into_iter()
+        .flatten()
     {
         if resizable(container).is_some()
             && let Some(fields) = container.as_object_mut()
@@ -212,8 +223,10 @@ fn resizable(container: &Value) -> Option<&Value> {
         return None;
     }
     let resources = container.get("resources")?;
-    let kinds =
-        |of: &Value| of.as_object().is_some_and(|of| of.keys().all(|kind| kind == "cpu" || kind == "memory"));
+    let kinds = |of: &Value| {
+        of.as_object()
+            .is_some_and(|of| of.keys().all(|kind| kind == "cpu" || kind == "memory"))
+    };
     let plain = |(field, of): (&String, &Value)| (field == "requests" || field == "limits") && kinds(of);
     resources.as_object()?.iter().all(plain).then_some(resources)
 }
@@ -236,7 +249,11 @@ fn remove_empty(mut template: Value, is_ignored: fn(&Value) -> bool) -> Value {
     if let Some(fields) = template.as_object_mut() {
         fields.retain(|_, value| value.as_object().is_none_or(|fields| !fields.is_empty()));
     }
-    if template.as_object().is_some_and(Map::is_empty) { Value::Null } else { template }
+    if template.as_object().is_some_and(Map::is_empty) {
+        Value::Null
+    } else {
+        template
+    }
 }
 
 #[cfg(test)]

@@ -22,7 +22,13 @@ pub(crate) fn within_limits_of(admitted: &Pod, pod: &Pod, template: Option<&Valu
     let limit = |name: &str, kind: &str| {
         let spec = admitted.spec.as_ref()?;
         let mut all = spec.containers.iter().chain(spec.init_containers.iter().flatten());
-        all.find(|container| container.name == name)?.resources.as_ref()?.limits.as_ref()?.get(kind).cloned()
+        all.find(|container| container.name == name)?
+            .resources
+            .as_ref()?
+            .limits
+            .as_ref()?
+            .get(kind)
+            .cloned()
     };
     let amount = |quantity: &Quantity| quorate_api::Quantity(quantity.0.clone()).parse();
     change_defaults(pod, template, |name, kind, default| {
@@ -41,17 +47,26 @@ fn change_defaults(
 ) -> Pod {
     let mut pod = pod.clone();
     let all = pod.spec.iter_mut().flat_map(|spec| {
-        let init = spec.init_containers.iter_mut().flatten().map(|container| ("initContainers", container));
+        let init = spec
+            .init_containers
+            .iter_mut()
+            .flatten()
+            .map(|container| ("initContainers", container));
         init.chain(spec.containers.iter_mut().map(|container| ("containers", container)))
     });
     for (list, Container { name, resources, .. }) in all {
-        let Some(ResourceRequirements { requests, limits, .. }) = resources else { continue };
+        let Some(ResourceRequirements { requests, limits, .. }) = resources else {
+            continue;
+        };
         let own = template::container(template, list, name);
         let sets = |field: &str, kind: &str| {
             own.and_then(|own| own.pointer(&format!("/resources/{field}/{kind}"))).is_some()
         };
         for values in [requests, limits].into_iter().flatten() {
-            for kind in KINDS.into_iter().filter(|kind| !sets("requests", kind) && !sets("limits", kind)) {
+            for kind in KINDS
+                .into_iter()
+                .filter(|kind| !sets("requests", kind) && !sets("limits", kind))
+            {
                 let changed = values.remove(kind).and_then(|default| change(name, kind, default));
                 values.extend(changed.map(|value| (kind.to_owned(), value)));
             }

@@ -41,7 +41,9 @@ pub(super) fn too_low(spec: &EtcdClusterSpec) -> Vec<String> {
         ("spec.storage.emptyDir.sizeLimit".to_owned(), dir.size_limit.as_ref().and_then(Quantity::parse)),
         (format!("the {kind} limit in spec.podTemplate"), limit),
     ];
-    let low = limits.into_iter().filter(|(_, limit)| limit.is_some() && *limit < needed.parse());
+    let low = limits
+        .into_iter()
+        .filter(|(_, limit)| limit.is_some() && *limit < needed.parse());
     low.map(|(limit, _)| {
         format!(
             "{limit} is too low: a member may need {needed} with the current spec.etcd.quotaBackendBytes, \

@@ -96,7 +96,10 @@ pub(crate) fn new_member(
         storage: cluster.spec.storage.clone(),
         deletion_policy: cluster.spec.deletion_policy.clone(),
         pod_template: pod_template(pod),
-        seen_revision: restores.as_ref().and(cluster.status.as_ref()).and_then(|status| status.revision),
+        seen_revision: restores
+            .as_ref()
+            .and(cluster.status.as_ref())
+            .and_then(|status| status.revision),
         restores,
         admission,
         admitted: None,

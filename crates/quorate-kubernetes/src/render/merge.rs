@@ -11,7 +11,9 @@ use serde_json::Value;
 /// Returns whether a template value is a deletion marker: null or `{$patch: delete}`.
 pub(super) fn deletes(value: &Value) -> bool {
     value.is_null()
-        || value.as_object().is_some_and(|of| of.len() == 1 && of.get("$patch") == Some(&"delete".into()))
+        || value
+            .as_object()
+            .is_some_and(|of| of.len() == 1 && of.get("$patch") == Some(&"delete".into()))
 }
 
 /// Merges a template into an object.

@@ -96,7 +96,9 @@ pub fn fingerprint(value: &impl Serialize) -> String {
 
 /// Stores a fingerprint in an object's annotations.
 pub(super) fn mark(meta: &mut ObjectMeta, fingerprint: String) {
-    meta.annotations.get_or_insert_default().insert(labels::FINGERPRINT.to_owned(), fingerprint);
+    meta.annotations
+        .get_or_insert_default()
+        .insert(labels::FINGERPRINT.to_owned(), fingerprint);
 }
 
 /// The FNV-1a hash. It is simple and, unlike the standard library's hashers, stable across releases.

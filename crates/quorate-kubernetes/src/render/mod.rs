@@ -96,12 +96,19 @@ pub fn not_applied(spec: &EtcdClusterSpec) -> Vec<String> {
     let variables = variables.map(|name| {
         format!("spec.etcd.extraEnv.{name} is not applied: the operator sets this variable; use another name")
     });
-    let schedule =
-        spec.backup.as_ref().and_then(|policy| quorate_backup::schedule::not_applied(&policy.schedule));
+    let schedule = spec
+        .backup
+        .as_ref()
+        .and_then(|policy| quorate_backup::schedule::not_applied(&policy.schedule));
     let backup = spec.backup.as_ref().and_then(unusable_policy);
     let backup_pods = spec.backup.iter().filter_map(|policy| policy.pod_template.as_ref());
     let backup_pods = backup_pods.flat_map(|template| reserved::strip_backup_pod(template).1);
-    pods.chain(services).chain(variables).chain(schedule).chain(backup).chain(backup_pods).collect()
+    pods.chain(services)
+        .chain(variables)
+        .chain(schedule)
+        .chain(backup)
+        .chain(backup_pods)
+        .collect()
 }
 
 /// Returns why neither backups nor a change log can be written as `policy` defines them.

@@ -99,7 +99,9 @@ pub fn pod(member: &EtcdMember, started: bool, context: &RenderContext) -> Resul
 /// because a running member needs no restart for it.
 pub(crate) fn require_initial_check(pod: &mut Pod) {
     let mut containers = pod.spec.iter_mut().flat_map(|spec| &mut spec.containers);
-    let Some(etcd) = containers.find(|container| container.name == labels::CONTAINER) else { return };
+    let Some(etcd) = containers.find(|container| container.name == labels::CONTAINER) else {
+        return;
+    };
 
     let variable =
         EnvVar { name: REQUIRE_INITIAL_CHECK.into(), value: Some("true".into()), value_from: None };
@@ -278,10 +280,16 @@ fn client_listen(member: &EtcdMember) -> Option<String> {
 /// Returns the guard's `--client-listen` value in the existing Pod, which an earlier release may have
 /// created. Without a Pod, returns the value that the next Pod will have.
 pub fn existing_client_listen(member: &EtcdMember, pod: Option<&Pod>) -> Option<String> {
-    let Some(pod) = pod else { return client_listen(member) };
+    let Some(pod) = pod else {
+        return client_listen(member);
+    };
     let containers = &pod.spec.as_ref()?.containers;
     let etcd = containers.iter().find(|container| container.name == labels::CONTAINER)?;
-    etcd.command.iter().flatten().find_map(|word| word.strip_prefix(CLIENT_LISTEN)).map(str::to_owned)
+    etcd.command
+        .iter()
+        .flatten()
+        .find_map(|word| word.strip_prefix(CLIENT_LISTEN))
+        .map(str::to_owned)
 }
 
 fn variables(
@@ -300,7 +308,10 @@ fn variables(
     let go_memory = ResourceDefaults::of([member])
         .go_memory_percent()
         .map(|percent| (GO_MEMORY_PERCENT, percent.to_owned()));
-    let missing = etcdctl(member).into_iter().chain(go_memory).filter(|(name, _)| !extra.contains_key(*name));
+    let missing = etcdctl(member)
+        .into_iter()
+        .chain(go_memory)
+        .filter(|(name, _)| !extra.contains_key(*name));
     all.extend(missing.map(|(name, value)| json!({"name": name, "value": value})));
     let others = extra.iter().filter(|(name, _)| !is_reserved_variable(name));
     all.extend(others.map(|(name, value)| json!({"name": name, "value": literal(value)})));
@@ -358,7 +369,9 @@ pub fn assignment(member: &EtcdMember, started: bool, peers: String) -> Assignme
 /// Returns the volumes and mounts of the backup store, as long as the member still has to restore from it.
 fn store(member: &EtcdMember, started: bool) -> Vec<(Value, Value)> {
     let source = member.spec.restores.as_ref().filter(|_| !started);
-    source.map(|source| restore::seed_volumes(source, &member.spec.cluster)).unwrap_or_default()
+    source
+        .map(|source| restore::seed_volumes(source, &member.spec.cluster))
+        .unwrap_or_default()
 }
 
 /// The volume into which the init container copies Quorate's binary. The kubelet evicts a Pod that exceeds

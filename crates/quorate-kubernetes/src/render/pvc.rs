@@ -36,7 +36,9 @@ pub fn pvc(member: &EtcdMember) -> Option<PersistentVolumeClaim> {
         (labels::VERSION, Some(member.spec.version.to_string())),
         (labels::TRANSPORT, transport_annotation(&member.spec.transport)),
     ];
-    let annotations = annotations.into_iter().filter_map(|(name, text)| Some((name.to_owned(), text?)));
+    let annotations = annotations
+        .into_iter()
+        .filter_map(|(name, text)| Some((name.to_owned(), text?)));
     Some(PersistentVolumeClaim {
         metadata: ObjectMeta {
             name: Some(member.name_any()),

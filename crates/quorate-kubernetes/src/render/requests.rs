@@ -36,18 +36,23 @@ pub(crate) enum ResourceDefaults {
 impl ResourceDefaults {
     /// Returns the defaults of the cluster that has these members. A cluster without members is new.
     pub fn of<'m>(members: impl IntoIterator<Item = &'m EtcdMember>) -> Self {
-        let marked =
-            members.into_iter().map(|member| member.annotations().contains_key(labels::RESOURCE_DEFAULTS));
-        if marked.max() == Some(false) { Self::Legacy } else { Self::Current }
+        let marked = members
+            .into_iter()
+            .map(|member| member.annotations().contains_key(labels::RESOURCE_DEFAULTS));
+        if marked.max() == Some(false) {
+            Self::Legacy
+        } else {
+            Self::Current
+        }
     }
 
     /// Records the defaults in a new member.
     pub fn mark(self, member: &mut EtcdMember) {
         match self {
             Self::Legacy => member.annotations_mut().remove(labels::RESOURCE_DEFAULTS),
-            Self::Current => {
-                member.annotations_mut().insert(labels::RESOURCE_DEFAULTS.into(), CURRENT.into())
-            }
+            Self::Current => member
+                .annotations_mut()
+                .insert(labels::RESOURCE_DEFAULTS.into(), CURRENT.into()),
         };
     }
 
@@ -121,7 +126,9 @@ pub(super) fn fit_into_limits(pod: &mut Value, template: &Value) {
 
 /// Lowers the quantity at `path`, if there is one, to the lowest of `ceilings`.
 fn lower(pod: &mut Value, path: &str, ceilings: &[Option<&Value>]) {
-    let Some(default) = pod.pointer_mut(path) else { return };
+    let Some(default) = pod.pointer_mut(path) else {
+        return;
+    };
     for ceiling in ceilings.iter().copied().flatten() {
         if amount(ceiling).is_some_and(|ceiling| Some(ceiling) < amount(default)) {
             default.clone_from(ceiling);

@@ -120,7 +120,10 @@ pub(super) fn strip_service(template: &Value) -> (Value, Vec<String>) {
         }
         strip.list(path, spec, "ports", |strip, path, port| {
             let number = port.get("port").and_then(Value::as_u64);
-            if [CLIENT_PORT, CLIENT_TLS_PORT].iter().any(|reserved| Some(u64::from(*reserved)) == number) {
+            if [CLIENT_PORT, CLIENT_TLS_PORT]
+                .iter()
+                .any(|reserved| Some(u64::from(*reserved)) == number)
+            {
                 let allowed = ["port", "nodePort", "appProtocol"];
                 strip.only(path, port, &allowed, "etcd clients connect through this port");
             }
@@ -166,7 +169,9 @@ impl Strip {
 
     /// Removes the reserved metadata. `own` has the keys that only this kind of object reserves.
     fn metadata(&mut self, root: &str, template: &mut Value, own: &[&str]) {
-        let Some(metadata) = self.object(root, template, "metadata") else { return };
+        let Some(metadata) = self.object(root, template, "metadata") else {
+            return;
+        };
         let path = &format!("{root}.metadata");
         metadata.retain(|field, _| {
             let keep = ["labels", "annotations"].contains(&field.as_str());
@@ -180,7 +185,9 @@ impl Strip {
         });
         for field in ["labels", "annotations"] {
             self.not_null(path, metadata, field);
-            let Some(entries) = metadata.get_mut(field).and_then(Value::as_object_mut) else { continue };
+            let Some(entries) = metadata.get_mut(field).and_then(Value::as_object_mut) else {
+                continue;
+            };
             entries.retain(|key, _| {
                 let reserved = labels::RESERVED.contains(&key.as_str())
                     || own.contains(&key.as_str())
@@ -206,7 +213,9 @@ impl Strip {
 
     /// Removes all fields of an object except the `allowed` ones.
     fn only(&mut self, path: &str, value: &mut Value, allowed: &[&str], reason: &str) {
-        let Some(fields) = value.as_object_mut() else { return };
+        let Some(fields) = value.as_object_mut() else {
+            return;
+        };
         fields.retain(|field, _| {
             let keep = allowed.contains(&field.as_str());
             if !keep {
@@ -225,7 +234,9 @@ impl Strip {
         mut keep: impl FnMut(&mut Self, &str, &mut Value) -> bool,
     ) {
         self.not_null(path, fields, field);
-        let Some(items) = fields.get_mut(field).and_then(Value::as_array_mut) else { return };
+        let Some(items) = fields.get_mut(field).and_then(Value::as_array_mut) else {
+            return;
+        };
         let mut index = 0;
         items.retain_mut(|item| {
             let path = match item.get("name").and_then(Value::as_str) {
@@ -239,7 +250,9 @@ impl Strip {
 
     fn etcd(&mut self, path: &str, container: &mut Value) {
         let has_binary = etcd_path(container).is_some();
-        let Some(fields) = container.as_object_mut() else { return };
+        let Some(fields) = container.as_object_mut() else {
+            return;
+        };
         if has_binary {
             // The path is passed to the guard as `--etcd` instead.
             fields.remove("command");
@@ -264,7 +277,8 @@ impl Strip {
         self.list(path, fields, "volumeMounts", |strip, path, mount| {
             let at = mount.get("mountPath").and_then(Value::as_str).unwrap_or_default();
             let below = |reserved: &str| {
-                at.strip_prefix(reserved).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+                at.strip_prefix(reserved)
+                    .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
             };
             // A mount at or below one of these paths would hide the member's files.
             let reserved = [protocol::VOLUME, protocol::POD_DIR, protocol::CERTIFICATES]
@@ -291,5 +305,7 @@ pub(super) fn etcd_path(container: &Value) -> Option<&str> {
 }
 
 fn named(item: &Value, names: &[&str]) -> bool {
-    item.get("name").and_then(Value::as_str).is_some_and(|name| names.contains(&name))
+    item.get("name")
+        .and_then(Value::as_str)
+        .is_some_and(|name| names.contains(&name))
 }

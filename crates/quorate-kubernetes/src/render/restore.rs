@@ -40,7 +40,10 @@ pub struct RestoreRequest {
 impl RestoreRequest {
     /// Parses the request on an EtcdCluster, if there is one.
     pub fn of(cluster: &impl ResourceExt) -> Option<Result<Self, serde_json::Error>> {
-        cluster.annotations().get(labels::REPLACE_DATA).map(|text| serde_json::from_str(text))
+        cluster
+            .annotations()
+            .get(labels::REPLACE_DATA)
+            .map(|text| serde_json::from_str(text))
     }
 }
 
@@ -74,7 +77,9 @@ pub(crate) fn last_restore(cluster: &impl ResourceExt) -> Option<(ClusterId, Pro
 
 /// Returns the lineage and the intent of the etcd cluster that the status describes.
 pub fn lineage(cluster: &EtcdCluster) -> Provenance {
-    let Some(status) = &cluster.status else { return Provenance::default() };
+    let Some(status) = &cluster.status else {
+        return Provenance::default();
+    };
     // An older operator leaves the annotation unchanged when it restores the cluster again.
     let stored = last_restore(cluster).filter(|(id, _)| Some(id.to_string()) == status.cluster_id);
     let in_message =
@@ -169,10 +174,14 @@ fn target(member: &EtcdMember, source: &BackupSource) -> Result<Option<RecoveryT
 /// # Errors
 /// Fails with a message that starts with [`pod::REFUSED`] if the request is invalid.
 pub(crate) fn selection(member: &EtcdMember) -> Result<Option<Selection>, String> {
-    let Some(source) = &member.spec.restores else { return Ok(None) };
+    let Some(source) = &member.spec.restores else {
+        return Ok(None);
+    };
     let refused = |field: &str, reason: String| format!("{}invalid {field}: {reason}", pod::REFUSED);
     let parse = |field: &str, text: Option<&String>| {
-        text.map(|text| text.parse::<TimelineId>()).transpose().map_err(|error| refused(field, error))
+        text.map(|text| text.parse::<TimelineId>())
+            .transpose()
+            .map_err(|error| refused(field, error))
     };
     target(member, source).map_err(|error| refused("at", error))?;
     if source.identity.as_ref().is_some_and(|identity| !identity.files.is_empty()) {

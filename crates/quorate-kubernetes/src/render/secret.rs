@@ -68,7 +68,10 @@ pub fn user_secret(namespace: &str, name: String, (user, uid): (&str, &str), dat
 }
 
 fn secret(metadata: ObjectMeta, kind: &str, secret_data: SecretData) -> Secret {
-    let data = secret_data.into_iter().map(|(name, text)| (name, ByteString(text.into_bytes()))).collect();
+    let data = secret_data
+        .into_iter()
+        .map(|(name, text)| (name, ByteString(text.into_bytes())))
+        .collect();
     Secret { metadata, type_: Some(kind.to_owned()), data: Some(data), ..Secret::default() }
 }
 
@@ -104,5 +107,7 @@ pub fn certificate_names(
 pub fn client_urls(name: &str, domain: &str, listen: Listen) -> Vec<String> {
     let ports = [(Scheme::Http, CLIENT_PORT), (Scheme::Https, CLIENT_TLS_PORT)];
     let listens = ports.into_iter().filter(|(scheme, _)| listen.has(*scheme));
-    listens.map(|(scheme, port)| format!("{}://{name}.{domain}:{port}", scheme.name())).collect()
+    listens
+        .map(|(scheme, port)| format!("{}://{name}.{domain}:{port}", scheme.name()))
+        .collect()
 }

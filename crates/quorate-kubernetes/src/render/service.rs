@@ -69,7 +69,11 @@ pub fn client_service(cluster: &EtcdCluster, listens: &[Listen]) -> Result<Servi
 /// plaintext, and TLS otherwise. The TLS port always uses TLS, so clients can move to it one at a time.
 fn client_ports(listens: &[Listen]) -> Vec<ServicePort> {
     let all = |scheme| listens.iter().all(|listen| listen.has(scheme));
-    let usual = if all(Scheme::Http) { names::CLIENT } else { names::CLIENT_TLS };
+    let usual = if all(Scheme::Http) {
+        names::CLIENT
+    } else {
+        names::CLIENT_TLS
+    };
     let mut ports = vec![port("client", CLIENT_PORT, IntOrString::String(usual.into()))];
     if !listens.is_empty() && all(Scheme::Https) {
         ports.push(port("client-tls", CLIENT_TLS_PORT, IntOrString::String(names::CLIENT_TLS.into())));

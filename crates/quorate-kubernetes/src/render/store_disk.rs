@@ -12,7 +12,13 @@ use crate::labels;
 
 /// Returns the PVC of the backup store that a Pod mounts.
 pub(crate) fn store_claim(pod: &Pod) -> Option<&str> {
-    let volume = pod.spec.as_ref()?.volumes.iter().flatten().find(|volume| volume.name == BACKUPS)?;
+    let volume = pod
+        .spec
+        .as_ref()?
+        .volumes
+        .iter()
+        .flatten()
+        .find(|volume| volume.name == BACKUPS)?;
     Some(&volume.persistent_volume_claim.as_ref()?.claim_name)
 }
 
@@ -41,7 +47,8 @@ pub(crate) fn sharing_store(pod: &Pod, claim: &str, on_one_node: bool) -> Pod {
             .required_during_scheduling_ignored_during_execution;
         if required.is_none() {
             *required = Some(vec![term]);
-            pod.annotations_mut().insert(labels::FOLLOWS_STORE.to_owned(), "true".to_owned());
+            pod.annotations_mut()
+                .insert(labels::FOLLOWS_STORE.to_owned(), "true".to_owned());
         }
     }
     pod

@@ -30,7 +30,10 @@ impl TaskOptions {
     pub fn apply(&self, pod: &mut Pod) {
         let containers = pod.spec.iter_mut().flat_map(|spec| &mut spec.containers);
         for container in containers.filter(|container| container.name == labels::BACKUP_CONTAINER) {
-            container.command.get_or_insert_default().extend(self.arguments.iter().map(|word| literal(word)));
+            container
+                .command
+                .get_or_insert_default()
+                .extend(self.arguments.iter().map(|word| literal(word)));
             if let Some(id) = &self.cluster_id {
                 let variable =
                     EnvVar { name: pod::CLUSTER_ID.into(), value: Some(literal(id)), value_from: None };

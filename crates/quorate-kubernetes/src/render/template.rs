@@ -20,7 +20,10 @@ pub fn check(template: &Value) -> Result<(), String> {
     validate::<PodTemplateSpec>(template)?;
     // The API server's own error names neither the field nor the value.
     for (path, value) in quantities(template) {
-        if value.as_str().is_some_and(|text| Quantity(text.trim().to_owned()).parse().is_none()) {
+        if value
+            .as_str()
+            .is_some_and(|text| Quantity(text.trim().to_owned()).parse().is_none())
+        {
             return Err(format!("{path}: {value} is not a quantity; use a value such as 1Gi, 1G or 500m"));
         }
     }
@@ -38,7 +41,9 @@ fn quantities(template: &Value) -> Vec<(String, &Value)> {
     let mut found = Vec::new();
     for (path, owner) in owners {
         found.extend(
-            owner.pointer("/emptyDir/sizeLimit").map(|size| (format!("{path}.emptyDir.sizeLimit"), size)),
+            owner
+                .pointer("/emptyDir/sizeLimit")
+                .map(|size| (format!("{path}.emptyDir.sizeLimit"), size)),
         );
         for kind in ["requests", "limits"] {
             let amounts = owner.pointer(&format!("/resources/{kind}")).and_then(Value::as_object);
@@ -87,7 +92,10 @@ pub fn check_service(template: &Value) -> Result<(), String> {
 /// Returns the containers in a Pod template's `list` (`containers` or `initContainers`).
 pub(super) fn containers<'a>(template: Option<&'a Value>, list: &'a str) -> impl Iterator<Item = &'a Value> {
     let spec = template.and_then(|template| template.get("spec"));
-    spec.and_then(|spec| spec.get(list)).and_then(Value::as_array).into_iter().flatten()
+    spec.and_then(|spec| spec.get(list))
+        .and_then(Value::as_array)
+        .into_iter()
+        .flatten()
 }
 
 /// Returns the named container in a Pod template's `list`.
@@ -111,7 +119,11 @@ fn validate<T: DeserializeOwned>(template: &Value) -> Result<(), String> {
     }
     let mut missing_keys = Vec::new();
     find_missing_keys("", "", &template, &mut missing_keys);
-    if missing_keys.is_empty() { Ok(()) } else { Err(missing_keys.join("; ")) }
+    if missing_keys.is_empty() {
+        Ok(())
+    } else {
+        Err(missing_keys.join("; "))
+    }
 }
 
 /// Deserializes a template as `T`, and returns the paths of the unknown fields.
@@ -154,9 +166,9 @@ fn locate_error<T: DeserializeOwned>(template: &Value) -> String {
                     (format!("{field_path}{dot}{name}"), name.replace('~', "~0").replace('/', "~1"))
                 })
                 .collect(),
-            Some(Value::Array(items)) => {
-                (0..items.len()).map(|index| (format!("{field_path}[{index}]"), index.to_string())).collect()
-            }
+            Some(Value::Array(items)) => (0..items.len())
+                .map(|index| (format!("{field_path}[{index}]"), index.to_string()))
+                .collect(),
             _ => return field_path,
         };
         let culprit = children.into_iter().find(|(_, token)| {
@@ -164,7 +176,9 @@ fn locate_error<T: DeserializeOwned>(template: &Value) -> String {
             remove(&mut rest, &pointer, token);
             read::<T>(&rest).is_ok()
         });
-        let Some((named, token)) = culprit else { return field_path };
+        let Some((named, token)) = culprit else {
+            return field_path;
+        };
         field_path = named;
         pointer = format!("{pointer}/{token}");
     }

@@ -58,7 +58,9 @@ pub(crate) async fn adopt(
     if let Some(pvc) = pvc.filter(|pvc| pvc.cluster_uid.as_ref() != Some(&objects.uid)) {
         // If the EtcdMember is lost, it is recreated from the PVC's annotations.
         let member = objects.existing_member(name)?;
-        secrets.adopt(cluster, &labels::member_secret(&name.0), &render::owner(&member.object)).await?;
+        secrets
+            .adopt(cluster, &labels::member_secret(&name.0), &render::owner(&member.object))
+            .await?;
         let transport = &member.object.spec.transport;
         let change = json!({ "metadata": {
             "labels": { labels::CLUSTER_UID: objects.uid },
@@ -77,7 +79,11 @@ async fn create_on_pvc(
     AdoptedVolume { template, is_sole_volume, pod }: AdoptedVolume<'_>,
 ) -> Result<(), KubernetesError> {
     let name = MemberName(pvc.identity.name.clone());
-    let version = pvc.version.as_ref().and_then(|text| text.parse().ok()).unwrap_or(template.version);
+    let version = pvc
+        .version
+        .as_ref()
+        .and_then(|text| text.parse().ok())
+        .unwrap_or(template.version);
     let serial = pvc.serial.unwrap_or_default();
     let member_template = MemberTemplate { version, ..template.clone() };
     let mut member =

@@ -107,9 +107,10 @@ pub(crate) async fn check(writer: &ApiWriter, pod: &Pod) -> Result<(), Kubernete
     for ((kind, name), needed) in all {
         let problem = match keys(writer, kind, &namespace, name).await {
             Ok(None) => Some("is missing".to_owned()),
-            Ok(Some(keys)) => {
-                needed.iter().find(|key| !keys.contains(key)).map(|key| format!("lacks the key {key}"))
-            }
+            Ok(Some(keys)) => needed
+                .iter()
+                .find(|key| !keys.contains(key))
+                .map(|key| format!("lacks the key {key}")),
             // The role of an earlier release does not permit reading ConfigMaps.
             Err(error) if error.forbidden() => None,
             Err(error) => return Err(error.into()),

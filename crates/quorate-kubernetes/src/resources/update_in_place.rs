@@ -80,7 +80,11 @@ impl InPlaceUpdates {
         if current == desired {
             let is_applying = current != stored || has_open_resize(member, &pod, &state);
             // The member may have got the change with a new Pod.
-            let changed = if is_applying { Some(Timestamp::now()) } else { recorded.max(pod.created) };
+            let changed = if is_applying {
+                Some(Timestamp::now())
+            } else {
+                recorded.max(pod.created)
+            };
             return InPlace { due: None, changed };
         }
 
@@ -157,8 +161,9 @@ impl InPlaceUpdates {
         }
 
         let desired = InPlaceFields::of(cluster.spec.pod_template.as_ref());
-        let reason =
-            self.obstacle(member, pod, &desired).or_else(|| overdue_resize(member, pod, &state, cluster))?;
+        let reason = self
+            .obstacle(member, pod, &desired)
+            .or_else(|| overdue_resize(member, pod, &state, cluster))?;
         Some(format!("podTemplate cannot be applied to the running Pod: {reason}"))
     }
 
@@ -208,7 +213,9 @@ pub(crate) async fn record_applied(
 ) -> Result<(), KubernetesError> {
     let template = cluster.spec.pod_template.as_ref();
     for member in objects.members() {
-        let Some(pod) = own_pod(objects, &member) else { continue };
+        let Some(pod) = own_pod(objects, &member) else {
+            continue;
+        };
         let state = objects.pod_resources(&pod);
 
         let is_recorded =
@@ -243,7 +250,9 @@ fn unrecorded_containers(member: &MemberView, pod: &PodView) -> Vec<String> {
 /// Returns whether the operator has requested a resize whose end it has not recorded. At any other time, a pending
 /// resize is someone else's.
 fn has_open_resize(member: &MemberView, pod: &PodView, state: &PodResources) -> bool {
-    let Some(resize) = state.resize else { return false };
+    let Some(resize) = state.resize else {
+        return false;
+    };
     resize.requested > last_update(member) || !unrecorded_containers(member, pod).is_empty()
 }
 
@@ -260,7 +269,10 @@ fn overdue_resize(
     state: &PodResources,
     cluster: &EtcdCluster,
 ) -> Option<String> {
-    let is_recent = state.resize?.requested.is_some_and(|at| elapsed(at, Timestamp::now()) < RESIZE_TIMEOUT);
+    let is_recent = state
+        .resize?
+        .requested
+        .is_some_and(|at| elapsed(at, Timestamp::now()) < RESIZE_TIMEOUT);
     if is_recent || needs_resize(pod, cluster) {
         return None;
     }
@@ -303,7 +315,9 @@ fn own_pod(objects: &ClusterObjects, member: &MemberView) -> Option<Arc<PodView>
 /// Returns whether the spec has other CPU or memory settings than the operator has given the Pod.
 pub(crate) fn needs_resize(pod: &PodView, cluster: &EtcdCluster) -> bool {
     let current = InPlaceFields::read(pod.in_place.as_deref());
-    !InPlaceFields::of(cluster.spec.pod_template.as_ref()).resized(&current).is_empty()
+    !InPlaceFields::of(cluster.spec.pod_template.as_ref())
+        .resized(&current)
+        .is_empty()
 }
 
 /// Kubernetes accepts the resize of a container that is down, but does not raise the limit of the Pod's cgroup
@@ -349,15 +363,24 @@ async fn change_pod(
     let resized = desired.resized(current);
     if !resized.is_empty() {
         let running = running_fields(member, pod, &objects.pod_resources(pod), desired);
-        let raises_limit =
-            ["cpu", "memory"].iter().any(|kind| running.has_lower_limit(desired, labels::CONTAINER, kind));
+        let raises_limit = ["cpu", "memory"]
+            .iter()
+            .any(|kind| running.has_lower_limit(desired, labels::CONTAINER, kind));
         let resize = Resize { requested: Some(Timestamp::now()), raises_limit };
-        rendered.annotations_mut().insert(labels::RESIZED.to_owned(), json!(resize).to_string());
+        rendered
+            .annotations_mut()
+            .insert(labels::RESIZED.to_owned(), json!(resize).to_string());
 
-        objects.writer.resize_pod(&pod.identity, resources(&rendered, &resized, current)).await?;
+        objects
+            .writer
+            .resize_pod(&pod.identity, resources(&rendered, &resized, current))
+            .await?;
     }
 
-    Ok(objects.writer.change::<Pod>(&pod.identity, metadata_patch(&rendered, desired, current)).await?)
+    Ok(objects
+        .writer
+        .change::<Pod>(&pod.identity, metadata_patch(&rendered, desired, current))
+        .await?)
 }
 
 /// Returns the resize patch that gives the named containers the CPU and memory of the rendered Pod.
@@ -374,7 +397,9 @@ fn resources(rendered: &v1::Pod, names: &[String], current: &InPlaceFields) -> V
             json!({ "limits": limits.unwrap_or_default(), "requests": requests.unwrap_or_default() });
         patch::replacing(&current.resources(&container.name), desired)
     };
-    changed.map(|container| json!({ "name": container.name, "resources": resources(container) })).collect()
+    changed
+        .map(|container| json!({ "name": container.name, "resources": resources(container) }))
+        .collect()
 }
 
 /// Returns the patch that sets the labels and annotations of the rendered Pod, and removes those that the
@@ -383,7 +408,10 @@ fn metadata_patch(rendered: &v1::Pod, desired: &InPlaceFields, current: &InPlace
     let (labels, annotations) = desired.without(current);
     let gone = |names: Vec<String>| names.into_iter().map(|name| (name, Value::Null));
     let is_kept = |entries: &std::collections::BTreeMap<String, String>| {
-        entries.iter().map(|(name, value)| (name.clone(), json!(value))).collect::<Vec<_>>()
+        entries
+            .iter()
+            .map(|(name, value)| (name.clone(), json!(value)))
+            .collect::<Vec<_>>()
     };
     let labels: Map<_, _> = gone(labels).chain(is_kept(rendered.labels())).collect();
     let mut annotations: Map<_, _> = gone(annotations).chain(is_kept(rendered.annotations())).collect();

@@ -13,7 +13,10 @@ use crate::{api_server::cluster::ClusterObjects, platform::parsed::ParsedCluster
 fn cluster_with(version: u64, spec: Value) -> Value {
     let mut cluster = cluster();
     cluster["metadata"]["resourceVersion"] = json!(version.to_string());
-    cluster["spec"].as_object_mut().unwrap().extend(spec.as_object().unwrap().clone());
+    cluster["spec"]
+        .as_object_mut()
+        .unwrap()
+        .extend(spec.as_object().unwrap().clone());
     cluster
 }
 
@@ -38,7 +41,10 @@ async fn every_response_puts_its_added_fields_into_the_cache() {
         writer.change::<EtcdCluster>(identity, patch).await.unwrap();
         assert_eq!(cached(), expected);
     }
-    writer.change::<EtcdCluster>(identity, cluster_with(7, json!({ "testOnly": "invalid" }))).await.unwrap();
+    writer
+        .change::<EtcdCluster>(identity, cluster_with(7, json!({ "testOnly": "invalid" })))
+        .await
+        .unwrap();
     let refusal = ParsedCluster::of(&objects).err().unwrap();
     assert!(refusal.to_string().contains("spec.testOnly: "), "{refusal}");
 }

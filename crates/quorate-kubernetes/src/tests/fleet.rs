@@ -13,7 +13,11 @@ async fn of_many_due_backups_only_as_many_are_created_as_there_are_slots() {
         let mut due = cluster();
         due["metadata"]["namespace"] = format!("team-{number}").into();
         due["spec"]["backup"] = json!({ "store": { "url": "s3://a" }, "schedule": "H 3 * * *" });
-        shared.writer.stores.clusters.learn(ClusterView::of(Ok(serde_json::from_value(due).unwrap())));
+        shared
+            .writer
+            .stores
+            .clusters
+            .learn(ClusterView::of(Ok(serde_json::from_value(due).unwrap())));
     }
     let queue = Arc::new(WorkQueue::new(mpsc::unbounded_channel().0, shared.members_due.clone()));
     let (shared, client) = (OperatorState::new(Arc::new(shared)), server.client.get().unwrap());
@@ -25,7 +29,12 @@ async fn of_many_due_backups_only_as_many_are_created_as_there_are_slots() {
     };
     tokio::time::timeout(Duration::from_secs(60), reconciled).await.unwrap();
     let created = BTreeSet::from_iter(
-        server.writes.lock().clone().into_iter().filter(|write| write.ends_with("/etcdbackups")),
+        server
+            .writes
+            .lock()
+            .clone()
+            .into_iter()
+            .filter(|write| write.ends_with("/etcdbackups")),
     );
     assert_eq!(created.len(), 3, "{created:?}");
 }

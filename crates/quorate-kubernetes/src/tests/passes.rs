@@ -26,7 +26,9 @@ struct Api {
 }
 
 fn merge(object: &mut Value, patch: &Value) {
-    let Some(fields) = patch.as_object() else { return object.clone_from(patch) };
+    let Some(fields) = patch.as_object() else {
+        return object.clone_from(patch);
+    };
     for (name, value) in fields {
         merge(&mut object[name], value);
         object.as_object_mut().unwrap().retain(|_, value| !value.is_null());
@@ -66,7 +68,10 @@ impl Api {
             (Method::PATCH, "persistentvolumeclaims") => (200, json!({ "metadata": {} })),
             _ => (200, body),
         };
-        Ok(Response::builder().status(code).body(response.to_string().into_bytes().into()).unwrap())
+        Ok(Response::builder()
+            .status(code)
+            .body(response.to_string().into_bytes().into())
+            .unwrap())
     }
 
     fn edit(&self, patch: &Value) -> Value {
@@ -124,9 +129,13 @@ async fn the_previous_data_is_kept_if_a_restore_is_canceled_during_the_switch() 
         let (api, platform) = Api::start(Some(REQUEST), &[]).await;
         let mut previous = member(2, false);
         merge(&mut previous, &json!({ "status": { "started": started } }));
-        api.stores.members.learn(MemberEntry::of(Ok(serde_json::from_value(previous).unwrap())));
+        api.stores
+            .members
+            .learn(MemberEntry::of(Ok(serde_json::from_value(previous).unwrap())));
         let identity = Identity { cluster: Some("demo".into()), ..recreated().identity };
-        api.stores.claims.learn(PvcView { identity, cluster_uid: Some("c".into()), ..PvcView::default() });
+        api.stores
+            .claims
+            .learn(PvcView { identity, cluster_uid: Some("c".into()), ..PvcView::default() });
         platform.observe().await.unwrap();
         api.request(None);
         api.deliver();
@@ -145,7 +154,10 @@ async fn a_new_member_gets_the_observed_spec() {
     api.edit(&json!({ "spec": { "imagePullPolicy": "Never" } }));
     api.deliver();
     let name = MemberName("demo-b".into());
-    platform.reserve(&name, 2, &quorate_plan::compat::member_config(template), None).await.unwrap();
+    platform
+        .reserve(&name, 2, &quorate_plan::compat::member_config(template), None)
+        .await
+        .unwrap();
     assert_eq!(platform.objects.member(&name).unwrap().object.spec.image_pull_policy, None);
 }
 
@@ -156,7 +168,9 @@ async fn the_released_platform_withdraws_a_refused_restore() {
     let metadata = json!({ "name": "demo-b", "uid": "n", "annotations": { labels::REPLACE_DATA: REQUEST } });
     let from = &serde_json::from_str::<Value>(REQUEST).unwrap()["from"];
     merge(&mut successor, &json!({ "metadata": metadata, "spec": { "serial": 2, "restores": from } }));
-    api.stores.members.learn(MemberEntry::of(Ok(serde_json::from_value(successor).unwrap())));
+    api.stores
+        .members
+        .learn(MemberEntry::of(Ok(serde_json::from_value(successor).unwrap())));
     compat::ensure(&platform).await.unwrap();
     assert_eq!(api.annotation(labels::REPLACE_DATA), Value::Null);
     assert!(api.annotation(labels::REPLACE_DATA_REFUSED).to_string().contains("invalid at"));

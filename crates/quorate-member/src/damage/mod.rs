@@ -66,7 +66,11 @@ impl Inspection {
 
     /// Returns [`Contents::Inspected`] or [`Contents::Unreadable`], or `None` while the inspection is running.
     pub fn result(&self) -> Option<Contents> {
-        self.shared.result.get().cloned().or_else(|| (self.started.elapsed() >= TIMEOUT).then_some(UNKNOWN))
+        self.shared
+            .result
+            .get()
+            .cloned()
+            .or_else(|| (self.started.elapsed() >= TIMEOUT).then_some(UNKNOWN))
     }
 
     /// Waits for the [result](Self::result).

@@ -66,7 +66,11 @@ impl<'a> Reader<'a> {
 
 /// Allocates a buffer whose length comes from a file.
 fn zeros(length: u64) -> Result<Vec<u8>, Stop> {
-    if length > READ_LIMIT { Err(Stop::Inconclusive) } else { Ok(vec![0; size(length)?]) }
+    if length > READ_LIMIT {
+        Err(Stop::Inconclusive)
+    } else {
+        Ok(vec![0; size(length)?])
+    }
 }
 
 pub(super) fn size(number: u64) -> Result<usize, Stop> {
@@ -75,5 +79,9 @@ pub(super) fn size(number: u64) -> Result<usize, Stop> {
 
 /// Returns the `N` bytes at `offset`, for a caller that has checked the length.
 pub(super) fn array<const N: usize>(bytes: &[u8], offset: usize) -> Result<[u8; N], Stop> {
-    bytes.get(offset..).and_then(<[u8]>::first_chunk).copied().ok_or(Stop::Inconclusive)
+    bytes
+        .get(offset..)
+        .and_then(<[u8]>::first_chunk)
+        .copied()
+        .ok_or(Stop::Inconclusive)
 }

@@ -49,7 +49,11 @@ pub(super) fn check(data: &Path, listing: &Listing, minor: Minor, canceled: &Ato
         listing.0.keys().try_for_each(|path| Reader::open(path, canceled)?.read_all())?;
     }
     require_unused(data)?;
-    if Listing::of(data)? == *listing { found } else { Err(Stop::Inconclusive) }
+    if Listing::of(data)? == *listing {
+        found
+    } else {
+        Err(Stop::Inconclusive)
+    }
 }
 
 fn require_unused(data: &Path) -> Result<(), Stop> {
@@ -62,7 +66,11 @@ fn find_damage(data: &Path, listing: &Listing, minor: Minor, canceled: &AtomicBo
     let applied = check_database(&data.join(DATABASE), canceled)?;
 
     let (mut log, dir) = (Log::default(), data.join(LOG));
-    let mut segments = listing.0.keys().filter(|path| path.starts_with(&dir) && is_segment(path)).peekable();
+    let mut segments = listing
+        .0
+        .keys()
+        .filter(|path| path.starts_with(&dir) && is_segment(path))
+        .peekable();
     while let Some(path) = segments.next() {
         log.read(&Reader::open(path, canceled)?, segments.peek().is_none())?;
     }
@@ -90,7 +98,11 @@ fn check_database(path: &Path, canceled: &AtomicBool) -> Result<u64, Stop> {
             applied = u64::from_be_bytes(*index);
         }
 
-        if records::is_valid(bucket, key, value) { Flow::Continue } else { Flow::Invalid }
+        if records::is_valid(bucket, key, value) {
+            Flow::Continue
+        } else {
+            Flow::Invalid
+        }
     };
 
     let file = File::open(path).map_err(|error| FileError::io("opening", path, error))?;
@@ -112,6 +124,8 @@ fn check_database(path: &Path, canceled: &AtomicBool) -> Result<u64, Stop> {
 /// etcd ignores files with any other name than `SEQUENCE-INDEX.wal`.
 fn is_segment(path: &Path) -> bool {
     let is_number = |text: &str| text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let numbers = path.file_name().and_then(|name| name.to_str()?.strip_suffix(".wal")?.split_once('-'));
+    let numbers = path
+        .file_name()
+        .and_then(|name| name.to_str()?.strip_suffix(".wal")?.split_once('-'));
     numbers.is_some_and(|(sequence, index)| is_number(sequence) && is_number(index))
 }

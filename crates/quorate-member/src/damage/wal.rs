@@ -37,7 +37,11 @@ impl Log {
         while offset < segment.length {
             let invalid = move |is_torn: bool| {
                 let finding = format!("{} has an invalid record at byte {offset}", segment.path.display());
-                if is_torn && is_last { Ok(()) } else { Err(Stop::Damage(Integrity::CorruptLog, finding)) }
+                if is_torn && is_last {
+                    Ok(())
+                } else {
+                    Err(Stop::Damage(Integrity::CorruptLog, finding))
+                }
             };
             let start = offset + FRAME;
             if start > segment.length {
@@ -101,7 +105,11 @@ impl Log {
             ENTRY if let Ok(Position { index }) = Position::decode(data) => {
                 // A new leader may overwrite entries, and a snapshot from the leader skips entries.
                 let before = index.saturating_sub(1);
-                self.base = if before > self.last { before } else { self.base.min(before) };
+                self.base = if before > self.last {
+                    before
+                } else {
+                    self.base.min(before)
+                };
                 self.last = index;
             }
             STATE if let Ok(Position { index }) = Position::decode(data) => self.commit = index,

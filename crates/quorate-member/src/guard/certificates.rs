@@ -19,11 +19,15 @@ use crate::CertificateFiles;
 pub(super) fn check(assignment: &Assignment, dir: &Path, now: Timestamp) -> Result<(), String> {
     let files = command::certificates(assignment, dir);
     for side in Side::ALL {
-        let Some(files) = files.get(side) else { continue };
+        let Some(files) = files.get(side) else {
+            continue;
+        };
         let trust = &assignment.transport.get(side).trust;
-        read(files).and_then(|identity| validate(&identity, trust, now)).map_err(|error| {
-            format!("cannot use the {side} TLS certificates from the member's Secret: {error}")
-        })?;
+        read(files)
+            .and_then(|identity| validate(&identity, trust, now))
+            .map_err(|error| {
+                format!("cannot use the {side} TLS certificates from the member's Secret: {error}")
+            })?;
     }
     Ok(())
 }
@@ -34,7 +38,9 @@ pub(super) fn credentials(assignment: &Assignment, dir: &Path) -> Credentials {
     let config = |side| {
         let identity = files.get(side).as_ref().map(read)?;
         let config = identity.and_then(|identity| identity.config().map_err(|error| error.to_string()));
-        config.map_err(|error| tracing::warn!(usage = %side, error, "failed to load TLS certificates")).ok()
+        config
+            .map_err(|error| tracing::warn!(usage = %side, error, "failed to load TLS certificates"))
+            .ok()
     };
     Credentials {
         client: config(Side::Client).map(Arc::new),
@@ -51,8 +57,11 @@ pub(super) fn unseal_credentials(
     dir: &Path,
     sealed: &str,
 ) -> Result<Credentials, String> {
-    let own_certificate =
-        read(&command::certificates(assignment, dir).client.ok_or("the member has no client TLS")?)?;
+    let own_certificate = read(
+        &command::certificates(assignment, dir)
+            .client
+            .ok_or("the member has no client TLS")?,
+    )?;
     let SnapshotCredentials { certificate, key, password } =
         SnapshotCredentials::unseal(sealed, &own_certificate.key)
             .ok_or("the kubelet has not updated the member's certificate yet")?;

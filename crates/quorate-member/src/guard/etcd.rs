@@ -83,7 +83,11 @@ pub(super) async fn stop(child: &mut Child, data: &Path) -> bool {
 /// Converts an exit status to an exit code as a shell does: a signal becomes 128 plus its number.
 pub(super) fn code(status: ExitStatus) -> u8 {
     let signal = || status.signal().map(|signal| signal + 128);
-    status.code().or_else(signal).and_then(|code| u8::try_from(code).ok()).unwrap_or(1)
+    status
+        .code()
+        .or_else(signal)
+        .and_then(|code| u8::try_from(code).ok())
+        .unwrap_or(1)
 }
 
 #[cfg(test)]
@@ -112,7 +116,11 @@ mod tests {
                 .unwrap();
             assert_eq!(code(status), expected, "{script}");
         }
-        assert!(command(Path::new("/no/such/etcd"), &[], &BTreeMap::new(), None).spawn().is_err());
+        assert!(
+            command(Path::new("/no/such/etcd"), &[], &BTreeMap::new(), None)
+                .spawn()
+                .is_err()
+        );
     }
 
     #[tokio::test]

@@ -100,7 +100,8 @@ impl Recent {
         // etcd may have been killed in the middle of a line.
         let report = format!("\n{}\n", serde_json::json!(report));
         while self.0.iter().map(String::len).sum::<usize>() > SUMMARY_LIMIT.saturating_sub(report.len()) {
-            self.0.remove(self.0.iter().position(|line| !is_fatal(line)).unwrap_or_default());
+            self.0
+                .remove(self.0.iter().position(|line| !is_fatal(line)).unwrap_or_default());
         }
         std::iter::once(report).chain(self.0).collect()
     }

@@ -191,7 +191,9 @@ impl Markers {
 fn read_json<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, String> {
     let text = files::read(path).map_err(|error| error.to_string())?;
     let read = |text: String| serde_json::from_str(&text);
-    text.map(read).transpose().map_err(|error| format!("{} is corrupt: {error}", path.display()))
+    text.map(read)
+        .transpose()
+        .map_err(|error| format!("{} is corrupt: {error}", path.display()))
 }
 
 fn write_json<T: Serialize>(path: &Path, value: &T) -> Result<(), FileError> {

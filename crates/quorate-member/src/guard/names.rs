@@ -85,7 +85,12 @@ pub async fn resolve(urls: impl Iterator<Item = &str>) {
             );
         }
         let first = start.elapsed() < FIRST_LOOK_UPS;
-        tokio::time::sleep(if first { FIRST_LOOK_UP_INTERVAL } else { LOOK_UP_INTERVAL }).await;
+        tokio::time::sleep(if first {
+            FIRST_LOOK_UP_INTERVAL
+        } else {
+            LOOK_UP_INTERVAL
+        })
+        .await;
     }
 }
 

@@ -75,7 +75,9 @@ async fn lists(http: &Http, scheme: Scheme, hosts: BTreeSet<Host>) -> Vec<Vec<Pe
     // Several names can resolve to the same member.
     let addresses: BTreeSet<SocketAddr> = found.into_iter().flatten().flatten().collect();
     let responses = join_all(
-        addresses.into_iter().map(|address| list(http, format!("{}://{address}", scheme.name()), left())),
+        addresses
+            .into_iter()
+            .map(|address| list(http, format!("{}://{address}", scheme.name()), left())),
     );
     responses.await.into_iter().flatten().collect()
 }
@@ -83,15 +85,25 @@ async fn lists(http: &Http, scheme: Scheme, hosts: BTreeSet<Host>) -> Vec<Vec<Pe
 /// Returns the hosts to query with `scheme`: the DNS name of all members, and the hosts of the initial
 /// cluster.
 fn hosts(assignment: &Assignment, admission: Option<&Admission>, scheme: Scheme) -> BTreeSet<Host> {
-    let own_urls = [Some(&assignment.peer_url), assignment.second_peer_url.as_ref()].into_iter().flatten();
+    let own_urls = [Some(&assignment.peer_url), assignment.second_peer_url.as_ref()]
+        .into_iter()
+        .flatten();
     let all = own_urls.map(|url| (Host { name: assignment.peers.clone(), port: port(url) }, Scheme::of(url)));
     let admitted = admission.into_iter().flat_map(|entry| &entry.initial_cluster);
     let reported = admitted.filter_map(|peer| Some((Host::of(&peer.url)?, Scheme::of(&peer.url))));
-    reported.chain(all).filter(|(_, of)| *of == scheme).map(|(host, _)| host).collect()
+    reported
+        .chain(all)
+        .filter(|(_, of)| *of == scheme)
+        .map(|(host, _)| host)
+        .collect()
 }
 
 fn port(url: &str) -> u16 {
-    let usual = if Scheme::of(url) == Scheme::Https { PEER_TLS_PORT } else { PEER_PORT };
+    let usual = if Scheme::of(url) == Scheme::Https {
+        PEER_TLS_PORT
+    } else {
+        PEER_PORT
+    };
     Host::of(url).map_or(usual, |host| host.port)
 }
 
@@ -143,7 +155,11 @@ mod tests {
             id: 1,
             name: name.into(),
             peer_urls: vec![format!("http://{host}.demo:2380")],
-            client_urls: if started { vec![format!("http://{host}.demo:2379")] } else { Vec::new() },
+            client_urls: if started {
+                vec![format!("http://{host}.demo:2379")]
+            } else {
+                Vec::new()
+            },
             is_learner: false,
         }
     }
@@ -218,7 +234,9 @@ mod tests {
     #[test]
     fn each_host_is_queried_once() {
         let mut admission = admission(&["a", "b"]);
-        admission.initial_cluster.push(Peer { name: "c".into(), url: "nonsense".into() });
+        admission
+            .initial_cluster
+            .push(Peer { name: "c".into(), url: "nonsense".into() });
         let names = |hosts: BTreeSet<Host>| -> Vec<_> {
             hosts.into_iter().map(|host| format!("{}:{}", host.name, host.port)).collect()
         };
@@ -230,7 +248,9 @@ mod tests {
         assert_eq!(names(hosts(&own_urls, None, http)), ["demo:2380"]);
         assert_eq!(names(hosts(&own_urls, Some(&admission), https)), [""; 0]);
         own_urls.second_peer_url = Some("https://a.demo:2383".into());
-        admission.initial_cluster.push(Peer { name: "d".into(), url: "https://d.demo:2383".into() });
+        admission
+            .initial_cluster
+            .push(Peer { name: "d".into(), url: "https://d.demo:2383".into() });
         assert_eq!(names(hosts(&own_urls, Some(&admission), https)), ["d.demo:2383", "demo:2383"]);
     }
 }

@@ -101,8 +101,11 @@ struct Hysteresis {
 
 impl Hysteresis {
     fn update(&mut self, value: u64, Thresholds { begin, end }: Thresholds) -> bool {
-        let (contradicts, needed) =
-            if self.active { (value < end, SAMPLES_TO_END) } else { (value >= begin, SAMPLES_TO_BEGIN) };
+        let (contradicts, needed) = if self.active {
+            (value < end, SAMPLES_TO_END)
+        } else {
+            (value >= begin, SAMPLES_TO_BEGIN)
+        };
         self.contradictions = if contradicts { self.contradictions + 1 } else { 0 };
         if self.contradictions == needed {
             *self = Self { active: !self.active, contradictions: 0 };

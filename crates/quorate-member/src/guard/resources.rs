@@ -91,13 +91,17 @@ fn page_cache_demand(file: &Path) -> Option<u64> {
 /// Returns Go's share of a container's memory limit, unless the user has set it or the operator asks for none.
 fn go_memory_limit(container_limit: Option<u64>) -> Option<u64> {
     let percent: u64 = env::var(GO_MEMORY_PERCENT).ok()?.parse().ok()?;
-    (container_limit? / 100).checked_mul(percent).filter(|_| env::var_os(GO_MEMORY_LIMIT).is_none())
+    (container_limit? / 100)
+        .checked_mul(percent)
+        .filter(|_| env::var_os(GO_MEMORY_LIMIT).is_none())
 }
 
 /// Returns whether the live heap in etcd's `metrics` exceeds Go's memory limit. Go keeps the heap size for its next
 /// collection below that limit, unless the previous collection left more.
 fn heap_exceeds(metrics: &str, limit: u64) -> Option<bool> {
-    let goal = metrics.lines().find_map(|line| line.strip_prefix("go_memstats_next_gc_bytes "))?;
+    let goal = metrics
+        .lines()
+        .find_map(|line| line.strip_prefix("go_memstats_next_gc_bytes "))?;
     Some(goal.parse::<f64>().ok()? >= limit as f64)
 }
 

@@ -97,8 +97,9 @@ impl Guard {
         };
         let access = client_access(assignment)?;
         let clients = async { access.with_reports(&former_members(assignment).await) };
-        let (mut restored, parent) =
-            origin.restore_with_parent(&binaries, &seed, source.seen, Box::pin(clients), &show).await?;
+        let (mut restored, parent) = origin
+            .restore_with_parent(&binaries, &seed, source.seen, Box::pin(clients), &show)
+            .await?;
         restored.notes.extend(Lineage::replacing(selection.replaces));
         let lineage = Lineage { parent, replaces: selection.replaces.map(Into::into) };
         files::write(&state.markers.lineage(), &serde_json::to_string(&lineage)?)?;
@@ -132,7 +133,11 @@ async fn former_members(assignment: &Assignment) -> Vec<Report> {
     let addresses = tokio::time::timeout(QUERY_TIMEOUT, all.addresses()).await.unwrap_or_default();
     let urls: Vec<_> = addresses.iter().map(|address| format!("http://{address}/metrics")).collect();
     let replies = join_all(urls.iter().map(|url| http.get(url, QUERY_TIMEOUT))).await;
-    replies.iter().flatten().filter_map(|reply| report_in_metrics(&reply.body)).collect()
+    replies
+        .iter()
+        .flatten()
+        .filter_map(|reply| report_in_metrics(&reply.body))
+        .collect()
 }
 
 /// Returns whether a restore cannot succeed until the request or the store is changed.

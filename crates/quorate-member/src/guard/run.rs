@@ -349,7 +349,9 @@ impl Guard {
 
     pub(super) fn spawn(&self, flags: &[String], monitor: &Monitor) -> io::Result<Child> {
         let extra_env = &self.state.assignment.options.extra_env;
-        etcd::command(&self.etcd, flags, extra_env, monitor.go_memory_limit).stderr(self.log.pipe()?).spawn()
+        etcd::command(&self.etcd, flags, extra_env, monitor.go_memory_limit)
+            .stderr(self.log.pipe()?)
+            .spawn()
     }
 
     pub(super) fn flags(&self, ready: &Ready, addresses: &Addresses) -> Vec<String> {

@@ -53,7 +53,11 @@ pub(super) async fn serve(
 }
 
 fn status_code(ready: bool) -> StatusCode {
-    if ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }
+    if ready {
+        StatusCode::OK
+    } else {
+        StatusCode::SERVICE_UNAVAILABLE
+    }
 }
 
 async fn state(State(shared): State<Arc<SharedState>>) -> Response {
@@ -105,8 +109,9 @@ async fn sealed_snapshot(
     body: Bytes,
 ) -> Result<StatusCode, Refusal> {
     let request: TakeSealedSnapshot = read(&shared, &headers, &body, "snapshot")?;
-    let credentials =
-        shared.unseal_credentials(&request.credentials).map_err(|error| (StatusCode::CONFLICT, error))?;
+    let credentials = shared
+        .unseal_credentials(&request.credentials)
+        .map_err(|error| (StatusCode::CONFLICT, error))?;
     Ok(begin_snapshot(&shared, credentials, request.to))
 }
 
@@ -128,7 +133,10 @@ async fn try_options(
     body: Bytes,
 ) -> Result<(), Refusal> {
     let request = read(&shared, &headers, &body, "trial")?;
-    let etcd = shared.etcd.get().ok_or((StatusCode::CONFLICT, "the guard is still starting".to_owned()))?;
+    let etcd = shared
+        .etcd
+        .get()
+        .ok_or((StatusCode::CONFLICT, "the guard is still starting".to_owned()))?;
     trial::run(&shared, etcd, request).await.map_err(|error| match error {
         TrialError::Rejected(cause) => (StatusCode::UNPROCESSABLE_ENTITY, cause),
         TrialError::Unknown(cause) | TrialError::NoRoom(cause) => (StatusCode::SERVICE_UNAVAILABLE, cause),
@@ -144,7 +152,10 @@ async fn reconnect(
     // etcd accepts the member's certificate from the Pod's address, but not necessarily from loopback.
     let endpoint = Endpoint::at(&shared.assignment.peer_url);
     let client = MemberClient::new(endpoint, Http::with(shared.credentials()), None);
-    stream.reopen(&client).await.map_err(|error| (StatusCode::BAD_GATEWAY, format!("{error}\n")))
+    stream
+        .reopen(&client)
+        .await
+        .map_err(|error| (StatusCode::BAD_GATEWAY, format!("{error}\n")))
 }
 
 /// Checks that the bearer token is the member's UID, and parses the body. `kind` names the request in errors.

@@ -242,7 +242,9 @@ mod tests {
             (Box::new(|f: &mut Facts<'_>| f.owner = mark("demo-a", UID, true)), "on its volume"),
             (Box::new(|f: &mut Facts<'_>| f.peers = Peers::Started), "according to its peers"),
         ] {
-            let Verdict::Refuse(reason) = verdict(change) else { panic!("{evidence}") };
+            let Verdict::Refuse(reason) = verdict(change) else {
+                panic!("{evidence}")
+            };
             assert!(reason.contains(evidence), "{evidence}: {reason}");
         }
     }

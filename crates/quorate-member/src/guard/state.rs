@@ -210,7 +210,9 @@ impl SharedState {
         let state = GuardState {
             phase: current.phase,
             why: current.reason.clone(),
-            unfit: (current.phase == Phase::Waiting).then(|| self.check_certificates().err()).flatten(),
+            unfit: (current.phase == Phase::Waiting)
+                .then(|| self.check_certificates().err())
+                .flatten(),
             started: self.assignment.started
                 || current.peers_saw_start
                 || marked
@@ -349,10 +351,16 @@ mod tests {
             state.accept_start(Start { admission: admission("t") }).unwrap();
             // Unlike a permission, a link to itself stops root too.
             std::os::unix::fs::symlink(broken, dir.path().join(broken)).unwrap();
-            let Verdict::Refuse(error) = state.check_start(Peers::Silent) else { panic!("{broken}") };
+            let Verdict::Refuse(error) = state.check_start(Peers::Silent) else {
+                panic!("{broken}")
+            };
             assert!(error.contains(broken) && error.contains("symbolic links"), "{error}");
             let report = state.report();
-            let expected = if is_absent { DataReport::Absent } else { DataReport::Unreadable(error) };
+            let expected = if is_absent {
+                DataReport::Absent
+            } else {
+                DataReport::Unreadable(error)
+            };
             assert_eq!(report.data, Some(expected));
             assert_eq!(
                 (report.state.started, report.state.present),

@@ -56,7 +56,9 @@ pub(super) async fn until_serving(
 
 async fn serves_read(endpoint: &Endpoint, config: &Arc<ClientConfig>) -> bool {
     let client = patient(MemberClient::new(endpoint.clone(), http_client(config), None));
-    let Ok((cluster, _)) = client.members().await else { return false };
+    let Ok((cluster, _)) = client.members().await else {
+        return false;
+    };
     client.key(cluster, "trial").await.is_ok()
 }
 

@@ -55,11 +55,14 @@ impl Subject {
         });
         flags.retain(|flag| !REFUSED_FLAGS.iter().any(|managed| managed.flags.contains(&flag_name(flag))));
 
-        let variables =
-            start.get_envs().filter_map(|(name, value)| Some((name.to_owned(), value?.to_owned())));
+        let variables = start
+            .get_envs()
+            .filter_map(|(name, value)| Some((name.to_owned(), value?.to_owned())));
         Self {
             binary: start.get_program().into(),
-            changed: fs::metadata(start.get_program()).ok().map(|file| (file.ctime(), file.ctime_nsec())),
+            changed: fs::metadata(start.get_program())
+                .ok()
+                .map(|file| (file.ctime(), file.ctime_nsec())),
             flags,
             environment: variables.collect(),
             keys,
@@ -203,7 +206,9 @@ impl Scratch {
 
     /// A member can be removed during its trial, which then proves nothing.
     fn check(&self) -> Result<(), TrialError> {
-        fs::metadata(&self.0).map(drop).map_err(|error| not_tried(format!("{}: {error}", self.0.display())))
+        fs::metadata(&self.0)
+            .map(drop)
+            .map_err(|error| not_tried(format!("{}: {error}", self.0.display())))
     }
 
     async fn until_gone(&self) -> TrialError {

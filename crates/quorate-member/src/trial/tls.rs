@@ -128,7 +128,8 @@ impl TrialCa {
     }
 
     fn issue(&self, names: Vec<String>) -> Result<Issued, PkiError> {
-        self.0.issue(&Request { common_name: "trial".to_owned(), names }, Timestamp::UNIX_EPOCH, LIFETIME)
+        self.0
+            .issue(&Request { common_name: "trial".to_owned(), names }, Timestamp::UNIX_EPOCH, LIFETIME)
     }
 }
 

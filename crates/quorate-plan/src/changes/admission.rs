@@ -9,7 +9,9 @@ use crate::{
 /// stale list, and the new member would have to be discarded.
 pub fn needs_admission(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
     entry.listed.learner
-        && entry.incarnation.is_some_and(|member| admission_due(view, entry, member).is_some())
+        && entry
+            .incarnation
+            .is_some_and(|member| admission_due(view, entry, member).is_some())
 }
 
 /// Returns the configuration to give to a learner, if it has none yet or if the membership changed before its
@@ -35,6 +37,13 @@ pub fn admission_due(view: &View<'_>, entry: &ListedMember<'_>, member: &Incarna
 fn entries(entry: &ListedMember<'_>) -> Vec<Peer> {
     let Listed { id, name, peer_urls, .. } = entry.listed;
     let name = entry.incarnation.map_or(name, |member| &member.name.0);
-    let name = if name.is_empty() || entry.old.is_some() { id.to_string() } else { name.clone() };
-    peer_urls.iter().map(|url| Peer { name: name.clone(), url: url.clone() }).collect()
+    let name = if name.is_empty() || entry.old.is_some() {
+        id.to_string()
+    } else {
+        name.clone()
+    };
+    peer_urls
+        .iter()
+        .map(|url| Peer { name: name.clone(), url: url.clone() })
+        .collect()
 }

@@ -169,7 +169,9 @@ pub fn decide_after_comparison(
 ) -> Decision {
     let decision = decide(view, entry, purpose, cause);
     let removes = decision.steps().iter().any(|step| matches!(step, Step::Remove { .. }));
-    await_comparison(view, entry, purpose, cause).filter(|_| removes).unwrap_or(decision)
+    await_comparison(view, entry, purpose, cause)
+        .filter(|_| removes)
+        .unwrap_or(decision)
 }
 
 /// Returns a wait if the members' data has not been compared yet.
@@ -201,8 +203,9 @@ fn unsettled(view: &View<'_>, leaving: &Incarnation, purpose: Purpose) -> Option
     let hands_over = purpose == Purpose::Move && leaving.draining.is_some();
     let returned = |member: &Incarnation| match member.process {
         Process::Running { since } => {
-            let returned =
-                member.returned.filter(|_| !hands_over && (!only_starts || member.closed.is_none()));
+            let returned = member
+                .returned
+                .filter(|_| !hands_over && (!only_starts || member.closed.is_none()));
             Some(waited(returned.map_or(since, |returned| returned.max(since)), view.now))
         }
         Process::NotStarted | Process::Exited { .. } | Process::Blocked { .. } => None,
@@ -220,8 +223,9 @@ fn unsettled(view: &View<'_>, leaving: &Incarnation, purpose: Purpose) -> Option
         ));
     }
     let members = others.iter().filter_map(|entry| entry.incarnation);
-    let (name, age) =
-        members.filter_map(|member| Some((&member.name, returned(member)?))).min_by_key(|(_, age)| *age)?;
+    let (name, age) = members
+        .filter_map(|member| Some((&member.name, returned(member)?)))
+        .min_by_key(|(_, age)| *age)?;
     let left = view.world.policy.settle.saturating_sub(age);
     (!left.is_zero()).then(|| {
         (left, format!("waiting for clients to reconnect to {name} before taking down {}", leaving.name))

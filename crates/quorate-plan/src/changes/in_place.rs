@@ -35,7 +35,10 @@ pub fn unproven(
     next: InPlaceChange,
     now: Timestamp,
 ) -> Option<Unproven> {
-    let needs_new_pod = member.drift.as_ref().is_some_and(|drift| drift.cause == DriftCause::InPlaceUpdate);
+    let needs_new_pod = member
+        .drift
+        .as_ref()
+        .is_some_and(|drift| drift.cause == DriftCause::InPlaceUpdate);
     if needs_new_pod && member.in_place.due.is_none() && serves(member) {
         return Some(Unproven::Unapplied);
     }
@@ -119,7 +122,10 @@ fn reached_limit(world: &World, member: &Incarnation) -> Option<&'static str> {
 }
 
 fn is_lowering_memory_limit(world: &World) -> bool {
-    world.incarnations.iter().any(|member| member.resources.awaits_lower_memory_limit)
+    world
+        .incarnations
+        .iter()
+        .any(|member| member.resources.awaits_lower_memory_limit)
 }
 
 fn is_lowering_cpu_limit(world: &World) -> bool {
@@ -143,8 +149,9 @@ pub fn stopped(view: &View<'_>) -> Option<String> {
     }
 
     let members = || view.voters.iter().filter_map(|entry| entry.incarnation);
-    let (next, previous) =
-        members().filter_map(|member| Some((member.in_place.due?, member.in_place.changed))).max()?;
+    let (next, previous) = members()
+        .filter_map(|member| Some((member.in_place.due?, member.in_place.changed)))
+        .max()?;
     let failing = members()
         .filter(|member| member.in_place.changed > previous && member.draining.is_none())
         .find(|member| unproven(view.world, member, next, view.now) == Some(Unproven::NotServing))?;

@@ -11,7 +11,11 @@ use crate::{
 
 /// Returns the number of initial members.
 pub fn initial_size(world: &World) -> usize {
-    if world.desired.restores { 1 } else { world.desired.size.get() }
+    if world.desired.restores {
+        1
+    } else {
+        world.desired.size.get()
+    }
 }
 
 /// Returns the steps that reserve the initial members with their full bootstrap configuration. This is for

@@ -162,7 +162,11 @@ pub fn operation(successor: &Incarnation) -> Operation {
 fn reserve(view: &View<'_>, outgoing: Outgoing<'_>, reason: &str) -> Decision {
     let operation = Operation::on_cluster(OperationKind::Replace);
     // `kubectl delete pvc,pod` deletes the Pod a moment after the PVC, and then there is nothing to rescue.
-    if outgoing.member.lost_since.is_some_and(|since| waited(since, view.now) < view.world.policy.certain) {
+    if outgoing
+        .member
+        .lost_since
+        .is_some_and(|since| waited(since, view.now) < view.world.policy.certain)
+    {
         let reason = format!("{reason}; waiting briefly in case its Pod is deleted too");
         return Decision::wait(WaitingOn::Evidence, operation, reason);
     }
@@ -184,9 +188,15 @@ fn remove_first(view: &View<'_>, outgoing: Outgoing<'_>, cause: &str) -> Decisio
 
 fn room<'a>(view: &View<'a>, outgoing: Outgoing<'a>) -> Room<'a> {
     let Some(successor) = reservation::usable(view).first().copied() else {
-        return if view.world.assigns_hosts() { room_on_hosts(view, outgoing) } else { Room::Free };
+        return if view.world.assigns_hosts() {
+            room_on_hosts(view, outgoing)
+        } else {
+            Room::Free
+        };
     };
-    let Some(delay) = reservation::delay(view.world, successor) else { return Room::Ready(successor) };
+    let Some(delay) = reservation::delay(view.world, successor) else {
+        return Room::Ready(successor);
+    };
     let occupant = match &successor.blocker {
         Some(Blocker::RoomTakenBy(name)) => view.voters.iter().find(|entry| entry.is(name)),
         _ => None,
@@ -201,7 +211,9 @@ fn room<'a>(view: &View<'a>, outgoing: Outgoing<'a>) -> Room<'a> {
 
 fn room_on_hosts<'a>(view: &View<'a>, outgoing: Outgoing<'a>) -> Room<'a> {
     let world = view.world;
-    let is_reusable = world.host_of(outgoing.member).is_some_and(|own| !own.leaving && own.trouble.is_none());
+    let is_reusable = world
+        .host_of(outgoing.member)
+        .is_some_and(|own| !own.leaving && own.trouble.is_none());
     if is_reusable && outgoing.member.keeps_address {
         return Room::TakenBy(outgoing, "a successor would need its address".into());
     }

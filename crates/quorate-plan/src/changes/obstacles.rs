@@ -62,7 +62,9 @@ pub fn to_removal(view: &View<'_>, member: &Incarnation) -> Option<String> {
             TrialError::Unknown(cause) => format!("the trial for its successor was inconclusive: {cause}"),
         });
     }
-    voters(view).filter(|other| other.name != member.name && other.data.is_unreadable()).find_map(at_risk)
+    voters(view)
+        .filter(|other| other.name != member.name && other.data.is_unreadable())
+        .find_map(at_risk)
 }
 
 /// Returns what follows the removal of a voter.

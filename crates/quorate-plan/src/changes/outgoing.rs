@@ -78,8 +78,10 @@ pub fn is_misplaced(world: &World, member: &Incarnation) -> bool {
 /// defragmentation and a snapshot from the leader each need space for a second copy of the database.
 fn missing_space(world: &World, member: &Incarnation) -> Option<u64> {
     let offered = member.shrinks_to?;
-    let sizes =
-        world.incarnations.iter().filter_map(|member| member.report.as_ref()?.db_size.try_into().ok());
+    let sizes = world
+        .incarnations
+        .iter()
+        .filter_map(|member| member.report.as_ref()?.db_size.try_into().ok());
     let database: u64 = sizes.max().unwrap_or_default();
     Some(database.saturating_mul(2).saturating_add(VOLUME_OVERHEAD)).filter(|needed| *needed > offered)
 }
@@ -92,16 +94,17 @@ fn missing_space(world: &World, member: &Incarnation) -> Option<u64> {
 pub fn next<'a>(view: &View<'a>) -> Option<Outgoing<'a>> {
     let (world, leader) = (view.world, view.leader());
     let due = view.voters.iter().filter_map(|entry| Outgoing::of(view, entry));
-    due.filter(|_| !view.data_differs()).min_by_key(|Outgoing { entry, member, cause }| {
-        (
-            entry.healthy(world),
-            !entry.is_drained(),
-            *cause,
-            Reverse(world.neighbors(member, world.incarnations.iter())),
-            leader == Some(entry.listed.id),
-            member.created,
-        )
-    })
+    due.filter(|_| !view.data_differs())
+        .min_by_key(|Outgoing { entry, member, cause }| {
+            (
+                entry.healthy(world),
+                !entry.is_drained(),
+                *cause,
+                Reverse(world.neighbors(member, world.incarnations.iter())),
+                leader == Some(entry.listed.id),
+                member.created,
+            )
+        })
 }
 
 /// Returns the voter that a new member would replace. That is none while the cluster has to grow or shrink anyway.
@@ -141,7 +144,11 @@ fn list_misplaced(world: &World) -> Option<String> {
 
 fn progress(world: &World) -> String {
     let misplaced = world.incarnations.iter().filter(|member| member.misplaced.is_some()).count();
-    let description = if world.assigns_hosts() { "stay on their hosts" } else { "have the desired storage" };
+    let description = if world.assigns_hosts() {
+        "stay on their hosts"
+    } else {
+        "have the desired storage"
+    };
     let size = world.desired_size();
     format!("{} of {size} members {description}", size.saturating_sub(misplaced))
 }

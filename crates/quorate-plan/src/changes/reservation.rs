@@ -26,8 +26,15 @@ pub fn missing(view: &View<'_>) -> Vec<Step> {
         predecessor: outgoing::awaiting_successor(view).map(|voter| voter.member.name.clone()),
     };
 
-    let at_once = if configuration::is_unproven(view.world) { needed(view).min(1) } else { needed(view) };
-    names(view.world).take(at_once.saturating_sub(usable(view).len())).map(reserve).collect()
+    let at_once = if configuration::is_unproven(view.world) {
+        needed(view).min(1)
+    } else {
+        needed(view)
+    };
+    names(view.world)
+        .take(at_once.saturating_sub(usable(view).len()))
+        .map(reserve)
+        .collect()
 }
 
 /// Returns the step that adds a reserved member to etcd.
@@ -41,17 +48,26 @@ pub fn add_learner(world: &World, member: &Incarnation) -> Step {
 fn needed(view: &View<'_>) -> usize {
     let successors = usize::from(outgoing::awaiting_successor(view).is_some());
     let missing = view.world.desired_size().saturating_sub(view.managed_voters().count()) + successors;
-    let at_once = if view.world.platform == PlatformKind::Kubernetes { missing } else { missing.min(1) };
+    let at_once = if view.world.platform == PlatformKind::Kubernetes {
+        missing
+    } else {
+        missing.min(1)
+    };
     at_once.saturating_sub(view.learners.iter().filter(|entry| !entry.unmanaged).count())
 }
 
 /// Returns the reserved members that are still needed and usable, in the order in which they join.
 pub fn usable<'a>(view: &View<'a>) -> Vec<&'a Incarnation> {
-    let mut members: Vec<_> =
-        view.unlisted().filter(|member| member.admission.is_none() && may_join(view, member)).collect();
+    let mut members: Vec<_> = view
+        .unlisted()
+        .filter(|member| member.admission.is_none() && may_join(view, member))
+        .collect();
     members.sort_by_key(|member| delay(view.world, member).is_some());
     // A voter that has lost its data is about to be removed, and a member that is already reserved takes its place.
-    let intact = view.managed_voters().filter(|entry| entry.data_loss_evidence().is_none()).count();
+    let intact = view
+        .managed_voters()
+        .filter(|entry| entry.data_loss_evidence().is_none())
+        .count();
     let is_short = intact + view.learners.len() < view.world.desired_size();
     members.truncate(needed(view).max(is_short.into()));
     members
@@ -94,7 +110,9 @@ pub fn failure(view: &View<'_>, member: &Incarnation) -> Option<Failure> {
 /// Returns whether a successor still fits the cluster, which rolling updates change while the successor waits.
 fn is_current_successor(view: &View<'_>, successor: &Incarnation) -> bool {
     let is_due = |name| {
-        view.voters.iter().any(|entry| entry.is(name) && outgoing::Outgoing::of(view, entry).is_some())
+        view.voters
+            .iter()
+            .any(|entry| entry.is(name) && outgoing::Outgoing::of(view, entry).is_some())
     };
     if matches!(&successor.blocker, Some(Blocker::RoomTakenBy(name)) if !is_due(name)) {
         return false;

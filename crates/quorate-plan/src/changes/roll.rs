@@ -63,13 +63,20 @@ pub fn may_update_next(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
         let member = other.incarnation;
         (member.is_some_and(|member| difference(view.world, member).is_some()), !member.is_some_and(fails))
     };
-    view.voters.iter().filter(out).min_by_key(order).is_none_or(|other| other.listed.id == entry.listed.id)
+    view.voters
+        .iter()
+        .filter(out)
+        .min_by_key(order)
+        .is_none_or(|other| other.listed.id == entry.listed.id)
 }
 
 /// Returns a reason to wait if a healthy voter is lagging. A restarted member must catch up before the next
 /// member is taken down.
 pub fn lagging(view: &View<'_>) -> Option<String> {
-    let reports = || view.healthy().filter_map(|entry| Some((entry, entry.incarnation?.report.as_ref()?)));
+    let reports = || {
+        view.healthy()
+            .filter_map(|entry| Some((entry, entry.incarnation?.report.as_ref()?)))
+    };
     let newest = reports().map(|(_, report)| report.raft_index).max()?;
     let (entry, behind) = reports()
         .map(|(entry, report)| (entry, newest.saturating_sub(report.applied_index)))

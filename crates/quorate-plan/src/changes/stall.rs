@@ -34,7 +34,11 @@ pub fn stopped(view: &View<'_>) -> Option<String> {
         Process::Running { since } => elapsed(*since, view.now) >= limit,
         Process::NotStarted => false,
     };
-    let others = if differing(view) { ", the others are unchanged" } else { "" };
+    let others = if differing(view) {
+        ", the others are unchanged"
+    } else {
+        ""
+    };
     // etcd opens its client port only once it has reached a leader.
     let lacks_leader =
         member.running() && member.report.as_ref().is_none_or(|report| report.leader.is_none());
@@ -60,7 +64,9 @@ pub fn stopped(view: &View<'_>) -> Option<String> {
 /// Returns whether a voter is out of service only for a planned restart, which is not overdue.
 pub fn is_restarting(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
     entry.incarnation.is_some_and(|member| {
-        let is_recent = member.draining_since().is_some_and(|since| elapsed(since, view.now) < READY_TIMEOUT);
+        let is_recent = member
+            .draining_since()
+            .is_some_and(|since| elapsed(since, view.now) < READY_TIMEOUT);
         !entry.healthy(view.world)
             && start::is_planned(view.world, member)
             && (is_recent || member.blocker == Some(Blocker::Stopped))
@@ -95,8 +101,13 @@ pub fn last_log(view: &View<'_>) -> Option<String> {
 
 /// Describes why an updated member is not serving clients.
 pub fn unready_reason(member: &Incarnation, otherwise: &str) -> String {
-    let closed = member.closed.as_ref().map(|reason| format!("clients are not routed to it: {reason}"));
-    start::cause(member).or(closed).unwrap_or_else(|| format!("it is running but {otherwise}"))
+    let closed = member
+        .closed
+        .as_ref()
+        .map(|reason| format!("clients are not routed to it: {reason}"));
+    start::cause(member)
+        .or(closed)
+        .unwrap_or_else(|| format!("it is running but {otherwise}"))
 }
 
 /// Returns whether any member differs from the spec.

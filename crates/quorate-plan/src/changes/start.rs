@@ -20,15 +20,19 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Starts each of `members` that is admitted and not running, once its backoff has elapsed.
 pub fn decide(world: &World, members: &[&Incarnation], now: Timestamp) -> Option<Decision> {
-    let mut due: Vec<_> =
-        members.iter().filter(|member| member.admission.is_some() && is_due(world, member, now)).collect();
+    let mut due: Vec<_> = members
+        .iter()
+        .filter(|member| member.admission.is_some() && is_due(world, member, now))
+        .collect();
     // Execution stops at the first failed step, so members that could not start before go last.
     due.sort_by_key(|member| match member.process {
         Process::Blocked { at, .. } => Some(at),
         _ => None,
     });
     let first = due.first()?;
-    let are_new = due.iter().all(|member| member.process == Process::NotStarted && !member.data.started);
+    let are_new = due
+        .iter()
+        .all(|member| member.process == Process::NotStarted && !member.data.started);
     let reason = match &first.process {
         _ if are_new => {
             format!("starting {} for the first time", names(&due))
@@ -51,7 +55,11 @@ pub fn decide(world: &World, members: &[&Incarnation], now: Timestamp) -> Option
         }
         _ => format!("starting {} with its existing data", first.name),
     };
-    let kind = if are_new { OperationKind::ScaleOut } else { return_kind(world, first) };
+    let kind = if are_new {
+        OperationKind::ScaleOut
+    } else {
+        return_kind(world, first)
+    };
     Some(Decision::Act {
         steps: due.iter().map(|member| step(world, member)).collect(),
         operation: Operation { kind, member: Some(first.name.clone()), since: None },
@@ -73,7 +81,9 @@ fn step(world: &World, member: &Incarnation) -> Step {
 /// Returns whether Quorate has taken a member down, and its return shows no sign of a failure. Such a member stays
 /// drained until it serves again.
 pub fn is_planned(world: &World, member: &Incarnation) -> bool {
-    let Some(drained) = member.draining_since() else { return false };
+    let Some(drained) = member.draining_since() else {
+        return false;
+    };
     let is_normal = match member.process {
         Process::NotStarted => true,
         Process::Running { since } => since >= drained,
@@ -180,7 +190,11 @@ fn blocked(member: &Incarnation, reason: &str) -> String {
 }
 
 fn exited(member: &Incarnation, failures: u32, log: &str) -> String {
-    let times = if failures == 1 { String::new() } else { format!(" {failures} times in a row") };
+    let times = if failures == 1 {
+        String::new()
+    } else {
+        format!(" {failures} times in a row")
+    };
     match member.resources.oom_killed {
         Some(_) => format!("etcd exited{times}; it ran out of memory"),
         None => format!("etcd exited{times}{}", last_log_line(log)),
@@ -188,7 +202,11 @@ fn exited(member: &Incarnation, failures: u32, log: &str) -> String {
 }
 
 fn names(members: &[&&Incarnation]) -> String {
-    members.iter().map(|member| member.name.0.as_str()).collect::<Vec<_>>().join(", ")
+    members
+        .iter()
+        .map(|member| member.name.0.as_str())
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 fn last_log_line(log: &str) -> String {

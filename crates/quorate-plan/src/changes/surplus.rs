@@ -10,7 +10,9 @@ pub fn surplus<'v, 'a>(view: &'v View<'a>) -> Vec<&'v ListedMember<'a>> {
     let mut staying: Vec<_> = view.managed_voters().collect();
     let mut departing = Vec::new();
     while staying.len() > view.world.desired_size() {
-        let Some(next) = victim(view, &staying) else { break };
+        let Some(next) = victim(view, &staying) else {
+            break;
+        };
         staying.retain(|entry| entry.listed.id != next.listed.id);
         departing.push(next);
     }

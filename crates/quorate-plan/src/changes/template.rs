@@ -62,7 +62,10 @@ pub fn is_returning(world: &World, member: &Incarnation) -> bool {
 }
 
 fn drift_from<'m>(choice: &Choice, member: &'m Incarnation) -> Option<&'m Drift> {
-    member.drift.as_ref().filter(|drift| choice.follows_spec || !drift.is_from_spec())
+    member
+        .drift
+        .as_ref()
+        .filter(|drift| choice.follows_spec || !drift.is_from_spec())
 }
 
 /// Only the spec's Pod settings can be applied in place. The platform reports a drift if they cannot.

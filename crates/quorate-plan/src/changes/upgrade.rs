@@ -56,14 +56,24 @@ pub fn prepare(view: &View<'_>, entry: &ListedMember<'_>, to: EtcdVersion) -> Op
         return None;
     }
     let (from, to) = (member.version.minor(), to.minor());
-    let stage =
-        Stage { view, kind: if to > from { OperationKind::Upgrade } else { OperationKind::Downgrade } };
-    if let Some(silent) =
-        view.voters.iter().find(|entry| report(entry).is_none_or(|r| r.cluster_version.is_none()))
+    let stage = Stage {
+        view,
+        kind: if to > from {
+            OperationKind::Upgrade
+        } else {
+            OperationKind::Downgrade
+        },
+    };
+    if let Some(silent) = view
+        .voters
+        .iter()
+        .find(|entry| report(entry).is_none_or(|r| r.cluster_version.is_none()))
     {
         return Some(stage.wait(format!("waiting for {} to report the cluster version", silent.label())));
     }
-    stage.snapshot(to).or_else(|| if to > from { stage.up(from, to) } else { stage.down(to) })
+    stage
+        .snapshot(to)
+        .or_else(|| if to > from { stage.up(from, to) } else { stage.down(to) })
 }
 
 /// Finishes a minor version change after the last member is updated. The change is complete when the storage
@@ -85,8 +95,11 @@ pub fn finish(view: &View<'_>) -> Option<Decision> {
         None => {}
     }
     let young = here().all(|member| elapsed(member.created, view.now) < NEW_CLUSTER_PERIOD);
-    let older =
-        stage.reports().filter_map(|report| report.storage).filter(|storage| *storage < desired).min()?;
+    let older = stage
+        .reports()
+        .filter_map(|report| report.storage)
+        .filter(|storage| *storage < desired)
+        .min()?;
     (!young).then(|| {
         stage.wait(format!(
             "all members run etcd {desired}; waiting for the storage version to be upgraded from {older}"
@@ -146,15 +159,19 @@ impl Stage<'_, '_> {
         });
         if let Some(reason) = failed {
             // The snapshot may have failed for lack of space, which a pending volume replacement can fix.
-            return moves::begin(self.view, &[Cause::Misplaced]).and_then(Move::advancing).or_else(|| {
-                Some(self.wait(format!("the snapshot before the change to etcd {to} failed: {reason}")))
-            });
+            return moves::begin(self.view, &[Cause::Misplaced])
+                .and_then(Move::advancing)
+                .or_else(|| {
+                    Some(self.wait(format!("the snapshot before the change to etcd {to} failed: {reason}")))
+                });
         }
         // Prefer a member that already has the desired volume, for its space, and then a follower, which is
         // less busy.
         let leader = self.view.leader();
         let misplaced = |entry: &ListedMember<'_>| {
-            entry.incarnation.is_some_and(|member| outgoing::is_misplaced(self.view.world, member))
+            entry
+                .incarnation
+                .is_some_and(|member| outgoing::is_misplaced(self.view.world, member))
         };
         let order = |entry: &&ListedMember<'_>| (misplaced(entry), leader == Some(entry.listed.id));
         let entry = self.view.healthy().min_by_key(order)?;
@@ -231,7 +248,10 @@ impl Stage<'_, '_> {
     /// Waits until every member reports `minor` as its cluster version and storage version.
     fn settled(&self, minor: Minor) -> Option<Decision> {
         let other = self.reports().find_map(|report| {
-            [report.cluster_version, report.storage].into_iter().flatten().find(|found| *found != minor)
+            [report.cluster_version, report.storage]
+                .into_iter()
+                .flatten()
+                .find(|found| *found != minor)
         })?;
         Some(self.wait(format!("waiting for the cluster version to move from {other} to {minor}")))
     }

@@ -46,7 +46,13 @@ fn a_released_world_carries_the_facts_in_its_old_fields() {
     assert!(current.desired.server_only && current.desired.options == world.desired.options);
     assert!(current.is_imported_ca(&ca) && current.rotation_window() == window);
     let facts = |member: &crate::Incarnation| (member.server_only, member.supervisor_responded);
-    assert!(current.incarnations.iter().map(facts).eq([(true, true), (false, false), (false, false)]));
+    assert!(
+        current
+            .incarnations
+            .iter()
+            .map(facts)
+            .eq([(true, true), (false, false), (false, false)])
+    );
     assert_eq!(crate::decide(&current, ago(0)), crate::decide(&world, ago(0)));
 
     assert_eq!(current.platform, PlatformKind::Local);

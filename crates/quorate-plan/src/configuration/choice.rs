@@ -106,17 +106,24 @@ fn can_return(world: &World, member: &Incarnation, to: EtcdVersion) -> bool {
     }
 
     let has_quorum = matches!(world.membership, Membership::Known(_));
-    let is_still_in_use =
-        world.incarnations.iter().any(|other| other.version.minor() == to.minor() && is_open(other));
+    let is_still_in_use = world
+        .incarnations
+        .iter()
+        .any(|other| other.version.minor() == to.minor() && is_open(other));
     has_quorum && is_still_in_use && version::transition(member.version, to).is_ok()
 }
 
 /// A new member gets the lowest version in the cluster, because versions change only through a rolling upgrade.
 fn for_joining(world: &World, reserved: Option<&Incarnation>) -> Choice {
-    let lowest =
-        world.others(reserved).min_by_key(|member| (member.version, !is_open(member), member.created));
-    let Some(lowest) = lowest else { return for_founding(world) };
-    let Some(known_good) = known_good(world) else { return Choice::spec(world, lowest.version) };
+    let lowest = world
+        .others(reserved)
+        .min_by_key(|member| (member.version, !is_open(member), member.created));
+    let Some(lowest) = lowest else {
+        return for_founding(world);
+    };
+    let Some(known_good) = known_good(world) else {
+        return Choice::spec(world, lowest.version);
+    };
 
     let awaits_upgrade = world.target_version().is_ok_and(|target| target != lowest.version);
     if !awaits_upgrade && may_join_with_candidate(world, reserved) {
@@ -156,12 +163,18 @@ fn for_founding(world: &World) -> Choice {
 }
 
 fn for_adopted(world: &World, version: Option<EtcdVersion>) -> Choice {
-    let Some(known_good) = known_good(world) else { return Choice::spec(world, world.desired.version) };
+    let Some(known_good) = known_good(world) else {
+        return Choice::spec(world, world.desired.version);
+    };
 
     // A custom image contains one version, and the data may have been upgraded already.
     let was_upgraded =
         version == Some(world.desired.version) && known_good.version.minor() != world.desired.version.minor();
-    if was_upgraded { Choice::spec(world, world.desired.version) } else { Choice::other(known_good) }
+    if was_upgraded {
+        Choice::spec(world, world.desired.version)
+    } else {
+        Choice::other(known_good)
+    }
 }
 
 /// Returns whether a reserved member may join with the configuration that it has.
@@ -170,7 +183,11 @@ pub fn is_usable_reservation(world: &World, member: &Incarnation) -> bool {
     let own = member.configuration();
 
     // A Pod from an outdated template is not reused, because the edit may be the fix for its failure to get ready.
-    if member.drift.as_ref().is_some_and(|drift| choice.follows_spec || !drift.is_from_spec()) {
+    if member
+        .drift
+        .as_ref()
+        .is_some_and(|drift| choice.follows_spec || !drift.is_from_spec())
+    {
         return false;
     }
 

@@ -65,6 +65,8 @@ fn never_becomes_ready(world: &World, member: &Incarnation, started: Timestamp, 
     }
 
     // A recreated member stays drained until it serves.
-    let Some(unready_since) = member.unready_since.or(member.draining_since()) else { return false };
+    let Some(unready_since) = member.unready_since.or(member.draining_since()) else {
+        return false;
+    };
     elapsed(unready_since.max(started), now) >= SLOW_START_TIMEOUT
 }

@@ -44,7 +44,10 @@ pub fn best_proven_member(world: &World) -> Option<&Incarnation> {
 
 /// Returns the admitted members whose configuration is known.
 pub fn admitted(world: &World) -> impl Iterator<Item = &Incarnation> {
-    world.incarnations.iter().filter(|member| member.admission.is_some() && !member.has_unknown_template)
+    world
+        .incarnations
+        .iter()
+        .filter(|member| member.admission.is_some() && !member.has_unknown_template)
 }
 
 pub fn standing(world: &World) -> Standing {
@@ -92,7 +95,9 @@ pub fn is_known_good(world: &World, configuration: &Configuration) -> bool {
 
 /// Returns whether a member has received the edit. Its version or its timing may still be held back.
 pub fn has_candidate(world: &World, member: &Incarnation) -> bool {
-    let Some(known_good) = known_good(world) else { return false };
+    let Some(known_good) = known_good(world) else {
+        return false;
+    };
     let candidate = candidate(world);
     let own = member.configuration();
     if member.has_unknown_template || own == known_good || candidate == known_good {

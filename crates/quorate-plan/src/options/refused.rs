@@ -95,15 +95,18 @@ pub const FEATURE_GATES: &str = "feature-gates";
 /// are not allowed in `extraArgs`, because the effect of a repeated flag would depend on the order.
 pub fn typed_flags() -> Vec<(&'static str, &'static str)> {
     let typed = OPTIONS.iter().filter(|option| !option.in_extra_args);
-    let mut flags: Vec<_> =
-        typed.flat_map(|option| option.flags().map(|flag| (flag, option.field))).collect();
+    let mut flags: Vec<_> = typed
+        .flat_map(|option| option.flags().map(|flag| (flag, option.field)))
+        .collect();
     flags.sort_unstable();
     flags
 }
 
 /// Returns the feature gates that have a dedicated field in `spec.etcd`, each with its field.
 pub fn typed_features() -> impl Iterator<Item = (&'static str, &'static str)> {
-    let flags = OPTIONS.iter().flat_map(|option| option.flag.iter().map(|(_, flag)| (*flag, option.field)));
+    let flags = OPTIONS
+        .iter()
+        .flat_map(|option| option.flag.iter().map(|(_, flag)| (*flag, option.field)));
     flags.filter_map(|(flag, field)| Some((flag.strip_prefix(FEATURE_GATES)?.strip_prefix('=')?, field)))
 }
 
@@ -172,7 +175,9 @@ mod tests {
         );
         for gates in ["InitialCorruptCheck=false", "CompactHashCheck=true, InitialCorruptCheck =true"] {
             assert!(
-                refused_value(FEATURE_GATES, gates).unwrap().contains("spec.etcd.initialCorruptionCheck")
+                refused_value(FEATURE_GATES, gates)
+                    .unwrap()
+                    .contains("spec.etcd.initialCorruptionCheck")
             );
         }
         assert_eq!(refused_value(FEATURE_GATES, "CompactHashCheck=true"), None);
@@ -188,7 +193,9 @@ mod tests {
         assert!(refused_variable("ETCD_NAME").unwrap().contains("would shadow an etcd flag"));
         for name in ["", "A=B", "1A", "A B"] {
             assert!(
-                refused_variable(name).unwrap().contains("is not a valid environment variable name"),
+                refused_variable(name)
+                    .unwrap()
+                    .contains("is not a valid environment variable name"),
                 "{name:?}"
             );
         }

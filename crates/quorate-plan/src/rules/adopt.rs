@@ -40,7 +40,10 @@ pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
     if let Some(decision) = recreate::before_formed(world, now) {
         return Some(decision);
     }
-    let ready = returned.iter().filter(|member| member.report.as_ref().is_some_and(|r| r.ready)).count();
+    let ready = returned
+        .iter()
+        .filter(|member| member.report.as_ref().is_some_and(|r| r.ready))
+        .count();
     let blocked = returned.iter().find_map(|member| start::obstacle(member));
     let detail = blocked.map(|reason| format!("; {reason}")).unwrap_or_default();
     Some(Decision::wait(
@@ -57,8 +60,13 @@ pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
 pub fn refusal(world: &World) -> String {
     let left = names(world.orphaned_volumes.iter());
     if world.desired.adopt {
-        let new =
-            names(world.incarnations.iter().filter(|member| !member.is_adopted()).map(|member| &member.name));
+        let new = names(
+            world
+                .incarnations
+                .iter()
+                .filter(|member| !member.is_adopted())
+                .map(|member| &member.name),
+        );
         return format!(
             "new members ({new}) were created before the volumes of a previous cluster with this name were \
              found ({left}); to adopt the previous cluster and its data, delete the EtcdMembers and PVCs of \
@@ -80,7 +88,10 @@ fn names<'n>(members: impl Iterator<Item = &'n MemberName>) -> String {
 /// single-member cluster. That member may already exist if an earlier adoption was interrupted.
 fn adopt(world: &World) -> Decision {
     let is_sole_volume = world.orphaned_volumes.len() == 1
-        && world.incarnations.iter().all(|member| world.orphaned_volumes.contains(&member.name));
+        && world
+            .incarnations
+            .iter()
+            .all(|member| world.orphaned_volumes.contains(&member.name));
     let transport = tls_migration::returning(world);
     let adopt = |name: &MemberName| Step::Adopt {
         name: name.clone(),

@@ -85,7 +85,11 @@ pub fn close_watches(view: &View<'_>) -> Option<Decision> {
 fn act(changes: Vec<AuthChange>, reason: &str) -> Decision {
     let mut spent = 0;
     let fits = |change: &AuthChange| {
-        spent += if matches!(change, AuthChange::UserAddWithPassword(_)) { PASSWORD } else { 1 };
+        spent += if matches!(change, AuthChange::UserAddWithPassword(_)) {
+            PASSWORD
+        } else {
+            1
+        };
         spent <= BATCH
     };
     let steps = changes.into_iter().take_while(fits).map(Step::Auth).collect();
@@ -94,7 +98,9 @@ fn act(changes: Vec<AuthChange>, reason: &str) -> Decision {
 
 /// Returns all pending changes to the auth store, in an order that is safe to interrupt at any point.
 pub fn changes(world: &World, now: Timestamp) -> Vec<AuthChange> {
-    let Some(store) = world.auth.as_deref() else { return Vec::new() };
+    let Some(store) = world.auth.as_deref() else {
+        return Vec::new();
+    };
     if store.enabled && world.desired.auth == Some(false) && !passwords::has_server_only_member(world) {
         return vec![AuthChange::Switch(false)];
     }
@@ -102,14 +108,18 @@ pub fn changes(world: &World, now: Timestamp) -> Vec<AuthChange> {
     let mut changes = Vec::from_iter(missing.map(AuthChange::RoleAdd));
     changes.extend(administrators(store, world));
     // Until the list of users has been loaded, no user is deleted and authentication is not enabled.
-    let Some(users) = &world.desired.users else { return changes };
+    let Some(users) = &world.desired.users else {
+        return changes;
+    };
     let users = passwords::feasible(world, store, users);
     changes.extend(marks(store, &users, now));
     for (user, _) in owned(store).filter(|(user, _)| !users.contains_key(*user)) {
         changes.extend(store.users.contains_key(user).then(|| AuthChange::UserDelete(user.into())));
         changes.push(AuthChange::RoleDelete(role_of(user)));
     }
-    let pending = users.iter().filter(|(user, desired)| store.state(user, desired) == UserState::Pending);
+    let pending = users
+        .iter()
+        .filter(|(user, desired)| store.state(user, desired) == UserState::Pending);
     let (with_marks, pending): (Vec<_>, Vec<_>) = pending.partition(|(user, desired)| {
         !(password_marks(desired).is_empty() && password_marks(granted(store, &role_of(user))).is_empty())
     });
@@ -122,7 +132,11 @@ pub fn changes(world: &World, now: Timestamp) -> Vec<AuthChange> {
         changes.extend(pending.iter().filter_map(|(user, _)| add(store, user)));
         changes.extend(pending.iter().filter_map(|(user, _)| grant(store, user, role_of(user))));
     }
-    changes.extend(with_marks.iter().flat_map(|(user, desired)| with_password_mark(store, user, desired)));
+    changes.extend(
+        with_marks
+            .iter()
+            .flat_map(|(user, desired)| with_password_mark(store, user, desired)),
+    );
     changes.extend((!store.enabled && world.desired.auth == Some(true)).then_some(AuthChange::Switch(true)));
     changes
 }
@@ -136,7 +150,12 @@ fn marks(store: &AuthStore, users: &Users, now: Timestamp) -> Vec<AuthChange> {
         changes.extend((!started).then(|| AuthChange::RoleAdd(REVOKING.into())));
         changes.extend(times.map(|(_, role)| AuthChange::RoleDelete(role.clone())));
     } else if started {
-        changes.extend(times.next().is_none().then(|| AuthChange::RoleAdd(format!("{REVOKED}{now:.3}"))));
+        changes.extend(
+            times
+                .next()
+                .is_none()
+                .then(|| AuthChange::RoleAdd(format!("{REVOKED}{now:.3}"))),
+        );
         changes.push(AuthChange::RoleDelete(REVOKING.into()));
     }
     changes
@@ -148,7 +167,11 @@ fn marks(store: &AuthStore, users: &Users, now: Timestamp) -> Vec<AuthChange> {
 fn administrators(store: &AuthStore, world: &World) -> Vec<AuthChange> {
     let desired = &world.desired;
     // Create the certificate user even without TLS, which may be enabled while authentication is on.
-    let operator = if store.operator == ADMIN { OPERATOR } else { &store.operator };
+    let operator = if store.operator == ADMIN {
+        OPERATOR
+    } else {
+        &store.operator
+    };
     let mut names = vec![ROOT, operator];
     // The operator's next certificate may have another name. An EtcdUser of that name must not become an administrator.
     let change = desired.ca_changes.client.as_ref().filter(|change| !change.is_switched);
@@ -157,7 +180,12 @@ fn administrators(store: &AuthStore, world: &World) -> Vec<AuthChange> {
     let next = next.filter(|name| !name.is_empty() && !names.contains(name) && !is_user(name));
     names.extend(next);
     // An external or imported CA may issue the name `client` to anyone.
-    let imported_ca = world.certificates.client.authorities.iter().any(|ca| world.is_imported_ca(&ca.id));
+    let imported_ca = world
+        .certificates
+        .client
+        .authorities
+        .iter()
+        .any(|ca| world.is_imported_ca(&ca.id));
     let marked = store.roles.contains_key(&role_of(CLIENT));
     // An unmanaged user of that name may have a password, or intentionally have no permissions.
     let is_own = marked || !store.users.contains_key(CLIENT);
@@ -170,8 +198,9 @@ fn administrators(store: &AuthStore, world: &World) -> Vec<AuthChange> {
         |user: &str| change.is_some_and(|change| user == CLIENT || change.operator.as_deref() == Some(user));
     names.retain(|user| (!store.enabled || is_new(user)) && (needed(user) || roleless(user)));
     let mark = (!marked && names.contains(&CLIENT)).then(|| AuthChange::RoleAdd(role_of(CLIENT)));
-    let by_certificate =
-        names.into_iter().flat_map(|user| [add(store, user), grant(store, user, ROOT.into())]);
+    let by_certificate = names
+        .into_iter()
+        .flat_map(|user| [add(store, user), grant(store, user, ROOT.into())]);
     let mut changes: Vec<_> = mark.into_iter().chain(by_certificate.flatten()).collect();
     // The operator may be logged in as the admin user, and must not delete that user.
     let in_use = store.enabled && grant(store, ADMIN, ROOT.into()).is_none();
@@ -218,7 +247,11 @@ fn with_password_mark(store: &AuthStore, user: &str, desired: &[Permission]) -> 
     changes.extend(role(store, &own, desired));
     if !is_current {
         let has_password = store.password_role.is_some() || !password_marks(desired).is_empty();
-        let add = if has_password { AuthChange::UserAddWithPassword } else { AuthChange::UserAdd };
+        let add = if has_password {
+            AuthChange::UserAddWithPassword
+        } else {
+            AuthChange::UserAdd
+        };
         changes.push(add(user.into()));
     }
     let has = |role: &String| is_current && store.users.get(user).is_some_and(|roles| roles.contains(role));
@@ -233,8 +266,10 @@ fn granted<'s>(store: &'s AuthStore, role: &str) -> &'s [Permission] {
 
 /// Returns the users that Quorate manages, with their current permissions.
 fn owned(store: &AuthStore) -> impl Iterator<Item = (&str, &Vec<Permission>)> {
-    let all =
-        store.roles.iter().filter_map(|(role, granted)| Some((role.strip_prefix(ROLE_PREFIX)?, granted)));
+    let all = store
+        .roles
+        .iter()
+        .filter_map(|(role, granted)| Some((role.strip_prefix(ROLE_PREFIX)?, granted)));
     all.filter(|(user, _)| {
         !user.starts_with(':') && ![ROOT, CLIENT, ADMIN, store.operator.as_str()].contains(user)
     })
@@ -243,7 +278,9 @@ fn owned(store: &AuthStore) -> impl Iterator<Item = (&str, &Vec<Permission>)> {
 fn revokes_read_access(store: &AuthStore, users: &Users) -> bool {
     owned(store).any(|(user, granted)| {
         let stays = |permission| {
-            users.get(user).is_some_and(|desired| desired.iter().any(|new| new.reads(permission)))
+            users
+                .get(user)
+                .is_some_and(|desired| desired.iter().any(|new| new.reads(permission)))
         };
         granted.iter().any(|permission| {
             permission.may != AccessLevel::Write && !permission.is_password_mark() && !stays(permission)
@@ -261,7 +298,11 @@ fn role(store: &AuthStore, role: &str, desired: &[Permission]) -> Vec<AuthChange
     });
     let mut changes =
         Vec::from_iter((!store.roles.contains_key(role)).then(|| AuthChange::RoleAdd(role.into())));
-    changes.extend(missing.iter().map(|&permission| AuthChange::RoleGrant(role.into(), permission.clone())));
+    changes.extend(
+        missing
+            .iter()
+            .map(|&permission| AuthChange::RoleGrant(role.into(), permission.clone())),
+    );
     changes.extend(surplus.map(|permission| AuthChange::RoleRevoke(role.into(), permission.clone())));
     changes
 }

@@ -84,7 +84,10 @@ fn of_side(view: &View<'_>, side: Side) -> Option<Decision> {
         Some(change) => return Some(switch(view, side, &change)),
         None => {}
     }
-    let newest = certificates.authorities.last().filter(|_| *desired.tls.get(side) == Source::Managed)?;
+    let newest = certificates
+        .authorities
+        .last()
+        .filter(|_| *desired.tls.get(side) == Source::Managed)?;
     if view.world.is_imported_ca(&newest.id) {
         // Clients hold certificates from an imported CA that Quorate does not know about, so the client CA is
         // rotated only on request.
@@ -141,7 +144,10 @@ fn switch(view: &View<'_>, side: Side, change: &CaChange) -> Decision {
         .chain(certificates.authority_expires())
         .filter(|end| *end > since)
         .min();
-    let window = view.world.rotation_window().min(expiry.map_or(Duration::MAX, |end| waited(since, end) / 2));
+    let window = view
+        .world
+        .rotation_window()
+        .min(expiry.map_or(Duration::MAX, |end| waited(since, end) / 2));
     after(since, window, view.now, format!("waiting for clients to load the new {side} CA {id}"))
         .unwrap_or_else(|| {
             let reason = format!("switching to the new {side} CA {id}, which every member trusts");
@@ -166,7 +172,11 @@ fn retire(view: &View<'_>, side: Side, change: &CaChange) -> Option<Decision> {
         if deletes_user && view.world.desired.auth == Some(true) && view.world.auth.is_none() {
             return Some(waiting("waiting to read the etcd users".into(), RECHECK_INTERVAL));
         }
-        let mut steps = if deletes_user { delete_client_user(view.world) } else { Vec::new() };
+        let mut steps = if deletes_user {
+            delete_client_user(view.world)
+        } else {
+            Vec::new()
+        };
         steps.push(Step::DropAuthority { side, id: old.clone() });
         let reason = format!("removing the old {side} CA {old}, whose certificates are no longer in use");
         Some(Decision::act(operation(), steps, reason))
@@ -185,7 +195,10 @@ fn step_start(change: &CaChange, certificates: &Certificates) -> Timestamp {
 /// Returns whether the operator is known to keep its permissions as the etcd user `user`.
 fn can_administer(world: &World, user: &str) -> bool {
     let is_root = |roles: &Vec<String>| roles.iter().any(|role| role == ROOT);
-    world.auth.as_ref().is_some_and(|store| !store.enabled || store.users.get(user).is_some_and(is_root))
+    world
+        .auth
+        .as_ref()
+        .is_some_and(|store| !store.enabled || store.users.get(user).is_some_and(is_root))
 }
 
 /// Returns the steps that delete the administrator `client` that Quorate created. The user's CA may issue that name to
@@ -198,7 +211,10 @@ fn delete_client_user(world: &World) -> Vec<Step> {
         return Vec::new();
     };
     let user = store.users.contains_key(CLIENT).then(|| AuthChange::UserDelete(CLIENT.into()));
-    user.into_iter().chain([AuthChange::RoleDelete(role_of(CLIENT))]).map(Step::Auth).collect()
+    user.into_iter()
+        .chain([AuthChange::RoleDelete(role_of(CLIENT))])
+        .map(Step::Auth)
+        .collect()
 }
 
 /// Returns why the issuing CA must be rotated, or `None` if it need not be.
@@ -213,7 +229,11 @@ fn due(world: &World, newest: &Authority, now: Timestamp) -> Option<String> {
     // request.
     let since_then =
         |requested_at: Timestamp| newest.since.as_second() < requested_at.as_second() || newest.since > now;
-    if world.desired.rotate.is_some_and(|requested| since_then(requested) && requested <= now) {
+    if world
+        .desired
+        .rotate
+        .is_some_and(|requested| since_then(requested) && requested <= now)
+    {
         return Some("a rotation was requested".into());
     }
     (now >= renewal(newest.since, newest.until))
@@ -237,7 +257,9 @@ fn pending_holder(view: &View<'_>, side: Side, change: &CaChange) -> Option<Stri
         return Some(leaf.holder.clone());
     }
     let has = |member: &Incarnation| certificates.leaves.iter().any(|leaf| leaf.holder == member.name.0);
-    listening(view, side).find(|member| !has(member)).map(|member| member.name.0.clone())
+    listening(view, side)
+        .find(|member| !has(member))
+        .map(|member| member.name.0.clone())
 }
 
 /// Returns the listed members that have a TLS listener on `side`.
@@ -274,7 +296,11 @@ pub fn rotation(view: &View<'_>, side: Side) -> Option<Rotation> {
             return Some(Rotation { step: "Trust", message });
         }
         let all = certificates.leaves.len();
-        let created = certificates.leaves.iter().filter(|leaf| !retiring.contains(&leaf.issuer)).count();
+        let created = certificates
+            .leaves
+            .iter()
+            .filter(|leaf| !retiring.contains(&leaf.issuer))
+            .count();
         let message = format!("{created} of {all} {side} certificates are issued by the new CA {issuer}");
         return Some(Rotation { step: "Reissue", message });
     }
@@ -283,8 +309,9 @@ pub fn rotation(view: &View<'_>, side: Side) -> Option<Rotation> {
         .last()
         .filter(|newest| source.under_tls() && !view.world.is_imported_ca(&newest.id))?;
     let trusted = certificates.trusted();
-    let done =
-        listening(view, side).filter(|member| member.transport.get(side).trust.is_subset(&trusted)).count();
+    let done = listening(view, side)
+        .filter(|member| member.transport.get(side).trust.is_subset(&trusted))
+        .count();
     if done < members {
         let message = format!("{done} of {members} members trust only the new {side} CA {}", issuer.id);
         return Some(Rotation { step: "Drop", message });

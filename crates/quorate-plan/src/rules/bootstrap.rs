@@ -110,8 +110,11 @@ fn prepare(world: &World) -> Decision {
         return act(steps, format!("creating {desired} members for a new cluster"));
     }
     if reserved.len() > desired {
-        let steps =
-            reserved.iter().skip(desired).map(|member| Step::Discard { name: member.name.clone() }).collect();
+        let steps = reserved
+            .iter()
+            .skip(desired)
+            .map(|member| Step::Discard { name: member.name.clone() })
+            .collect();
         return act(steps, format!("discarding surplus members: the desired size is {desired}"));
     }
     let admission = Admission {
@@ -137,7 +140,11 @@ fn complete(world: &World, admission: &Admission) -> Option<Decision> {
     let missing = |name: &MemberName| {
         find(world, &name.0).is_none() && admission.initial_cluster.iter().any(|peer| peer.name == name.0)
     };
-    let absent = admission.initial_cluster.iter().filter(|peer| find(world, &peer.name).is_none()).count();
+    let absent = admission
+        .initial_cluster
+        .iter()
+        .filter(|peer| find(world, &peer.name).is_none())
+        .count();
     if absent == 0 || !world.incarnations.iter().all(usable) {
         return None;
     }
@@ -235,14 +242,21 @@ fn record_lost(member: &Incarnation, action: &str) -> Decision {
 
 /// Returns whether the member joined an existing cluster. Initial members never have the state `existing`.
 fn joined(member: &Incarnation) -> bool {
-    member.admission.as_ref().is_some_and(|admission| admission.state == ClusterState::Existing)
+    member
+        .admission
+        .as_ref()
+        .is_some_and(|admission| admission.state == ClusterState::Existing)
 }
 
 /// Returns the cluster ID if every member is ready and all of them report the same ID.
 fn formed(world: &World) -> Option<ClusterId> {
     // The data must be present too, because from here on an empty data directory always means data loss.
     let id = |member: &Incarnation| {
-        member.report.as_ref().filter(|r| r.ready && member.data.is_present()).map(|r| r.cluster_id)
+        member
+            .report
+            .as_ref()
+            .filter(|r| r.ready && member.data.is_present())
+            .map(|r| r.cluster_id)
     };
     let mut ids = world.incarnations.iter().map(id);
     let first = ids.next()??;
@@ -287,8 +301,11 @@ fn waiting(world: &World, now: Timestamp) -> Decision {
             }
         };
     }
-    let ready =
-        world.incarnations.iter().filter(|member| member.report.as_ref().is_some_and(|r| r.ready)).count();
+    let ready = world
+        .incarnations
+        .iter()
+        .filter(|member| member.report.as_ref().is_some_and(|r| r.ready))
+        .count();
     let blocked = world.incarnations.iter().find_map(start::obstacle);
     let desired = initial_size(world);
     if let Some(reason) = blocked.as_ref().filter(|_| desired < world.incarnations.len()) {
@@ -331,7 +348,14 @@ fn unreachable_reason(world: &World) -> Option<String> {
 }
 
 fn discard_all(world: &World, reason: String) -> Decision {
-    act(world.incarnations.iter().map(|member| Step::Discard { name: member.name.clone() }).collect(), reason)
+    act(
+        world
+            .incarnations
+            .iter()
+            .map(|member| Step::Discard { name: member.name.clone() })
+            .collect(),
+        reason,
+    )
 }
 
 fn operation() -> Operation {

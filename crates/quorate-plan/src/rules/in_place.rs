@@ -66,8 +66,11 @@ pub fn next(view: &View<'_>) -> Option<Decision> {
         (*change, view.leader() == Some(entry.listed.id), member.created)
     })?;
 
-    let others =
-        view.voters.iter().filter_map(|other| other.incarnation).filter(|other| other.name != member.name);
+    let others = view
+        .voters
+        .iter()
+        .filter_map(|other| other.incarnation)
+        .filter(|other| other.name != member.name);
     let mut blocking =
         others.filter_map(|other| Some((other, unproven(view.world, other, change, view.now)?)));
     match blocking.next() {

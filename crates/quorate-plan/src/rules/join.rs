@@ -64,7 +64,10 @@ pub fn abandon(view: &View<'_>) -> Option<Decision> {
 
 /// Waits instead of adding a member while a source member is unhealthy.
 pub fn wait_for_old(view: &View<'_>) -> Option<Decision> {
-    view.world.record.open_join().filter(|_| view.managed_voters().count() < view.world.desired_size())?;
+    view.world
+        .record
+        .open_join()
+        .filter(|_| view.managed_voters().count() < view.world.desired_size())?;
     let entry = view.unmanaged().find(|entry| !entry.healthy(view.world))?;
     let (name, id) = (entry.label(), entry.listed.id);
     Some(Decision::wait(
@@ -92,8 +95,9 @@ pub fn retire(view: &View<'_>) -> Option<Decision> {
         return (world.desired.join_request == Some(JoinRequest::Finish)).then(begin);
     }
     let leader = view.leader();
-    let Some(entry) =
-        view.unmanaged().min_by_key(|entry| (entry.healthy(world), leader == Some(entry.listed.id)))
+    let Some(entry) = view
+        .unmanaged()
+        .min_by_key(|entry| (entry.healthy(world), leader == Some(entry.listed.id)))
     else {
         return Some(act(
             vec![Step::ReleaseClaim, record(view, join, JoinPhase::Finished)],

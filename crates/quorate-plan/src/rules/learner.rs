@@ -38,7 +38,9 @@ pub fn decide(view: &View<'_>) -> Option<Decision> {
         Some(_) => moves::operation(member),
         None => Operation { kind: OperationKind::ScaleOut, ..moves::operation(member) },
     };
-    let context = outgoing.map(|voter| format!("{}; ", voter.reason(view.world))).unwrap_or_default();
+    let context = outgoing
+        .map(|voter| format!("{}; ", voter.reason(view.world)))
+        .unwrap_or_default();
     let failure = learners::failure(view, member);
     let is_lost = matches!(failure, Some((Failure::Data, _)));
     // Admit before checking the timeout, because on Kubernetes the timeout counts from admission.
@@ -90,7 +92,11 @@ fn fault(world: &World, member: &Incarnation) -> Option<String> {
     member
         .replace_requested
         .then(|| "its replacement was requested".into())
-        .or_else(|| world.lost_node(member).map(|_| format!("its node {} is not ready", member.node)))
+        .or_else(|| {
+            world
+                .lost_node(member)
+                .map(|_| format!("its node {} is not ready", member.node))
+        })
         .or_else(|| member.misplaced.clone().filter(|_| cannot_start))
 }
 

@@ -23,7 +23,11 @@ const SNAPSHOT_GRACE_PERIOD: Duration = Duration::from_secs(30);
 /// Waits for a running defragmentation. A second request would make the member start over.
 pub fn wait(view: &View<'_>) -> Option<Decision> {
     let name = view.world.findings.defragmenting.as_ref()?;
-    let member = view.world.incarnations.iter().find(|member| member.name == *name && member.running())?;
+    let member = view
+        .world
+        .incarnations
+        .iter()
+        .find(|member| member.name == *name && member.running())?;
     let operation = Operation::on_draining(OperationKind::Defragment, Some(member));
     Some(Decision::wait(
         WaitingOn::Maintenance,
@@ -69,8 +73,10 @@ fn abort_snapshot(view: &View<'_>) -> Option<Decision> {
     let full = members(view).filter(|(_, member, report)| is_near_quota(member, report));
     let postponed =
         full.map(|(entry, member, _)| Some((entry, member, view.world.findings.postponed(&member.name)?)));
-    let (entry, member, since) =
-        postponed.collect::<Option<Vec<_>>>()?.into_iter().min_by_key(|(.., since)| *since)?;
+    let (entry, member, since) = postponed
+        .collect::<Option<Vec<_>>>()?
+        .into_iter()
+        .min_by_key(|(.., since)| *since)?;
     // If no defragmentation has freed space yet, the interruption may achieve nothing.
     let helps = members(view).any(|(_, other, report)| !is_near_quota(other, report));
     if !helps || waited(since, view.now) < SNAPSHOT_GRACE_PERIOD || recreate::loses_data(member) {

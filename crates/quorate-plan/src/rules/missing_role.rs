@@ -49,5 +49,9 @@ pub fn defer(view: &View<'_>, decision: &Decision) -> Option<Decision> {
         | Step::Discard { .. } => false,
     };
     let reason = || format!("{}; blocked because {missing}", decision.reason());
-    decision.steps().iter().any(refused).then(|| Decision::wait(WaitingOn::Role, None, reason()))
+    decision
+        .steps()
+        .iter()
+        .any(refused)
+        .then(|| Decision::wait(WaitingOn::Role, None, reason()))
 }

@@ -447,5 +447,8 @@ pub fn apply(rules: impl Iterator<Item = &'static Rule>, world: &World, now: Tim
 fn paused(world: &World, _: Timestamp) -> Option<Decision> {
     let reason =
         "the cluster is paused: no changes are made while spec.paused is true; remove it to continue";
-    world.desired.paused.then(|| Decision::wait(WaitingOn::Administrator, None, reason))
+    world
+        .desired
+        .paused
+        .then(|| Decision::wait(WaitingOn::Administrator, None, reason))
 }

@@ -33,7 +33,10 @@ pub fn finish(view: &View<'_>) -> Option<Decision> {
         entry.incarnation.is_some_and(Incarnation::running) && entry.data_loss_evidence().is_none()
     };
     let drained = view.healthy().filter_map(|entry| Outgoing::of(view, entry)).find(|voter| {
-        voter.member.draining_since().is_some_and(|since| elapsed(since, view.now) < HANDOVER_TIMEOUT)
+        voter
+            .member
+            .draining_since()
+            .is_some_and(|since| elapsed(since, view.now) < HANDOVER_TIMEOUT)
     })?;
     view.unhealthy_managed().all(may_recover).then(|| {
         Decision::wait(
@@ -101,7 +104,8 @@ fn requested<'v, 'a: 'v>(
     voters: impl Iterator<Item = &'v ListedMember<'a>>,
 ) -> Option<Outgoing<'a>> {
     let due = voters.filter_map(|entry| Outgoing::of(view, entry));
-    due.filter(|voter| voter.member.replace_requested).min_by_key(|voter| !voter.entry.is_drained())
+    due.filter(|voter| voter.member.replace_requested)
+        .min_by_key(|voter| !voter.entry.is_drained())
 }
 
 fn remove(view: &View<'_>, outgoing: Outgoing<'_>) -> Decision {

@@ -46,11 +46,19 @@ pub enum Outage {
 pub fn kind(world: &World, voters: &Voters<'_>) -> Outage {
     let needed = quorum(voters.count);
     let possible = voters.running + voters.unobserved.len();
-    let silent = voters.unobserved.iter().filter(|member| world.silence(member).is_some()).count();
+    let silent = voters
+        .unobserved
+        .iter()
+        .filter(|member| world.silence(member).is_some())
+        .count();
     // If no voter can be observed, it is more likely the observer that is cut off.
     let witnessed = voters.unobserved.len() < voters.intact.len();
     // Without a member list, an even count may include a learner or a member that was just removed.
-    let least = if voters.listed || voters.unobserved.is_empty() { needed } else { quorum(voters.count - 1) };
+    let least = if voters.listed || voters.unobserved.is_empty() {
+        needed
+    } else {
+        quorum(voters.count - 1)
+    };
     if voters.intact.len() < needed {
         Outage::DataLost
     } else if possible < least || (witnessed && silent > 0 && possible - silent < needed) {
@@ -87,7 +95,11 @@ pub fn explain(world: &World, reason: &str, unconfirmed_members: &[Listed]) -> S
             .map_or(member.data.is_absent(), |report| Some(report.cluster_id) != world.record.cluster_id)
     };
     let needs_data = kind == Outage::DataLost || world.incarnations.iter().any(is_new);
-    let rollback_advice = if needs_data { restore::rollback_advice(world) } else { String::new() };
+    let rollback_advice = if needs_data {
+        restore::rollback_advice(world)
+    } else {
+        String::new()
+    };
     let known = format!("{} of {} voters are known to be running", voters.running, voters.count);
     let outage = match kind {
         Outage::DataLost => data_lost(world, &voters),
@@ -127,7 +139,11 @@ pub fn explain(world: &World, reason: &str, unconfirmed_members: &[Listed]) -> S
 
 /// Returns the member with the restored data, once no previous member is left.
 fn sole_successor(world: &World) -> Option<&Incarnation> {
-    if world.incarnations.is_empty() { world.successor.as_ref()?.member.as_ref() } else { None }
+    if world.incarnations.is_empty() {
+        world.successor.as_ref()?.member.as_ref()
+    } else {
+        None
+    }
 }
 
 /// Describes the voters that are down, as a continuation of a message.
@@ -162,7 +178,11 @@ fn stopped(world: &World, voters: &Voters<'_>) -> String {
 fn unreachable_voters(world: &World, voters: &Voters<'_>) -> String {
     let others = voters.unobserved.iter().filter(|member| world.silence(member).is_none());
     let names: Vec<_> = others.map(|member| member.name.0.as_str()).collect();
-    if names.is_empty() { String::new() } else { format!("; cannot reach {}", names.join(", ")) }
+    if names.is_empty() {
+        String::new()
+    } else {
+        format!("; cannot reach {}", names.join(", "))
+    }
 }
 
 /// Names the silent machines and, if no quorum is possible without them, the way out.
@@ -193,8 +213,11 @@ fn data_lost(world: &World, voters: &Voters<'_>) -> String {
     if voters.lost.is_empty() && voters.intact.is_empty() {
         return "no member exists; restore a backup with `quorate restore`".to_owned();
     }
-    let lost: Vec<_> =
-        voters.lost.iter().map(|(member, evidence)| format!("{} ({evidence})", member.name)).collect();
+    let lost: Vec<_> = voters
+        .lost
+        .iter()
+        .map(|(member, evidence)| format!("{} ({evidence})", member.name))
+        .collect();
 
     let mut usable: Vec<_> = voters.intact.iter().map(|member| member.name.0.as_str()).collect();
     for (member, _) in &voters.lost {

@@ -16,7 +16,9 @@ use crate::{
 pub fn follow_address(view: &View<'_>) -> Option<Decision> {
     view.listed_members().find_map(|entry| {
         let member = entry.incarnation.filter(|member| !member.is_at(&entry.listed.peer_urls))?;
-        view.world.host_of(member).filter(|host| view.world.assigns_hosts() && host.trouble.is_none())?;
+        view.world
+            .host_of(member)
+            .filter(|host| view.world.assigns_hosts() && host.trouble.is_none())?;
         let peer_url = member.peer_url_under(Scheme::of(entry.listed.peer_urls.first()?))?.to_owned();
         let reason = format!(
             "the address of host {} changed; updating the peer URL of {} to {peer_url}",
@@ -38,8 +40,10 @@ pub fn update(view: &View<'_>) -> Option<Decision> {
     if !all || view.healthy().count() < view.voters.len() {
         return None;
     }
-    let left: Vec<_> =
-        view.listed_members().filter(|entry| !under(&entry.listed.peer_urls, scheme)).collect();
+    let left: Vec<_> = view
+        .listed_members()
+        .filter(|entry| !under(&entry.listed.peer_urls, scheme))
+        .collect();
     let entry = left.first()?;
     let member = entry.incarnation?;
     let peer_url = member.peer_url_under(scheme)?.to_owned();
@@ -57,7 +61,9 @@ pub fn update(view: &View<'_>) -> Option<Decision> {
 /// Describes the peer URLs that still have the old scheme, or returns `None` if there are none.
 pub fn unfinished(world: &World) -> Option<String> {
     let scheme = peer_scheme(world)?;
-    let Membership::Known(list) = &world.membership else { return None };
+    let Membership::Known(list) = &world.membership else {
+        return None;
+    };
     let left = list.iter().filter(|member| !under(&member.peer_urls, scheme)).count();
     (left > 0).then(|| {
         format!(

@@ -31,7 +31,9 @@ const LASTING_BLOCK: Duration = Duration::from_secs(300);
 /// Recreates a stopped member, if the other voters form a quorum without it or if it is failing anyway.
 pub fn stopped(view: &View<'_>) -> Option<Decision> {
     let world = view.world;
-    let (entry, config) = view.listed_members().find_map(|entry| Some((entry, next_config(view, entry)?)))?;
+    let (entry, config) = view
+        .listed_members()
+        .find_map(|entry| Some((entry, next_config(view, entry)?)))?;
     let member = entry.incarnation?;
     let operation = roll::operation(view, entry);
 
@@ -86,14 +88,24 @@ fn would_serve_again(member: &Incarnation) -> bool {
 /// Recreates one member while there is no quorum, in case its configuration is the cause. The minor version is never
 /// changed.
 pub fn without_quorum(world: &World, now: Timestamp) -> Option<Decision> {
-    let members: Vec<_> =
-        world.incarnations.iter().filter(|member| is_intact(world, member) && !loses_data(member)).collect();
+    let members: Vec<_> = world
+        .incarnations
+        .iter()
+        .filter(|member| is_intact(world, member) && !loses_data(member))
+        .collect();
 
     let mut due = failing(world, &members, now).into_iter().chain(stuck(world, &members, now));
     let (member, config) = due.find_map(|member| {
         let config = template::next(world, member)?;
         let keeps_minor = config.version.minor() == member.version.minor();
-        Some((member, if keeps_minor { config } else { within_minor(world, config, member)? }))
+        Some((
+            member,
+            if keeps_minor {
+                config
+            } else {
+                within_minor(world, config, member)?
+            },
+        ))
     })?;
 
     let action = if template::is_returning(world, member) {
@@ -150,7 +162,9 @@ fn next_for_candidate<'a>(world: &World, mut down: Vec<&'a Incarnation>) -> Vec<
 fn next_for_known_good<'a>(world: &World, down: &[&'a Incarnation], now: Timestamp) -> Vec<&'a Incarnation> {
     let down = || down.iter().copied();
     let returning = down().filter(|member| template::is_returning(world, member));
-    let next = down().find(|member| touched(world, member)).or_else(|| down().find(|member| fails(member)));
+    let next = down()
+        .find(|member| touched(world, member))
+        .or_else(|| down().find(|member| fails(member)));
     let lasting = down().filter(|member| has_lasting_failure(member, now));
 
     returning.chain(next).chain(lasting).collect()

@@ -37,7 +37,9 @@ pub fn replace_lost(view: &View<'_>) -> Option<Decision> {
 /// Removes a voter with lost or wrong data, unless replacing its predecessor has not helped.
 fn replace(view: &View<'_>, entry: &ListedMember<'_>, reason: &str) -> Decision {
     let decision = departure::decide(view, entry, Purpose::Replace, reason);
-    let Some(member) = entry.incarnation else { return decision };
+    let Some(member) = entry.incarnation else {
+        return decision;
+    };
     let is_in_the_way = view.unhealthy_managed().any(|other| !other.is(&member.name))
         || view.managed_voters().count() > view.world.desired_size();
     match retries::hold(view.world, member, Failure::Data, view.now) {
@@ -54,14 +56,20 @@ fn replace(view: &View<'_>, entry: &ListedMember<'_>, reason: &str) -> Decision 
 pub fn wait_for_unhealthy(view: &View<'_>) -> Option<Decision> {
     let member = view.unhealthy_managed().next()?.incarnation?;
     let detail =
-        view.world.unobserved(member).or_else(|| start::cause(member)).unwrap_or_else(|| {
-            match member.report.as_ref().is_some_and(|report| report.leader.is_none()) {
+        view.world
+            .unobserved(member)
+            .or_else(|| start::cause(member))
+            .unwrap_or_else(|| match member.report.as_ref().is_some_and(|report| report.leader.is_none()) {
                 true => "it has no leader, and may be cut off from its peers".into(),
                 false => "it is running but not ready yet".into(),
-            }
-        });
-    let successor = reservation::usable(view).first().copied().filter(|_| moves::has_successor(view));
-    let stalled = successor.and_then(start::obstacle).map(|obstacle| format!("; the new member {obstacle}"));
+            });
+    let successor = reservation::usable(view)
+        .first()
+        .copied()
+        .filter(|_| moves::has_successor(view));
+    let stalled = successor
+        .and_then(start::obstacle)
+        .map(|obstacle| format!("; the new member {obstacle}"));
     let refused = obstacles::failed_restart(view.world, member).map(|failure| format!("; {failure}"));
     let detail = detail + &refused.unwrap_or_default();
     Some(Decision::wait(
@@ -78,7 +86,9 @@ pub fn wait_for_unhealthy(view: &View<'_>) -> Option<Decision> {
 /// Replaces a voter whose data differs from that of a quorum. The leader goes first, because it would copy
 /// its data to new members.
 pub fn replace_corrupt(view: &View<'_>) -> Option<Decision> {
-    let Outcome::Differ(hashes) = &view.world.divergence.as_ref()?.outcome else { return None };
+    let Outcome::Differ(hashes) = &view.world.divergence.as_ref()?.outcome else {
+        return None;
+    };
     if !view.world.may_outvote() {
         return None;
     }
@@ -86,8 +96,9 @@ pub fn replace_corrupt(view: &View<'_>) -> Option<Decision> {
         |entry: &ListedMember<'_>| hashes.iter().find(|(name, _)| entry.is(name)).map(|(_, hash)| *hash);
     let holders = |hash| view.voters.iter().filter(move |entry| hash_of(entry) == Some(hash));
     let outvoted = |divergent: &&ListedMember<'_>| {
-        let mut others =
-            hashes.iter().filter(|(_, hash)| hash_of(divergent).is_some_and(|current| current != *hash));
+        let mut others = hashes
+            .iter()
+            .filter(|(_, hash)| hash_of(divergent).is_some_and(|current| current != *hash));
         others.any(|(_, hash)| outvote(view, holders(*hash), divergent))
     };
     let divergent = view.voters.iter().filter(outvoted);
@@ -118,9 +129,16 @@ fn outvote<'s>(
     agreeing: impl Iterator<Item = &'s ListedMember<'s>>,
     divergent: &ListedMember<'_>,
 ) -> bool {
-    let until = view.world.findings.agreed.max(divergent.incarnation.map(|member| member.created));
+    let until = view
+        .world
+        .findings
+        .agreed
+        .max(divergent.incarnation.map(|member| member.created));
     let founded = |member: &Incarnation| {
-        member.admission.as_ref().is_some_and(|admission| admission.state == ClusterState::New)
+        member
+            .admission
+            .as_ref()
+            .is_some_and(|admission| admission.state == ClusterState::New)
     };
     let witnesses = agreeing
         .filter_map(|entry| entry.incarnation)
@@ -132,5 +150,6 @@ fn outvote<'s>(
 pub fn wait_while_data_differs(view: &View<'_>) -> Option<Decision> {
     let reason = "the members have different data, so planned changes are on hold; compare their data, and \
                   then run `quorate replace` on the member whose data is wrong";
-    view.data_differs().then(|| Decision::wait(WaitingOn::Administrator, None, reason))
+    view.data_differs()
+        .then(|| Decision::wait(WaitingOn::Administrator, None, reason))
 }

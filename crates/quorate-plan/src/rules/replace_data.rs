@@ -38,7 +38,10 @@ pub fn withdraw(world: &World, _: Timestamp) -> Option<Decision> {
 /// request is refused, returns `None` so that the other rules keep managing the existing members.
 pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
     let Successor { member, waits_for_volume } = world.successor.as_ref()?;
-    let report = member.as_ref().and_then(|member| member.report.as_ref()).filter(|report| report.ready);
+    let report = member
+        .as_ref()
+        .and_then(|member| member.report.as_ref())
+        .filter(|report| report.ready);
     let next = restore::next(waits_for_volume.then_some(world), report.is_some()).ok()?;
     let Some(member) = member else {
         let steps = found(world, world.domain.as_ref()?);
@@ -103,10 +106,15 @@ fn failure(member: &Incarnation) -> Option<String> {
 
 fn waiting(world: &World, member: &Incarnation, now: Timestamp) -> Decision {
     let held = failure(member).zip(retries::hold(world, member, Failure::Data, now));
-    let cause = held.map(|(failure, hold)| format!("{failure}; {hold}")).or_else(|| start::cause(member));
+    let cause = held
+        .map(|(failure, hold)| format!("{failure}; {hold}"))
+        .or_else(|| start::cause(member));
     let detail = cause.map(|reason| format!(": {reason}")).unwrap_or_default();
-    let rollback_advice =
-        if world.incarnations.is_empty() { restore::rollback_advice(world) } else { String::new() };
+    let rollback_advice = if world.incarnations.is_empty() {
+        restore::rollback_advice(world)
+    } else {
+        String::new()
+    };
     Decision::wait(
         WaitingOn::Restore,
         operation(),
@@ -119,7 +127,10 @@ fn waiting(world: &World, member: &Incarnation, now: Timestamp) -> Decision {
 fn discard_previous(former: &[Incarnation], reason: String) -> Decision {
     let mut members: Vec<_> = former.iter().collect();
     members.sort_by_key(|member| member.data_loss_evidence().is_some());
-    let steps = members.iter().map(|member| Step::Discard { name: member.name.clone() }).collect();
+    let steps = members
+        .iter()
+        .map(|member| Step::Discard { name: member.name.clone() })
+        .collect();
     act(
         steps,
         format!("{reason}; removing the {} previous members and moving their data aside", former.len()),

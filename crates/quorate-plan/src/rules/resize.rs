@@ -42,7 +42,11 @@ pub fn shrink(view: &View<'_>) -> Option<Decision> {
 pub fn shrink_by_unhealthy(view: &View<'_>) -> Option<Decision> {
     let open = |entry: &ListedMember<'_>| entry.incarnation.is_none_or(|member| member.closed.is_none());
     let all_healthy = view.voters.iter().all(|entry| entry.healthy(view.world) && open(entry));
-    if all_healthy || view.data_differs() { None } else { shrink(view) }
+    if all_healthy || view.data_differs() {
+        None
+    } else {
+        shrink(view)
+    }
 }
 
 /// Adds a missing voter before any healthy voter is taken down. Otherwise, with two of three voters left, the
@@ -61,8 +65,12 @@ pub fn scale_out(view: &View<'_>) -> Option<Decision> {
 /// Applies `serverOnly` to the only member of a restored cluster. A rolling update needs three voters, and clients
 /// without a certificate would be locked out until then. The restart interrupts none of them.
 fn open_sole_voter(view: &View<'_>) -> Option<Decision> {
-    let [voter] = view.voters.as_slice() else { return None };
-    let member = voter.incarnation.filter(|member| view.world.desired.server_only && !member.server_only)?;
+    let [voter] = view.voters.as_slice() else {
+        return None;
+    };
+    let member = voter
+        .incarnation
+        .filter(|member| view.world.desired.server_only && !member.server_only)?;
     // The member holds the only copy of the data, so it must be able to return, and nothing else may change.
     if member.ephemeral
         || obstacles::to_restart(view, voter).is_some()
@@ -172,8 +180,10 @@ fn grow(view: &View<'_>) -> Option<Decision> {
 /// Deletes members that are not in the confirmed member list, because they were removed or never added.
 pub fn delete_removed(view: &View<'_>) -> Option<Decision> {
     let reserved = reservation::usable(view);
-    let gone: Vec<_> =
-        view.unlisted().filter(|member| reserved.iter().all(|kept| kept.name != member.name)).collect();
+    let gone: Vec<_> = view
+        .unlisted()
+        .filter(|member| reserved.iter().all(|kept| kept.name != member.name))
+        .collect();
     let first = gone.first()?;
     let reason = match first.admission {
         Some(_) => {

@@ -14,7 +14,10 @@ use crate::{
 pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
     // Stopping a member on a terminating PVC would delete its data, so its move comes first.
     if !world.desired.asleep
-        || world.incarnations.iter().any(|member| member.data.contents == Contents::Terminating)
+        || world
+            .incarnations
+            .iter()
+            .any(|member| member.data.contents == Contents::Terminating)
     {
         return None;
     }

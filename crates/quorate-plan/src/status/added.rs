@@ -154,7 +154,9 @@ pub struct LossesStatus {
 
 impl LossesStatus {
     fn of(world: &World) -> Option<Self> {
-        let Membership::Unknown { hearsay: unconfirmed_members, .. } = &world.membership else { return None };
+        let Membership::Unknown { hearsay: unconfirmed_members, .. } = &world.membership else {
+            return None;
+        };
         let outage = outage::kind(world, &outage::voters(world, unconfirmed_members));
         if world.record.cluster_id.is_none() || !matches!(outage, Outage::DataLost) {
             return None;
@@ -225,7 +227,11 @@ pub struct RestoreStatus {
 impl RestoreStatus {
     /// Returns the progress of a request that exists.
     pub fn requested(asked: &str, replaces: Option<String>, refusal: Option<String>) -> Self {
-        let phase = if refusal.is_some() { RestorePhase::Refused } else { RestorePhase::InProgress };
+        let phase = if refusal.is_some() {
+            RestorePhase::Refused
+        } else {
+            RestorePhase::InProgress
+        };
         Self { asked: asked.to_owned(), replaces, phase: phase.to_string(), message: refusal }
     }
 

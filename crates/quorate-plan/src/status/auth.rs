@@ -94,7 +94,12 @@ fn refused_passwords(world: &World) -> Vec<String> {
         (Permission::overlong_password(), overlong),
     ];
     let describe = |(mark, cause): (Permission, String)| {
-        let affected = world.desired.users.iter().flatten().filter(|(_, desired)| desired.contains(&mark));
+        let affected = world
+            .desired
+            .users
+            .iter()
+            .flatten()
+            .filter(|(_, desired)| desired.contains(&mark));
         let names: Vec<_> = affected.map(|(user, _)| user.as_str()).take(10).collect();
         (!names.is_empty()).then(|| format!("{cause} the passwords of these users: {}", names.join(", ")))
     };

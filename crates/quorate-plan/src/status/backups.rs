@@ -48,7 +48,9 @@ pub(super) fn add(
         .restored
         .as_ref()
         .map(|description| new(Fact::new(Restored, true, Reason::Restored, description)));
-    status.conditions.extend(restored.or_else(|| reported(Restored).filter(|_| same_data)));
+    status
+        .conditions
+        .extend(restored.or_else(|| reported(Restored).filter(|_| same_data)));
 }
 
 fn backed_up(backups: &Backups) -> Option<Fact> {

@@ -263,7 +263,9 @@ fn degraded(view: &View<'_>, lost: &Fact, decision: &Decision, now: Timestamp) -
     if lost.status == Some(true) {
         return Fact::new(Degraded, true, lost.reason, lost.message.clone());
     }
-    let raised: Vec<_> = alarms(view).map(|(alarm, member)| format!("{alarm} on {}", member.name)).collect();
+    let raised: Vec<_> = alarms(view)
+        .map(|(alarm, member)| format!("{alarm} on {}", member.name))
+        .collect();
     if !raised.is_empty() {
         let mut message = format!("active etcd alarms: {}", raised.join(", "));
         if alarms(view).any(|(alarm, _)| alarm == CORRUPT) {
@@ -277,12 +279,23 @@ fn degraded(view: &View<'_>, lost: &Fact, decision: &Decision, now: Timestamp) -
     // If a member list is available, unlisted members are being added or removed and do not count as
     // unhealthy.
     let nobody_listed = view.listed_members().next().is_none();
-    let listed = view.listed_members().filter(|_| formed).filter_map(|entry| problem_of(view, entry));
-    let others =
-        view.unlisted().filter(|member| if formed { nobody_listed } else { !is_new(view, member, now) });
+    let listed = view
+        .listed_members()
+        .filter(|_| formed)
+        .filter_map(|entry| problem_of(view, entry));
+    let others = view.unlisted().filter(|member| {
+        if formed {
+            nobody_listed
+        } else {
+            !is_new(view, member, now)
+        }
+    });
     let problems: Vec<_> = listed.chain(others.filter_map(|member| problem(view.world, member))).collect();
-    let unmanaged: Vec<_> =
-        view.unmanaged().filter(|entry| entry.old.is_none()).map(ListedMember::unmanaged_message).collect();
+    let unmanaged: Vec<_> = view
+        .unmanaged()
+        .filter(|entry| entry.old.is_none())
+        .map(ListedMember::unmanaged_message)
+        .collect();
     let mut hosts: Vec<_> = view.world.hosts.iter().filter_map(|host| host.trouble.clone()).collect();
     let cpu = resources::cpu(view.world).map(|fact| (fact.reason, fact.message));
     match &view.world.missing_role {
@@ -347,7 +360,11 @@ fn alarms<'a>(view: &View<'a>) -> impl Iterator<Item = (&'a str, &'a Incarnation
 
 /// Returns whether an initial member is still starting up, for example waiting for its Pod or its peers.
 fn is_new(view: &View<'_>, member: &Incarnation, now: Timestamp) -> bool {
-    let limit = if view.world.platform == PlatformKind::Kubernetes { NEW_POD } else { NEW };
+    let limit = if view.world.platform == PlatformKind::Kubernetes {
+        NEW_POD
+    } else {
+        NEW
+    };
     !matches!(member.process, Process::Exited { .. }) && elapsed(member.created, now) < limit
 }
 
@@ -356,7 +373,11 @@ fn is_new(view: &View<'_>, member: &Incarnation, now: Timestamp) -> bool {
 fn certificates(view: &View<'_>) -> Fact {
     let world = view.world;
     let fact = |status, reason, message| Fact { kind: CertificatesReady, status, reason, message };
-    let desired = || Side::ALL.into_iter().filter(|side| *world.desired.tls.get(*side) != Source::None);
+    let desired = || {
+        Side::ALL
+            .into_iter()
+            .filter(|side| *world.desired.tls.get(*side) != Source::None)
+    };
     let (passing, standing): (Vec<_>, Vec<_>) = obstacles(world).partition(|obstacle| obstacle.passes);
     // The first problem determines the reason, and the message covers both peer and client TLS.
     for (status, obstacles) in [(Some(false), standing), (None, passing)] {
@@ -390,14 +411,21 @@ fn certificates(view: &View<'_>) -> Fact {
         let message = format!("{description} is not valid before {}; check the clocks", format_time(valid));
         return fact(Some(false), Reason::NotYetValid, message);
     }
-    if let Some((member, ahead)) =
-        view.world.incarnations.iter().find_map(|member| Some((member, wrong_clock(member)?)))
+    if let Some((member, ahead)) = view
+        .world
+        .incarnations
+        .iter()
+        .find_map(|member| Some((member, wrong_clock(member)?)))
     {
         let message = format!(
             "the clock of {}{} is {} min {} the operator's clock; synchronize the clocks, because new \
              certificates are backdated by only {} h and are rejected beyond that skew",
             member.name,
-            if member.node.is_empty() { String::new() } else { format!(" (node {})", member.node) },
+            if member.node.is_empty() {
+                String::new()
+            } else {
+                format!(" (node {})", member.node)
+            },
             ahead.abs().as_mins(),
             if ahead.is_positive() { "ahead of" } else { "behind" },
             BACKDATED.as_secs() / 3600,
@@ -406,8 +434,11 @@ fn certificates(view: &View<'_>) -> Fact {
     }
     if let Some(message) = desired().find_map(|side| world.certificates.get(side).shortcoming.clone()) {
         // Only Kubernetes takes certificates from elsewhere, and only a machine reports its renewals here.
-        let reason =
-            if world.platform == PlatformKind::Kubernetes { Reason::ServersOnly } else { Reason::Failing };
+        let reason = if world.platform == PlatformKind::Kubernetes {
+            Reason::ServersOnly
+        } else {
+            Reason::Failing
+        };
         return fact(Some(false), reason, message);
     }
     let rotations: Vec<_> = desired().filter_map(|side| authorities::rotation(view, side)).collect();
@@ -425,7 +456,11 @@ fn certificates(view: &View<'_>) -> Fact {
         ))
     };
     let parts: Vec<_> = desired().filter_map(until).collect();
-    let message = if parts.is_empty() { "no certificate is in use yet".into() } else { parts.join(", ") };
+    let message = if parts.is_empty() {
+        "no certificate is in use yet".into()
+    } else {
+        parts.join(", ")
+    };
     fact(Some(true), Reason::AsExpected, message)
 }
 
@@ -466,16 +501,22 @@ fn quorum_lost(view: &View<'_>, confirmed: bool) -> Fact {
 
 /// Returns whether a decision starts every member, and none of them has failed.
 fn starts_all(view: &View<'_>, decision: &Decision) -> bool {
-    let Decision::Act { steps, .. } = decision else { return false };
+    let Decision::Act { steps, .. } = decision else {
+        return false;
+    };
     view.world.incarnations.iter().all(|member| {
         matches!(member.process, Process::Exited { failures: 0, .. })
-            && steps.iter().any(|step| matches!(step, Step::Start { name, .. } if *name == member.name))
+            && steps
+                .iter()
+                .any(|step| matches!(step, Step::Start { name, .. } if *name == member.name))
     })
 }
 
 /// Returns the only member of a cluster that was just restored, unless its start has failed.
 fn starting_after_restore<'a>(view: &View<'a>) -> Option<&'a Incarnation> {
-    let [member] = view.world.incarnations.as_slice() else { return None };
+    let [member] = view.world.incarnations.as_slice() else {
+        return None;
+    };
     let is_starting = matches!(member.process, Process::Running { .. } | Process::Exited { failures: 0, .. })
         && member.data_loss_evidence().is_none()
         && elapsed(member.created, view.now) < TAKEOVER;

@@ -38,8 +38,9 @@ impl Fact {
         previous: Option<&ClusterStatus>,
         now: Timestamp,
     ) -> Condition {
-        let before =
-            previous.and_then(|status| status.get(self.kind)).filter(|old| old.status() == self.status);
+        let before = previous
+            .and_then(|status| status.get(self.kind))
+            .filter(|old| old.status() == self.status);
         let status = match self.status {
             Some(true) => "True",
             Some(false) => "False",

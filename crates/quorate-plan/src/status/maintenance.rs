@@ -32,7 +32,12 @@ pub(super) fn at_risk(view: &View<'_>) -> Option<Fact> {
         risks.push((Reason::FillingUp, message));
     }
     // Only an imported client CA needs a warning. Quorate rotates its other CAs automatically.
-    let imported_ca = world.certificates.client.authorities.last().filter(|ca| world.is_imported_ca(&ca.id));
+    let imported_ca = world
+        .certificates
+        .client
+        .authorities
+        .last()
+        .filter(|ca| world.is_imported_ca(&ca.id));
     if let Some(until) = imported_ca.map(|ca| ca.until).filter(|until| elapsed(now, *until) < NOTICE) {
         let message = format!(
             "the client CA imported from the source cluster expires at {until:.0}: create EtcdUsers for its \

@@ -14,8 +14,9 @@ pub(super) fn all(view: &View<'_>, previous: Option<&ClusterStatus>) -> Vec<Memb
     let world = view.world;
     let confirmed = matches!(world.membership, Membership::Known(_));
     let leader = view.leader().filter(|_| confirmed);
-    let entries =
-        view.listed_members().map(|entry| listed(view, entry, confirmed, leader == Some(entry.listed.id)));
+    let entries = view
+        .listed_members()
+        .map(|entry| listed(view, entry, confirmed, leader == Some(entry.listed.id)));
     let without_list = world.record.cluster_id.is_some() && view.listed_members().next().is_none();
     let others = view.unlisted().map(|member| match without_list && member.data.started {
         true => remembered(existing(world, member), previous),
@@ -24,7 +25,9 @@ pub(super) fn all(view: &View<'_>, previous: Option<&ClusterStatus>) -> Vec<Memb
     let mut members: Vec<_> = entries.chain(others).collect();
     members.sort_by(|a, b| a.name.cmp(&b.name));
     if world.sleeps() {
-        members.iter_mut().for_each(|member| member.message = Some("the cluster is asleep".into()));
+        members
+            .iter_mut()
+            .for_each(|member| member.message = Some("the cluster is asleep".into()));
     }
     members
 }
@@ -32,8 +35,10 @@ pub(super) fn all(view: &View<'_>, previous: Option<&ClusterStatus>) -> Vec<Memb
 /// Fills in the last known ID and role of a started member while no member returns the member list.
 fn remembered(member: MemberStatus, previous: Option<&ClusterStatus>) -> MemberStatus {
     let before = previous.and_then(|status| status.members.iter().find(|known| known.name == member.name));
-    let role =
-        before.and_then(MemberStatus::role).filter(|role| *role == Role::Learner).unwrap_or(Role::Voter);
+    let role = before
+        .and_then(MemberStatus::role)
+        .filter(|role| *role == Role::Learner)
+        .unwrap_or(Role::Voter);
     MemberStatus { id: member.id.clone().or_else(|| before?.id.clone()), role: role.to_string(), ..member }
 }
 
@@ -69,8 +74,10 @@ fn listed(view: &View<'_>, entry: &ListedMember<'_>, confirmed: bool, leads: boo
     };
     let retires = entry.unmanaged && join.is_some_and(|join| join.phase == JoinPhase::Retiring);
     let draining = entry.is_drained() || retires;
-    let closed =
-        entry.incarnation.and_then(|member| member.closed.clone()).or_else(|| links::hold(view, entry));
+    let closed = entry
+        .incarnation
+        .and_then(|member| member.closed.clone())
+        .or_else(|| links::hold(view, entry));
     let ready = confirmed && !entry.listed.learner && entry.serving(world) && !draining && closed.is_none();
     let message = if ready {
         None
@@ -111,8 +118,10 @@ fn reported(report: Option<&Report>) -> MemberStatus {
 
 /// Describes why a member is not serving, if the cause is known.
 pub(super) fn problem(world: &World, member: &Incarnation) -> Option<String> {
-    if let Some(reason) =
-        member.data_loss_evidence().or_else(|| world.unobserved(member)).or_else(|| member.data.risk())
+    if let Some(reason) = member
+        .data_loss_evidence()
+        .or_else(|| world.unobserved(member))
+        .or_else(|| member.data.risk())
     {
         return Some(format!("{}: {reason}", member.name));
     }

@@ -289,7 +289,12 @@ pub fn describe(
         backup: None,
         join: world.record.join.clone(),
         daily_growth: world.findings.growth(0).map(|(daily, _)| daily),
-        db: members.iter().filter_map(|member| member.db_size).max().map(amount).unwrap_or_default(),
+        db: members
+            .iter()
+            .filter_map(|member| member.db_size)
+            .max()
+            .map(amount)
+            .unwrap_or_default(),
         members,
         certificates: certificates(&view),
         operation: decision.operation().map(|operation| OperationStatus {
@@ -351,7 +356,9 @@ fn updated(world: &World, member: &Incarnation) -> bool {
 ///
 /// Returns `None` without a confirmed member list, in which case the routing must stay unchanged.
 pub fn in_service(world: &World) -> Option<Vec<MemberName>> {
-    let Membership::Known(list) = &world.membership else { return None };
+    let Membership::Known(list) = &world.membership else {
+        return None;
+    };
     let view = View::new(world, list, Timestamp::UNIX_EPOCH);
     let voters = view
         .voters
@@ -382,7 +389,11 @@ pub fn amount(bytes: i64) -> String {
         (tenths, unit) = (tenths / 1024, larger);
     }
     let (integer, tenth) = (tenths / 10, tenths % 10);
-    if integer < 10 && tenth > 0 { format!("{integer}.{tenth}{unit}") } else { format!("{integer}{unit}") }
+    if integer < 10 && tenth > 0 {
+        format!("{integer}.{tenth}{unit}")
+    } else {
+        format!("{integer}{unit}")
+    }
 }
 
 #[cfg(test)]

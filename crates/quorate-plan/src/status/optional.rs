@@ -30,11 +30,16 @@ pub fn add_failures(
         (OptionalPart::Hooks, ConditionType::HooksReady),
         (OptionalPart::Metrics, ConditionType::MetricsReady),
     ] {
-        let messages: Vec<_> =
-            failures.iter().filter(|(of, _)| *of == part).map(|(_, reason)| &**reason).collect();
+        let messages: Vec<_> = failures
+            .iter()
+            .filter(|(of, _)| *of == part)
+            .map(|(_, reason)| &**reason)
+            .collect();
         if !messages.is_empty() {
             let fact = Fact::new(kind, false, Reason::Failing, messages.join("; "));
-            status.conditions.push(fact.into_condition(status.observed_generation, previous, now));
+            status
+                .conditions
+                .push(fact.into_condition(status.observed_generation, previous, now));
         }
     }
 }

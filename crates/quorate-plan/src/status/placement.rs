@@ -26,7 +26,8 @@ fn concentration_risk(
     let domains = || world.hosts.iter().map(&domain_of).filter(|name| !name.is_empty());
     let members = |name: &str| -> Vec<&Incarnation> {
         let all = view.voters.iter().filter_map(|entry| entry.incarnation);
-        all.filter(|member| world.host_of(member).is_some_and(|host| domain_of(host) == name)).collect()
+        all.filter(|member| world.host_of(member).is_some_and(|host| domain_of(host) == name))
+            .collect()
     };
     let crowded = domains().find(|name| voters - members(name).len() < quorum(voters))?;
     let has_other = domains().any(|name| name != crowded);

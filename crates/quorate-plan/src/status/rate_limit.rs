@@ -12,7 +12,11 @@ pub fn delay(old: &Status, new: &Status, policy: &Policy) -> Duration {
         return Duration::ZERO;
     }
     let delay = due_after(old, new, policy);
-    if old.added == new.added { delay } else { delay.min(policy.words) }
+    if old.added == new.added {
+        delay
+    } else {
+        delay.min(policy.words)
+    }
 }
 
 /// Returns the minimum delay between two values of the released fields. A change to a condition's status or reason
@@ -26,7 +30,11 @@ pub fn due_after(old: &ClusterStatus, new: &ClusterStatus, policy: &Policy) -> D
     if old == new {
         return policy.words;
     }
-    if without_members(old) == without_members(new) { policy.members } else { Duration::ZERO }
+    if without_members(old) == without_members(new) {
+        policy.members
+    } else {
+        Duration::ZERO
+    }
 }
 
 fn without_sizes(status: &ClusterStatus) -> ClusterStatus {

@@ -53,7 +53,13 @@ pub(crate) fn all(world: &World, decision: &Decision, now: Timestamp) -> Vec<Rej
     let new = |kind: RejectionKind, member, message| Rejection { kind: kind.to_string(), member, message };
     let mut all =
         Vec::from_iter(upgrade::refusal(world).map(|cause| new(RejectionKind::Version, None, cause)));
-    all.extend(world.desired.rejected.iter().map(|cause| new(RejectionKind::Setting, None, cause.clone())));
+    all.extend(
+        world
+            .desired
+            .rejected
+            .iter()
+            .map(|cause| new(RejectionKind::Setting, None, cause.clone())),
+    );
     let differs = |member: &Incarnation| template::difference(world, member).is_some();
     let mut update = configuration::rejection(world);
     let Some(view) = view_of(world, now) else {
@@ -71,7 +77,9 @@ pub(crate) fn all(world: &World, decision: &Decision, now: Timestamp) -> Vec<Rej
         let cause = obstacles::rejection(&view, entry)
             .filter(|_| is_stuck)
             .or_else(|| unreadable.clone().filter(|_| obstacles::to_restart(&view, entry).is_some()));
-        let Some((member, cause)) = entry.incarnation.zip(cause) else { continue };
+        let Some((member, cause)) = entry.incarnation.zip(cause) else {
+            continue;
+        };
         if member.restart_due(now) {
             all.push(new(RejectionKind::Restart, Some(member.name.0.clone()), cause.clone()));
         }

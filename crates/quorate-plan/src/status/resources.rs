@@ -68,7 +68,9 @@ pub(super) fn cpu(world: &World) -> Option<Fact> {
 /// Returns whether every quorum includes a starved voter, so that all writes wait for one.
 pub(super) fn starves_quorum(view: &View<'_>) -> bool {
     let members = view.voters.iter().filter_map(|entry| entry.incarnation);
-    let starved = members.filter(|member| member.resources.shortages.contains(&Shortage::Starved)).count();
+    let starved = members
+        .filter(|member| member.resources.shortages.contains(&Shortage::Starved))
+        .count();
     view.voters.len() - starved < quorum(view.voters.len())
 }
 

@@ -27,8 +27,11 @@ pub fn with_age(cause: &str, age: Duration) -> String {
 pub fn unobserved(previous: Option<&ClusterStatus>, reason: &str, now: Timestamp) -> ClusterStatus {
     let mut status = previous.cloned().unwrap_or_default();
     status.operation = None;
-    status.ready =
-        status.ready.split_once('/').map(|(_, desired)| format!("?/{desired}")).unwrap_or_default();
+    status.ready = status
+        .ready
+        .split_once('/')
+        .map(|(_, desired)| format!("?/{desired}"))
+        .unwrap_or_default();
     status.ready_members = 0;
     for member in &mut status.members {
         member.ready = false;

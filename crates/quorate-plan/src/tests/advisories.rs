@@ -102,5 +102,10 @@ fn no_member_is_newly_exposed() {
         assert_eq!(desired.rejected.len(), usize::from(expected == "refused"), "{case}");
     }
     assert_eq!(server_only_on("3.6.4", [open; 3]).with(restrict).decision_summary(), "settled");
-    assert_eq!(server_only_on("3.6.4", ["3.6.4 3.6.4 open"; 3]).with(restrict).decision_summary(), "settled");
+    assert_eq!(
+        server_only_on("3.6.4", ["3.6.4 3.6.4 open"; 3])
+            .with(restrict)
+            .decision_summary(),
+        "settled"
+    );
 }

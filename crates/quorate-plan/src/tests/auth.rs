@@ -68,7 +68,11 @@ fn revocation_does_not_wait_for_other_operations() {
     let defragments = |world: &mut World| world.findings.defragmenting = Some(name(2));
     assert_eq!(kinds(with_users(enabled(), &[]).with(defragments)), revoked);
     assert_eq!(
-        kinds(with_users(enabled(), &[]).learner(4, true).change(4, |member| member.report = None)),
+        kinds(
+            with_users(enabled(), &[])
+                .learner(4, true)
+                .change(4, |member| member.report = None)
+        ),
         revoked
     );
     let mut world = with_users(enabled(), &[]).unplaced();
@@ -111,8 +115,16 @@ fn an_unmanaged_user_named_client_does_not_become_root() {
 
 /// Returns the world with this mark added to the permissions of `billing`.
 fn with_mark(world: World, mark: Option<Permission>) -> World {
-    with_users(world, &[("billing", "m", AccessLevel::Read)])
-        .with(|world| world.desired.users.as_mut().unwrap().get_mut("billing").unwrap().extend(mark.clone()))
+    with_users(world, &[("billing", "m", AccessLevel::Read)]).with(|world| {
+        world
+            .desired
+            .users
+            .as_mut()
+            .unwrap()
+            .get_mut("billing")
+            .unwrap()
+            .extend(mark.clone())
+    })
 }
 
 #[test]
@@ -138,7 +150,12 @@ fn a_user_whose_password_cannot_be_read_keeps_the_one_it_has() {
     let mut world = with_mark(enabled(), Some(Permission::password_mark("one")));
     settle(&mut world);
     let mut world = with_mark(world, Some(Permission::unknown_password()));
-    world.desired.users.as_mut().unwrap().insert("new".into(), vec![Permission::unknown_password()]);
+    world
+        .desired
+        .users
+        .as_mut()
+        .unwrap()
+        .insert("new".into(), vec![Permission::unknown_password()]);
     assert_eq!((&*settle(&mut world), &*world.condition("AuthReady").reason), ("", "NoPassword"));
 }
 

@@ -80,7 +80,10 @@ fn newer(world: &mut World) {
 fn the_bootstrap_timeout_grows_with_the_election_timeout() {
     let slow = |seconds| {
         running(&[1, 2], seconds).with(|world| {
-            world.incarnations.iter_mut().for_each(|member| member.options.election_timeout = Some(50_000));
+            world
+                .incarnations
+                .iter_mut()
+                .for_each(|member| member.options.election_timeout = Some(50_000));
         })
     };
     check([
@@ -107,10 +110,17 @@ fn a_lost_record_stops_everything() {
     lost.clone().change(2, joined).waits_for("record was lost");
     // A serial is always recorded before its member is created.
     lost.clone().with(|w| w.record = Record::default()).waits_for("record was lost");
-    lost.clone().with(newer).with(|w| w.record = Record::default()).emptied(2).waits_for("record was lost");
+    lost.clone()
+        .with(newer)
+        .with(|w| w.record = Record::default())
+        .emptied(2)
+        .waits_for("record was lost");
     // Only having served clients distinguishes initial members from a bootstrap in progress.
     let served = lost.with(|world| {
-        world.incarnations.iter_mut().for_each(|member| member.returned = Some(ago(400)));
+        world
+            .incarnations
+            .iter_mut()
+            .for_each(|member| member.returned = Some(ago(400)));
     });
     let silent = |member: &mut Incarnation| member.report = None;
     check([("all serve, so its ID is known", served.clone(), "RecordFormed")]);
@@ -147,14 +157,22 @@ fn each_attempt_has_its_own_token_and_one_initial_cluster() {
         world.incarnations = (4..=6).map(reserved_member).collect();
     });
     let decision = later.decide();
-    let Step::Admit { admission, .. } = &decision.steps()[0] else { panic!("{later:?}") };
+    let Step::Admit { admission, .. } = &decision.steps()[0] else {
+        panic!("{later:?}")
+    };
     assert_ne!(admission.token, admissions[0].token);
 }
 
 #[test]
 fn a_member_that_serves_is_not_shown_as_unstarted() {
     let role = |world: &World| {
-        world.status().members.into_iter().find(|member| member.name == name(3).0).unwrap().role
+        world
+            .status()
+            .members
+            .into_iter()
+            .find(|member| member.name == name(3).0)
+            .unwrap()
+            .role
     };
     let world = cluster(3, 3).with(|world| world.list()[2].name.clear());
     assert_eq!(role(&world), "voter");

@@ -44,7 +44,13 @@ impl World {
 
     pub fn change(self, serial: u64, change: impl FnOnce(&mut Incarnation)) -> Self {
         self.with(|world| {
-            change(world.incarnations.iter_mut().find(|member| member.name == name(serial)).unwrap());
+            change(
+                world
+                    .incarnations
+                    .iter_mut()
+                    .find(|member| member.name == name(serial))
+                    .unwrap(),
+            );
         })
     }
 
@@ -119,7 +125,9 @@ impl World {
     pub fn unplaced(self) -> Self {
         self.with(|world| {
             let process = Process::Blocked { why: "no node fits".into(), at: ago(10) };
-            world.incarnations.push(Incarnation { supervised: true, process, ..reserved_member(4) });
+            world
+                .incarnations
+                .push(Incarnation { supervised: true, process, ..reserved_member(4) });
             (world.desired.size, world.record.serial) = (none(5).desired.size, 4);
         })
     }
@@ -132,7 +140,9 @@ impl World {
             let blocked = obstacle.map(|why| Process::Blocked { why: why.into(), at: created });
             let process = blocked.unwrap_or(Process::NotStarted);
             let reserved = reserved_member(world.record.serial);
-            world.incarnations.push(Incarnation { supervised: true, process, created, ..reserved });
+            world
+                .incarnations
+                .push(Incarnation { supervised: true, process, created, ..reserved });
         })
     }
 
@@ -166,7 +176,9 @@ impl World {
         let serial = |member: &str| (0..20).find(|n| name(*n).0 == member).map(|n| n.to_string());
         let short = |step: &Step| match step {
             Step::RecordFormed { .. } => "RecordFormed".to_owned(),
-            _ => format!("{} {}", step.kind(), serial(step.member()).unwrap_or_default()).trim().to_owned(),
+            _ => format!("{} {}", step.kind(), serial(step.member()).unwrap_or_default())
+                .trim()
+                .to_owned(),
         };
         match decision {
             Decision::Act { steps, .. } => steps.iter().map(short).collect::<Vec<_>>().join(", "),

@@ -99,7 +99,9 @@ fn new_voters_are_compared_once_the_cluster_has_its_size() {
 fn no_comparison_starts_during_a_rolling_update() {
     let overdue = || last(Outcome::Agree, 999, Duration::ZERO);
     let returned = |seconds| overdue().change(2, |member| member.returned = Some(ago(seconds)));
-    let stuck = overdue().drained(2).change(2, |member| member.draining.as_mut().unwrap().since = ago(300));
+    let stuck = overdue()
+        .drained(2)
+        .change(2, |member| member.draining.as_mut().unwrap().since = ago(300));
     let restarting = || overdue().drained(2).exited(2, 0, 1, "");
 
     for (case, world, expected) in [
@@ -120,7 +122,9 @@ fn no_planned_stop_begins_during_a_comparison() {
     let update = || cluster(3, 3).change(2, outdated);
 
     for world in [update(), update().drained(2), cluster(5, 3)] {
-        world.with(|world| world.is_comparing = true).waits_for("data has been compared");
+        world
+            .with(|world| world.is_comparing = true)
+            .waits_for("data has been compared");
     }
 }
 

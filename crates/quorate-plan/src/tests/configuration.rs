@@ -25,9 +25,14 @@ fn reviewed_after(seconds: i64, mut world: World, outcome: Outcome) -> World {
             Review::Done => return world,
             Review::Record(record) => world.configurations = record,
             Review::Try(step) => {
-                let Step::Try { name, change } = step else { panic!("{step:?}") };
+                let Step::Try { name, change } = step else {
+                    panic!("{step:?}")
+                };
                 let (Change::Restart(config) | Change::Replace(config)) = &*change;
-                world.trials.finished.push(Trial { member: name, result: outcome(config), change: *change });
+                world
+                    .trials
+                    .finished
+                    .push(Trial { member: name, result: outcome(config), change: *change });
             }
         }
     }
@@ -59,8 +64,14 @@ fn restoring(world: World) -> World {
 
 #[test]
 fn the_known_good_configuration_changes_when_the_last_member_serves() {
-    let known_good =
-        |world| reviewed(world, PASSES).configurations.known_good.unwrap().options.snapshot_count;
+    let known_good = |world| {
+        reviewed(world, PASSES)
+            .configurations
+            .known_good
+            .unwrap()
+            .options
+            .snapshot_count
+    };
     let halfway = || edited(cluster(3, 3).change(1, with_edit).change(2, with_edit), PASSES);
 
     assert_eq!(known_good(halfway()), None);
@@ -111,15 +122,21 @@ fn a_stopped_member_gets_no_rejected_edit() {
 #[test]
 fn a_failing_voter_waits_for_a_learner_that_has_the_edit() {
     let world = edited(cluster(2, 3).learner(3, true), PASSES).change(3, with_edit).no_quorum();
-    let world = world.exited(2, 3, 100, "").change(3, |member| member.process = Process::NotStarted);
+    let world = world
+        .exited(2, 3, 100, "")
+        .change(3, |member| member.process = Process::NotStarted);
 
     assert_eq!(world.decision_summary(), "Start 2, Start 3");
 }
 
 #[test]
 fn a_member_that_fails_with_an_edit_returns() {
-    let failed =
-        || edited(cluster(3, 3), PASSES).change(2, with_edit).drained(2).exited(2, 2, 100, "no such file");
+    let failed = || {
+        edited(cluster(3, 3), PASSES)
+            .change(2, with_edit)
+            .drained(2)
+            .exited(2, 2, 100, "no such file")
+    };
 
     for world in [failed(), failed().no_quorum()].map(|world| reviewed(world, PASSES)) {
         assert_eq!(world.decision_summary(), "Renew 2");
@@ -176,7 +193,10 @@ fn a_rejection_is_retried_with_a_backoff() {
 
 #[test]
 fn a_retry_that_may_fail_a_member_waits_for_a_repair() {
-    let failed = edited(cluster(3, 3), PASSES).change(2, with_edit).drained(2).exited(2, 2, 100, "");
+    let failed = edited(cluster(3, 3), PASSES)
+        .change(2, with_edit)
+        .drained(2)
+        .exited(2, 2, 100, "");
     let World { configurations, desired, .. } = reviewed(failed, PASSES);
     let is_retried = |world| {
         let world = World { configurations: configurations.clone(), desired: desired.clone(), ..world };
@@ -198,7 +218,9 @@ fn restored_data_gets_no_rejected_edit_even_if_no_member_is_left() {
                 .map(|config| config.options.snapshot_count),
         )
     };
-    let emptied = edited(cluster(3, 3), EDIT_FAILS).no_quorum().with(|world| world.incarnations.clear());
+    let emptied = edited(cluster(3, 3), EDIT_FAILS)
+        .no_quorum()
+        .with(|world| world.incarnations.clear());
     let emptied = reviewed_after(3600, emptied, PASSES);
 
     assert_eq!(choices(&edited(cluster(3, 3), PASSES)), [EDITED, None]);

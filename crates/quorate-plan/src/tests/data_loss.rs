@@ -86,7 +86,12 @@ fn data_loss_on_a_majority_needs_an_administrator() {
     cluster(3, 3).dead(2).emptied(2).dead(3).emptied(3).waits_for(lost);
     cluster(3, 5).emptied(2).emptied(3).learner(4, true).waits_for(lost);
     let is_requested = |member: &mut Incarnation| member.replace_requested = true;
-    cluster(3, 3).emptied(2).emptied(3).change(3, is_requested).change(1, is_requested).waits_for(lost);
+    cluster(3, 3)
+        .emptied(2)
+        .emptied(3)
+        .change(3, is_requested)
+        .change(1, is_requested)
+        .waits_for(lost);
 }
 
 #[test]
@@ -131,7 +136,9 @@ fn a_listed_member_is_matched_by_id_before_name_and_by_url_until_it_starts() {
     let admission = |member: &mut Incarnation| {
         member.admission = Some(Admission { id: Some(MemberId(3)), ..member.admission.clone().unwrap() });
     };
-    let renamed = cluster(3, 3).change(3, admission).with(|world| world.list()[2].name = "else".into());
+    let renamed = cluster(3, 3)
+        .change(3, admission)
+        .with(|world| world.list()[2].name = "else".into());
     assert_eq!(renamed.decision_summary(), "settled");
 }
 

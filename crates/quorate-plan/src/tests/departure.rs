@@ -107,14 +107,20 @@ fn leadership_moves_to_the_oldest_healthy_member_first() {
         ("the leader", cluster(5, 3).led_by(5).drained(5), "MoveLeader 1"),
         (
             "not to one that does not answer",
-            cluster(5, 5).emptied(5).led_by(5).drained(5).change(1, |member| member.report = None),
+            cluster(5, 5)
+                .emptied(5)
+                .led_by(5)
+                .drained(5)
+                .change(1, |member| member.report = None),
             "MoveLeader 2",
         ),
         ("a restart, too", cluster(3, 3).change(1, request_restart).drained(1), "MoveLeader 2"),
         ("moved", cluster(3, 3).led_by(2).change(1, request_restart).drained(1), "Stop 1"),
     ]);
     let decision = cluster(5, 3).led_by(5).drained(5).decide();
-    let [Step::MoveLeader { from, to, .. }] = decision.steps() else { panic!("{decision:?}") };
+    let [Step::MoveLeader { from, to, .. }] = decision.steps() else {
+        panic!("{decision:?}")
+    };
     assert_eq!((*from, *to), (MemberId(5), MemberId(1)));
 }
 
@@ -167,7 +173,10 @@ fn a_replacement_on_request_is_an_add_and_a_remove() {
         ("asked, and down", cluster(3, 3).change(2, request_replacement).exited(2, 5, 1, ""), "Remove 2"),
         (
             "one at a time",
-            cluster(3, 3).change(2, request_replacement).change(3, request_replacement).learner(4, true),
+            cluster(3, 3)
+                .change(2, request_replacement)
+                .change(3, request_replacement)
+                .learner(4, true),
             "Drain 2",
         ),
         ("another is down", cluster(3, 3).change(2, request_replacement).exited(3, 5, 1, ""), "wait"),
@@ -178,7 +187,11 @@ fn a_replacement_on_request_is_an_add_and_a_remove() {
 #[test]
 fn a_missing_voter_is_added_before_a_healthy_voter_is_removed() {
     let two = |change: fn(&mut Incarnation)| {
-        cluster(3, 3).change(3, change).with(|world| drop(world.incarnations.remove(0))).unlisted(1).led_by(2)
+        cluster(3, 3)
+            .change(3, change)
+            .with(|world| drop(world.incarnations.remove(0)))
+            .unlisted(1)
+            .led_by(2)
     };
     check([
         ("replace", two(request_replacement), "Reserve 4"),

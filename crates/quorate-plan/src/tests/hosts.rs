@@ -12,8 +12,11 @@ pub fn on_hosts(world: World, zones: &str) -> World {
         (world.platform, world.desired.replaces_misplaced) = (PlatformKind::Hosts, true);
         for (index, zone) in zones.chars().enumerate() {
             let name = format!("host{}", index + 1);
-            let occupied =
-                world.incarnations.get_mut(index).map(|member| member.node.clone_from(&name)).is_some();
+            let occupied = world
+                .incarnations
+                .get_mut(index)
+                .map(|member| member.node.clone_from(&name))
+                .is_some();
             world.hosts.push(Host { name, zone: zone.into(), occupied, ..Host::default() });
         }
     })

@@ -27,7 +27,9 @@ fn down_for(seconds: i64) -> impl Fn(&mut Incarnation) {
 }
 
 fn outage(world: World, seconds: i64) -> World {
-    world.no_quorum().with(|world| world.incarnations.iter_mut().for_each(down_for(seconds)))
+    world
+        .no_quorum()
+        .with(|world| world.incarnations.iter_mut().for_each(down_for(seconds)))
 }
 
 fn throttled(member: &mut Incarnation) {
@@ -61,7 +63,9 @@ fn less_memory(seconds: i64) -> World {
 
 /// Member 2 still reports the throttling by an even lower limit.
 fn corrected(seconds: i64) -> World {
-    less_cpu(seconds).change(2, throttled).change(2, |member| member.resources.has_raised_limit = true)
+    less_cpu(seconds)
+        .change(2, throttled)
+        .change(2, |member| member.resources.has_raised_limit = true)
 }
 
 #[test]
@@ -119,7 +123,9 @@ fn only_the_lowered_limit_counts_as_harm() {
 #[test]
 fn harm_stops_the_update_even_after_its_evidence_is_gone() {
     let pod = Some(PodSettings { template: Some("less CPU".into()), ..PodSettings::default() });
-    let mut world = less_cpu(30).change(2, throttled).change(2, |member| member.pod.clone_from(&pod));
+    let mut world = less_cpu(30)
+        .change(2, throttled)
+        .change(2, |member| member.pod.clone_from(&pod));
     world.desired.pod = pod;
     while let Review::Record(record) = review(&world, ago(0)) {
         world.configurations = record;

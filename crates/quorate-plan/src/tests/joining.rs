@@ -75,7 +75,10 @@ fn a_learner_gets_the_current_member_list_and_its_id() {
 /// Returns a cluster with an 8 GB database and a learner that is `seconds` old.
 fn large(seconds: i64) -> World {
     let sized = |member: &mut Incarnation| member.report.as_mut().unwrap().db_size = 8_000_000_000;
-    cluster(3, 5).learner(4, true).change(1, sized).change(4, |member| member.created = ago(seconds))
+    cluster(3, 5)
+        .learner(4, true)
+        .change(1, sized)
+        .change(4, |member| member.created = ago(seconds))
 }
 
 #[test]
@@ -102,8 +105,11 @@ fn a_failed_or_unneeded_learner_is_removed() {
 
 #[test]
 fn a_crash_looping_learner_is_reported() {
-    let crashing =
-        |failures| cluster(3, 5).learner(4, true).exited(4, failures, 0, "flag provided but not defined");
+    let crashing = |failures| {
+        cluster(3, 5)
+            .learner(4, true)
+            .exited(4, failures, 0, "flag provided but not defined")
+    };
     crashing(3).waits_for("etcd exited 3 times in a row; last log line: flag provided but not defined");
     let reported = crashing(3).condition("Degraded");
     assert!(reported.status == "True" && reported.message.contains(&name(4).0), "{reported:?}");
@@ -130,7 +136,9 @@ fn nothing_joins_or_leaves_while_members_differ() {
         ("shrink by one that is down", cluster(5, 3).with(differ).exited(4, 5, 1, ""), "wait"),
         (
             "restart",
-            cluster(3, 3).with(differ).change(2, |member| member.restart_requested = Some(ago(1))),
+            cluster(3, 3)
+                .with(differ)
+                .change(2, |member| member.restart_requested = Some(ago(1))),
             "wait",
         ),
         (
@@ -190,8 +198,14 @@ fn a_manually_added_member_is_left_unchanged() {
     ]);
     with_unmanaged_member(cluster(3, 5), true).waits_for("etcd already has a learner: member 63");
     let decision = with_unmanaged_member(cluster(3, 5).learner(4, false), false).decide();
-    let [Step::Admit { admission, .. }] = decision.steps() else { panic!("{decision:?}") };
-    let admitted = admission.initial_cluster.iter().find(|peer| peer.url == "http://10.0.0.9:2380").unwrap();
+    let [Step::Admit { admission, .. }] = decision.steps() else {
+        panic!("{decision:?}")
+    };
+    let admitted = admission
+        .initial_cluster
+        .iter()
+        .find(|peer| peer.url == "http://10.0.0.9:2380")
+        .unwrap();
     assert_eq!(admitted.name, "63", "etcd requires a name for every entry");
 }
 

@@ -27,7 +27,9 @@ fn the_leader_stays_until_a_follower_reaches_all_others() {
     let apart = || reaching(reaching(leaving(3), 2, &[1]), 3, &[1]);
     apart().waits_for(&format!("{} has no connection to {}", name(2), name(3)));
     let peers: [&[u64]; 4] = [&[1, 3, 4], &[1, 2, 4, 5], &[1, 2, 3], &[1, 3]];
-    let five = (2..).zip(peers).fold(leaving(5), |world, (serial, peers)| reaching(world, serial, peers));
+    let five = (2..)
+        .zip(peers)
+        .fold(leaving(5), |world, (serial, peers)| reaching(world, serial, peers));
     check([
         ("one direction is a fault", reaching(apart(), 3, &[1, 2]), "wait"),
         ("unless it is from a new address", reaching(started(apart(), 3, 10), 3, &[1, 2]), "MoveLeader 2"),

@@ -23,7 +23,10 @@ fn sized(file: i64, in_use: i64) -> World {
 
 fn done(world: World, serials: &[u64]) -> World {
     world.with(|world| {
-        world.findings.defragmented.extend(serials.iter().map(|serial| (name(*serial), (ago(5), None))))
+        world
+            .findings
+            .defragmented
+            .extend(serials.iter().map(|serial| (name(*serial), (ago(5), None))))
     })
 }
 
@@ -38,7 +41,11 @@ fn never(world: &mut World) {
 #[test]
 fn one_member_at_a_time_is_defragmented_and_never_the_leader() {
     let busy = |world: &mut World| world.findings.defragmenting = Some(name(2));
-    let status = sized(100, 55).drained(2).with(busy).change(2, |member| member.report = None).status();
+    let status = sized(100, 55)
+        .drained(2)
+        .with(busy)
+        .change(2, |member| member.report = None)
+        .status();
     assert!(status.is("SpecApplied") && status.is("Progressing") && !status.is("Degraded"), "{status:?}");
     check([
         ("too small", sized(99, 1), "settled"),
@@ -105,7 +112,9 @@ fn space_is_reclaimed_within_the_retention() {
         ("a further member has no place", full(1900).unplaced(), "DisarmNospace"),
         (
             "all else waits for that",
-            done(full(2100), &[1, 2, 3]).unplaced().change(2, |member| member.replace_requested = true),
+            done(full(2100), &[1, 2, 3])
+                .unplaced()
+                .change(2, |member| member.replace_requested = true),
             "wait",
         ),
     ]);
@@ -121,11 +130,15 @@ fn space_is_reclaimed_within_the_retention() {
         let world = full(2100).with(|world| {
             world.desired.options.auto_compaction_mode = Some(mode.into());
             world.desired.options.auto_compaction_retention = Some(retention.into());
-            world.incarnations.iter_mut().for_each(|member| member.options = world.desired.options.clone());
+            world
+                .incarnations
+                .iter_mut()
+                .for_each(|member| member.options = world.desired.options.clone());
             world.findings.compacted = Some(100);
             let samples = [(3700, 200), (400, 300), (10, 400)];
-            world.findings.samples =
-                samples.map(|(age, revision)| Sample { at: ago(age), revision, in_use: 0 }).into();
+            world.findings.samples = samples
+                .map(|(age, revision)| Sample { at: ago(age), revision, in_use: 0 })
+                .into();
         });
         let expected = expected.map_or(Step::Drain { name: name(2) }, |revision| Step::Compact { revision });
         assert_eq!(world.decide().steps(), [expected], "{mode} {retention}");
@@ -197,7 +210,11 @@ fn a_member_that_does_not_start_on_its_data_is_outvoted_by_all_others() {
 #[test]
 fn upcoming_problems_are_reported() {
     let reported = |world: World| {
-        world.status().condition("AtRisk").map(|condition| condition.message.clone()).unwrap_or_default()
+        world
+            .status()
+            .condition("AtRisk")
+            .map(|condition| condition.message.clone())
+            .unwrap_or_default()
     };
     let sampled = |count: i64, size: fn(i64) -> i64| {
         let samples =

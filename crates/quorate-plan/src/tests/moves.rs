@@ -94,7 +94,9 @@ fn a_failure_during_a_move_is_repaired_before_the_promotion() {
 fn the_old_voter_is_removed_first_only_if_that_makes_room() {
     let taken_by = |serial| {
         let blocker = Some(Blocker::RoomTakenBy(name(serial)));
-        requested(3, 2).successor(Some("anti-affinity")).change(4, |member| member.blocker = blocker)
+        requested(3, 2)
+            .successor(Some("anti-affinity"))
+            .change(4, |member| member.blocker = blocker)
     };
     let hosts = |zones| on_hosts(requested(3, 2), zones);
     let adopted = || hosts("aaaa").change(2, |member| member.keeps_address = true);
@@ -168,10 +170,12 @@ fn of_several_due_voters_the_one_in_the_zone_of_the_successor_leaves() {
 #[test]
 fn a_volume_shrinks_only_if_twice_the_database_fits() {
     let shrinking = |mebibytes: u64| {
-        cluster(3, 3).with(|world| world.desired.replaces_misplaced = true).change(2, |member| {
-            (member.misplaced, member.shrinks_to) = (Some("it is larger".into()), Some(mebibytes << 20));
-            member.report.as_mut().unwrap().db_size = 300 << 20;
-        })
+        cluster(3, 3)
+            .with(|world| world.desired.replaces_misplaced = true)
+            .change(2, |member| {
+                (member.misplaced, member.shrinks_to) = (Some("it is larger".into()), Some(mebibytes << 20));
+                member.report.as_mut().unwrap().db_size = 300 << 20;
+            })
     };
     check([("it fits", shrinking(1000), "Reserve 4"), ("it does not", shrinking(999), "settled")]);
     let applied = shrinking(999).condition("SpecApplied");

@@ -148,8 +148,9 @@ fn nothing_is_restarted_while_a_node_is_silent() {
     };
     silent(restart(2), 2).waits_for("host2 is silent");
     silent(restart(3), 2).waits_for("only 1 of 3 voters would remain healthy");
-    let replaced =
-        off(on_nodes(cluster(3, 3), "abc"), 2).change(2, |member| member.replace_requested = true).drained(2);
+    let replaced = off(on_nodes(cluster(3, 3), "abc"), 2)
+        .change(2, |member| member.replace_requested = true)
+        .drained(2);
     assert_eq!(replaced.decision_summary(), "Remove 2");
     assert_eq!(verdict(&replaced, "SpecApplied"), "True Applied", "this is no rolling update");
 }
@@ -172,9 +173,15 @@ fn a_quorum_on_one_node_or_in_one_zone_is_a_risk() {
     assert!(node.starts_with("MembersShareNode: node host1 has 2 of 3 voters"), "{node}");
     assert!(node.ends_with(&format!("`quorate replace {}`", name(3))), "{node}");
     assert!(
-        risk(on_nodes(cluster(3, 3), "aaab")).unwrap().starts_with("MembersShareZone: zone a has 3 of 3")
+        risk(on_nodes(cluster(3, 3), "aaab"))
+            .unwrap()
+            .starts_with("MembersShareZone: zone a has 3 of 3")
     );
-    assert!(risk(supervised(cluster(3, 3), "aab")).unwrap().ends_with("`quorate host remove host2`"));
+    assert!(
+        risk(supervised(cluster(3, 3), "aab"))
+            .unwrap()
+            .ends_with("`quorate host remove host2`")
+    );
     let alone = (2..=3).fold(on_nodes(cluster(3, 3), "a"), |world, n| {
         world.change(n, |member| member.node = "host1".into())
     });

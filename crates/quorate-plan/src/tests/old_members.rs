@@ -73,7 +73,9 @@ fn the_source_members_keep_a_quorum_until_the_migration_is_finished() {
     let first = |world: World| world.decide().steps()[0].member().to_owned();
     assert_eq!(first(joined(3, 3, Retiring, None)), "old2");
     assert_eq!(first(source_member_down(joined(3, 3, Retiring, None), 3)), "old3");
-    joined(3, 0, Joining, None).no_quorum().waits_for("may still be serving their clients");
+    joined(3, 0, Joining, None)
+        .no_quorum()
+        .waits_for("may still be serving their clients");
 }
 
 #[test]

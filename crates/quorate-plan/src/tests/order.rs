@@ -65,9 +65,11 @@ const PRECEDENCE: &[(&str, Situation)] = &[
     }),
     ("replace-lost", |w, n| w.emptied(n)),
     ("replace-outvoted", |w, n| {
-        w.exited(n, 3, 0, "checkInitialHashKV failed: 3 found data inconsistency with peers").with(|w| {
-            w.divergence.as_mut().unwrap().voters = (1..=5).filter(|item| *item != n).map(MemberId).collect();
-        })
+        w.exited(n, 3, 0, "checkInitialHashKV failed: 3 found data inconsistency with peers")
+            .with(|w| {
+                w.divergence.as_mut().unwrap().voters =
+                    (1..=5).filter(|item| *item != n).map(MemberId).collect();
+            })
     }),
     ("replace-unhealthy", |w, n| silent(w, n).change(n, |member| member.replace_requested = true)),
     ("replace-failing-storage", |w, n| misplaced(w, n).exited(n, 3, 0, "no space left on device")),
@@ -104,7 +106,9 @@ const PRECEDENCE: &[(&str, Situation)] = &[
     ("wait-for-authority", |w, _| {
         w.managed().all(Listen::Tls).https(1..=5).with(|w| {
             w.certificates.peer.authorities.push(authority("9f3c", 1));
-            w.incarnations.iter_mut().for_each(|member| _ = member.transport.peer.trust.insert(id("9f3c")));
+            w.incarnations
+                .iter_mut()
+                .for_each(|member| _ = member.transport.peer.trust.insert(id("9f3c")));
         })
     }),
     ("replace-storage", misplaced),
@@ -118,7 +122,8 @@ const PRECEDENCE: &[(&str, Situation)] = &[
         })
     }),
     ("wait-for-preparation", |w, n| {
-        w.change(n, |member| member.restart_requested = Some(ago(1))).refused(n, "no room")
+        w.change(n, |member| member.restart_requested = Some(ago(1)))
+            .refused(n, "no room")
     }),
     ("wait-for-in-place", |w, n| {
         w.change(n, |member| member.resources.pending_resize = Some("pending".into()))
@@ -242,7 +247,11 @@ fn the_rules_are_sorted_by_phase() {
 #[test]
 fn every_rule_wins_in_its_own_situation() {
     let tested: BTreeSet<_> = PRECEDENCE.iter().map(|(name, _)| *name).collect();
-    let all = RULES.iter().filter(|rule| rule.phase != Phase::Review).map(|rule| rule.name).collect();
+    let all = RULES
+        .iter()
+        .filter(|rule| rule.phase != Phase::Review)
+        .map(|rule| rule.name)
+        .collect();
     assert_eq!(tested, all, "every rule needs a row in PRECEDENCE");
     for (name, situation) in PRECEDENCE {
         assert_eq!(winner(&situation(healthy(), 2)), *name);
@@ -258,7 +267,9 @@ fn the_earlier_of_two_competing_rules_wins() {
             let mut applying = PRECEDENCE
                 .iter()
                 .filter_map(|(name, _)| Some((*name, evaluate_after(name, &world, &Decision::Settled)?)));
-            let Some((first, expected)) = applying.next() else { continue };
+            let Some((first, expected)) = applying.next() else {
+                continue;
+            };
             let rivals: Vec<_> = applying.filter(|(_, decision)| *decision != expected).collect();
             let won = winner(&world);
             let mut expected = expected.clone();

@@ -28,7 +28,9 @@ fn only_a_restart_without_a_failure_counts_as_planned() {
     for world in [
         restarted(1),
         restarted(1).exited(2, 0, 0, ""),
-        restarted(1).change(2, blocked(Some(Blocker::Stopping))).with(|world| world.on_kubernetes("demo")),
+        restarted(1)
+            .change(2, blocked(Some(Blocker::Stopping)))
+            .with(|world| world.on_kubernetes("demo")),
         restarted(900).change(2, blocked(Some(Blocker::Stopped))),
     ] {
         assert_eq!(["Degraded", "Progressing"].map(|kind| verdict(&world, kind)), ["True Restart"; 2]);

@@ -48,7 +48,9 @@ fn initial_members_are_reserved_with_their_bootstrap_configuration() {
         .collect();
     assert_eq!(admission.len(), 3, "{decision:?}");
     assert!(
-        admission.iter().all(|item| *item == admission[0] && item.state == ClusterState::New),
+        admission
+            .iter()
+            .all(|item| *item == admission[0] && item.state == ClusterState::New),
         "{admission:?}"
     );
     let urls: Vec<_> = admission[0].initial_cluster.iter().map(|peer| peer.url.clone()).collect();
@@ -89,7 +91,9 @@ fn partial_initial_members(count: usize) -> World {
 fn a_missing_initial_member_gets_the_same_configuration_as_the_others() {
     let world = partial_initial_members(2);
     let decision = world.decide();
-    let [Step::Reserve { admission, .. }] = decision.steps() else { panic!("{decision:?}") };
+    let [Step::Reserve { admission, .. }] = decision.steps() else {
+        panic!("{decision:?}")
+    };
     assert_eq!(*admission, world.incarnations[0].admission);
     let newer = |w: &mut World| w.desired.version = "3.6.19".parse().unwrap();
     let ran = |w: &mut World| w.incarnations[0].data = Data::known(true, true);
@@ -305,7 +309,9 @@ fn a_corrected_spec_is_applied_to_members_that_stay_down() {
     ]);
     let newer = stuck(corrected).with(|world| world.desired.version = "3.7.3".parse().unwrap());
     for step in newer.decide().steps() {
-        let Step::Recreate { recipe: template, .. } = step else { panic!("{step:?}") };
+        let Step::Recreate { recipe: template, .. } = step else {
+            panic!("{step:?}")
+        };
         assert_eq!(template.version, newer.incarnations[0].version);
     }
 }
@@ -324,10 +330,12 @@ fn unreachable_initial_members_are_not_discarded() {
     // The kubelet reports the Pods as running, but their guards do not respond.
     let unreached = || {
         let running = |member: &mut Incarnation| member.process = Process::Running { since: ago(900) };
-        (1..=3).fold(initial_members(&[]), |world, serial| world.change(serial, running)).with(|world| {
-            let reason = ProbeError::Unheard("http://10.0.0.1:2379: no answer".into());
-            world.silent = (1..=3).map(|serial| (name(serial), reason.clone())).collect();
-        })
+        (1..=3)
+            .fold(initial_members(&[]), |world, serial| world.change(serial, running))
+            .with(|world| {
+                let reason = ProbeError::Unheard("http://10.0.0.1:2379: no answer".into());
+                world.silent = (1..=3).map(|serial| (name(serial), reason.clone())).collect();
+            })
     };
     let says =
         |serial: u64, silence: ProbeError| unreached().with(|w| drop(w.silent.insert(name(serial), silence)));
@@ -348,7 +356,9 @@ fn unreachable_initial_members_are_not_discarded() {
     ]);
     unreached().waits_for(&format!("cannot reach {}, {}", name(1), name(2)));
     unreached().waits_for("http://10.0.0.1:2379: no answer");
-    let Decision::Wait { again, .. } = unreached().decide() else { panic!("{:?}", unreached().decide()) };
+    let Decision::Wait { again, .. } = unreached().decide() else {
+        panic!("{:?}", unreached().decide())
+    };
     assert!(again >= std::time::Duration::from_secs(10), "{again:?}");
 }
 

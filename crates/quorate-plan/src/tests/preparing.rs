@@ -19,8 +19,13 @@ fn strict(world: World) -> World {
 /// Lets the trials that the planner asks for pass.
 fn passed(mut world: World) -> World {
     for step in world.decide().steps() {
-        let Step::Try { name, change } = step.clone() else { panic!("{step:?}") };
-        world.trials.finished.push(Trial { member: name, change: *change, result: Ok(()) });
+        let Step::Try { name, change } = step.clone() else {
+            panic!("{step:?}")
+        };
+        world
+            .trials
+            .finished
+            .push(Trial { member: name, change: *change, result: Ok(()) });
     }
     world
 }
@@ -129,7 +134,9 @@ fn the_status_says_why_an_unhealthy_member_is_not_restarted() {
 fn deleting_a_pvc_with_its_pod_wastes_no_successor() {
     let deleted = |seconds| {
         let world = cluster(3, 3).with(|world| world.policy = crate::Policy::kubernetes());
-        world.change(2, terminating).change(2, |member| member.lost_since = Some(ago(seconds)))
+        world
+            .change(2, terminating)
+            .change(2, |member| member.lost_since = Some(ago(seconds)))
     };
     check([
         ("the Pod may follow", deleted(1), "wait"),

@@ -173,7 +173,9 @@ fn arb_world() -> impl Strategy<Value = World> {
 }
 
 fn listed_of<'a>(world: &'a World, member: &Incarnation) -> Option<&'a Listed> {
-    let Membership::Known(list) = &world.membership else { return None };
+    let Membership::Known(list) = &world.membership else {
+        return None;
+    };
     list.iter().find(|listed| member.name == name(listed.id.0))
 }
 

@@ -81,7 +81,10 @@ fn repairs_and_other_changes_come_first() {
         ("a request", all().change(3, |member| member.replace_requested = true).learner(4, true), "Drain 3"),
         ("a roll", edited, "Drain 2"),
     ]);
-    let rolled = all().with(|world| world.desired.options.snapshot_count = Some(5)).drained(2).decide();
+    let rolled = all()
+        .with(|world| world.desired.options.snapshot_count = Some(5))
+        .drained(2)
+        .decide();
     assert!(matches!(rolled.steps(), [Step::Recreate { .. }]), "{rolled:?}");
     // The quorum check allows neither of the two remaining voters to go down.
     let two = misplaced(3, 3, &[1, 2]).exited(3, 0, 0, "").change(3, |member| {
@@ -121,7 +124,9 @@ fn a_reservation_with_outdated_storage_is_discarded() {
     let reserved = |wrong: bool| {
         misplaced(2, 3, &[]).with(|world| {
             let misplaced = wrong.then(|| REASON.to_owned());
-            world.incarnations.push(Incarnation { created: ago(1), misplaced, ..reserved_member(3) });
+            world
+                .incarnations
+                .push(Incarnation { created: ago(1), misplaced, ..reserved_member(3) });
             world.record.serial = 3;
         })
     };

@@ -109,8 +109,10 @@ fn a_restore_runs_while_the_cluster_is_asleep() {
 
 #[test]
 fn the_status_explains_the_rollback_once_the_previous_members_are_gone() {
-    let failing =
-        with_data_request(cluster(3, 3), next(false)).no_quorum().with(remove_all_members).with(|world| {
+    let failing = with_data_request(cluster(3, 3), next(false))
+        .no_quorum()
+        .with(remove_all_members)
+        .with(|world| {
             world.orphaned_volumes = vec![MemberName("demo-old".into())];
         });
     let canceled = |serves| {
@@ -140,7 +142,9 @@ fn a_new_member_gets_the_data_and_replaces_all_others() {
         ("the last of them", with_data_request(cluster(1, 3), next(true)), "Discard 1"),
         (
             "it is the cluster then",
-            with_data_request(cluster(3, 3), next(true)).no_quorum().with(remove_all_members),
+            with_data_request(cluster(3, 3), next(true))
+                .no_quorum()
+                .with(remove_all_members),
             "RecordFormed",
         ),
         ("it is made otherwise", with_data_request(cluster(3, 3), misplaced), "Discard 4"),
@@ -153,7 +157,9 @@ fn a_new_member_gets_the_data_and_replaces_all_others() {
         ),
         (
             "their volumes are free",
-            with_data_request(cluster(3, 3), next(false)).no_quorum().with(remove_all_members),
+            with_data_request(cluster(3, 3), next(false))
+                .no_quorum()
+                .with(remove_all_members),
             "wait",
         ),
     ]);
@@ -192,7 +198,11 @@ fn a_deleted_pvc_is_not_reported_as_an_empty_directory() {
         member.process = Process::Blocked { why: "its PVC no longer exists".into(), at: ago(5) };
         member.blocker = Some(Blocker::Volume);
     };
-    let lost =
-        cluster(3, 3).no_quorum().change(1, deleted).change(2, deleted).condition("QuorumLost").message;
+    let lost = cluster(3, 3)
+        .no_quorum()
+        .change(1, deleted)
+        .change(2, deleted)
+        .condition("QuorumLost")
+        .message;
     assert!(lost.contains("(its PVC no longer exists)") && !lost.contains("is empty"), "{lost}");
 }

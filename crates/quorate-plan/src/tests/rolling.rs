@@ -123,10 +123,16 @@ fn a_rolling_update_stops_at_the_first_member_that_stays_down() {
 #[test]
 fn a_rolling_update_waits_for_the_election_timeout() {
     let changed = |seconds, election| {
-        let world = edited().change(2, changed).change(2, unready).change(2, |member| back(member, seconds));
+        let world = edited()
+            .change(2, changed)
+            .change(2, unready)
+            .change(2, |member| back(member, seconds));
         world.with(|world| {
             world.desired.options.election_timeout = election;
-            world.incarnations.iter_mut().for_each(|member| member.options.election_timeout = election);
+            world
+                .incarnations
+                .iter_mut()
+                .for_each(|member| member.options.election_timeout = election);
         })
     };
     let applied = |world: World| world.condition("SpecApplied").reason;
@@ -137,20 +143,31 @@ fn a_rolling_update_waits_for_the_election_timeout() {
 
 #[test]
 fn a_rolling_update_also_waits_for_its_last_member() {
-    let last = edited().change(2, changed).change(3, changed).change(1, changed).drained(1).led_by(2);
+    let last = edited()
+        .change(2, changed)
+        .change(3, changed)
+        .change(1, changed)
+        .drained(1)
+        .led_by(2);
     let stopped = last.exited(1, 3, 1, "no such image").status();
     for kind in ["Progressing", "SpecApplied"] {
         let condition = stopped.condition(kind).unwrap();
         assert_eq!((&*condition.status, &*condition.reason), ("False", "RolloutStopped"), "{kind}");
         assert!(
-            condition.message.contains("last log line: no such image; 3 of 3 members updated"),
+            condition
+                .message
+                .contains("last log line: no such image; 3 of 3 members updated"),
             "{}",
             condition.message
         );
     }
     // A member that crashes long after its update is unhealthy, but the spec is still applied.
-    let later =
-        edited().change(2, changed).change(3, changed).change(1, changed).exited(1, 3, 1, "").led_by(2);
+    let later = edited()
+        .change(2, changed)
+        .change(3, changed)
+        .change(1, changed)
+        .exited(1, 3, 1, "")
+        .led_by(2);
     let status = later.status();
     assert!(status.is("SpecApplied") && status.is("Degraded"), "{status:?}");
 }
@@ -274,7 +291,11 @@ fn with_cluster_version(report: Report, cluster: Minor) -> Report {
 
 fn reports(world: World, change: impl Fn(&mut Report)) -> World {
     world.with(|world| {
-        world.incarnations.iter_mut().filter_map(|member| member.report.as_mut()).for_each(change)
+        world
+            .incarnations
+            .iter_mut()
+            .filter_map(|member| member.report.as_mut())
+            .for_each(change)
     })
 }
 
@@ -416,7 +437,9 @@ fn a_failing_member_is_fixed_without_changing_its_minor_version() {
         ("nothing but the version differs", up().exited(2, 2, 100, ""), "Start 2"),
     ]);
     let decision = wrong().decide();
-    let [Step::Recreate { recipe: template, .. }] = decision.steps() else { panic!("{decision:?}") };
+    let [Step::Recreate { recipe: template, .. }] = decision.steps() else {
+        panic!("{decision:?}")
+    };
     assert_eq!((template.version, &template.options), (version("3.6.18"), &EtcdOptions::default()));
 }
 
@@ -484,7 +507,9 @@ fn unsupported_version_changes_are_reported_and_not_applied() {
         assert!(applied.status == "False" && applied.message.contains(expected), "{}", applied.message);
         let other = world.with(|world| world.desired.options = options(2)).drained(2);
         let decision = other.decide();
-        let [Step::Recreate { recipe: template, .. }] = decision.steps() else { panic!("{decision:?}") };
+        let [Step::Recreate { recipe: template, .. }] = decision.steps() else {
+            panic!("{decision:?}")
+        };
         assert_eq!(template.version, version(from), "options are applied, the version stays");
     }
     // One member on the intermediate version does not make the change valid.

@@ -13,7 +13,10 @@ fn peers() -> World {
     cluster(3, 3).secured().with(|world| {
         world.desired.tls.client = Source::None;
         world.certificates.client = Certificates::default();
-        world.incarnations.iter_mut().for_each(|member| member.transport.client = Default::default());
+        world
+            .incarnations
+            .iter_mut()
+            .for_each(|member| member.transport.client = Default::default());
     })
 }
 
@@ -62,7 +65,11 @@ fn a_ca_is_rotated_step_by_step() {
             "one of the future proves nothing about a wish",
             peers().with(|w| {
                 w.desired.rotate = Some(ago(10));
-                w.certificates.peer.authorities.iter_mut().for_each(|authority| authority.since = ago(-3600));
+                w.certificates
+                    .peer
+                    .authorities
+                    .iter_mut()
+                    .for_each(|authority| authority.since = ago(-3600));
             }),
             "AddAuthority",
         ),
@@ -157,13 +164,23 @@ fn changing(edit: impl FnOnce(&mut CaChange)) -> World {
     let mut world = cluster(3, 3).secured();
     world.desired.tls.client = Source::Given;
     world.certificates.client.authorities.push(authority("9f3c", 5000));
-    world.incarnations.iter_mut().for_each(|member| _ = member.transport.client.trust.insert(id("9f3c")));
+    world
+        .incarnations
+        .iter_mut()
+        .for_each(|member| _ = member.transport.client.trust.insert(id("9f3c")));
     if change.is_switched {
-        world.certificates.client.leaves.iter_mut().for_each(|leaf| leaf.issuer = id("9f3c"));
+        world
+            .certificates
+            .client
+            .leaves
+            .iter_mut()
+            .for_each(|leaf| leaf.issuer = id("9f3c"));
     }
     world.desired.ca_changes.client = Some(change.into());
     world.desired.users = Some([].into());
-    let users = ["root", "old", "client"].map(|user| (user.to_owned(), vec!["root".to_owned()])).into();
+    let users = ["root", "old", "client"]
+        .map(|user| (user.to_owned(), vec!["root".to_owned()]))
+        .into();
     let roles = [("quorate:client".to_owned(), Vec::new())].into();
     world.auth = Some(
         AuthStore { operator: "old".into(), enabled: true, users, roles, ..AuthStore::default() }.into(),
@@ -217,13 +234,17 @@ fn a_change_of_the_source_locks_nobody_out() {
     let cannot_sign = || changing(|change| change.ends_user_certificates = true).with(has_user);
     assert_eq!(cannot_sign().condition("CertificatesReady").reason, "NotUsable");
     assert_eq!(
-        cannot_sign().with(|w| w.desired.server_only = true).condition("CertificatesReady").reason,
+        cannot_sign()
+            .with(|w| w.desired.server_only = true)
+            .condition("CertificatesReady")
+            .reason,
         "Rotating"
     );
 
     let left = changing(|change| (change.is_switched, change.replaces_managed_ca) = (true, true));
     assert_eq!(left.decide().steps()[0], Step::Auth(AuthChange::UserDelete("client".into())));
-    left.with(|w| (w.auth, w.desired.auth) = (None, Some(true))).waits_for("to read the etcd users");
+    left.with(|w| (w.auth, w.desired.auth) = (None, Some(true)))
+        .waits_for("to read the etcd users");
 }
 
 #[test]
@@ -299,7 +320,10 @@ fn initial_members_are_created_with_tls() {
         ready().with(|world| {
             world.record.serial = 3;
             world.incarnations = (1..=3).map(reserved_member).collect();
-            world.incarnations.iter_mut().for_each(|member| listens(member, listen, &["1a2b"]));
+            world
+                .incarnations
+                .iter_mut()
+                .for_each(|member| listens(member, listen, &["1a2b"]));
         })
     };
     let admission = |listen| {
@@ -329,7 +353,9 @@ fn initial_members_are_created_with_tls() {
         .with(missing)
         .waits_for("cannot create members yet: peer certificates: Secret x is missing");
     let decision = placed(Tls).decide();
-    let Step::Admit { admission, .. } = &decision.steps()[0] else { panic!("{decision:?}") };
+    let Step::Admit { admission, .. } = &decision.steps()[0] else {
+        panic!("{decision:?}")
+    };
     assert!(admission.initial_cluster.iter().all(|peer| peer.url.starts_with("https://")), "{admission:?}");
     let placeless = ready().with(|world| world.on_kubernetes("p.ns.svc")).decide();
     let Step::Reserve { admission: Some(admitted), recipe: template, .. } = &placeless.steps()[0] else {
@@ -352,7 +378,9 @@ fn an_adopted_cluster_listens_on_both_peer_schemes() {
     let missing = left(true).with(|world| world.certificates = Default::default());
     assert_eq!(missing.decision_summary(), "AddAuthority, AddAuthority");
     let decision = left(true).decide();
-    let Step::Adopt { transport, .. } = &decision.steps()[0] else { panic!("{decision:?}") };
+    let Step::Adopt { transport, .. } = &decision.steps()[0] else {
+        panic!("{decision:?}")
+    };
     assert_eq!((transport.peer.listen, transport.client.listen), (Both, Tls));
     let back = left(true).with(|world| {
         world.orphaned_volumes.clear();
@@ -381,7 +409,9 @@ fn peer_and_client_cas_are_rotated_without_an_outage() {
         for member in &world.incarnations {
             let strange = |side: Side| {
                 let issuers = world.certificates.get(side).leaves.iter().map(|leaf| &leaf.issuer);
-                issuers.filter(|issuer| !member.transport.get(side).trust.contains(*issuer)).count()
+                issuers
+                    .filter(|issuer| !member.transport.get(side).trust.contains(*issuer))
+                    .count()
             };
             assert_eq!(
                 strange(Side::Peer) + strange(Side::Client),
@@ -394,6 +424,11 @@ fn peer_and_client_cas_are_rotated_without_an_outage() {
     for side in Side::ALL {
         let known = world.certificates.get(side);
         assert_eq!(known.trusted(), [id("0b01")].into(), "the second that was made is the only one");
-        assert!(world.incarnations.iter().all(|member| member.transport.get(side).trust == known.trusted()));
+        assert!(
+            world
+                .incarnations
+                .iter()
+                .all(|member| member.transport.get(side).trust == known.trusted())
+        );
     }
 }

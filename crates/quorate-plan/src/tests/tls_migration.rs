@@ -71,7 +71,11 @@ fn enabling_only_client_tls_changes_no_peer_url() {
     let client = |world: World, serial: u64, listen: Listen| {
         world.change(serial, |member| {
             listens(member, Plain, &[]);
-            let trust = if listen == Plain { Default::default() } else { [id("1a2b")].into() };
+            let trust = if listen == Plain {
+                Default::default()
+            } else {
+                [id("1a2b")].into()
+            };
             member.transport.client = crate::transport::Channel { listen, trust };
         })
     };
@@ -90,7 +94,9 @@ fn enabling_only_client_tls_changes_no_peer_url() {
 /// Asserts that every member listens on each scheme in the member list, and that clients can reach all
 /// members on one scheme.
 fn assert_reachable(world: &World) {
-    let Membership::Known(list) = &world.membership else { panic!("{world:?}") };
+    let Membership::Known(list) = &world.membership else {
+        panic!("{world:?}")
+    };
     for url in list.iter().flat_map(|item| &item.peer_urls) {
         for member in &world.incarnations {
             assert!(
@@ -101,7 +107,12 @@ fn assert_reachable(world: &World) {
             );
         }
     }
-    let clients = |scheme| world.incarnations.iter().all(|member| member.transport.client.listen.has(scheme));
+    let clients = |scheme| {
+        world
+            .incarnations
+            .iter()
+            .all(|member| member.transport.client.listen.has(scheme))
+    };
     assert!(clients(Scheme::Http) || clients(Scheme::Https), "{:?}", world.incarnations);
 }
 
@@ -126,7 +137,11 @@ fn walk(mut world: World, edits: &[usize]) -> usize {
         match &decision {
             Decision::Act { .. } => world.apply_decision(&decision),
             Decision::Settled if edit.is_none() => {
-                let listen = if world.desired.tls.peer == Source::None { Plain } else { Tls };
+                let listen = if world.desired.tls.peer == Source::None {
+                    Plain
+                } else {
+                    Tls
+                };
                 for member in &world.incarnations {
                     assert_eq!(
                         (member.transport.peer.listen, member.transport.client.listen),
@@ -207,13 +222,19 @@ fn a_member_that_joins_during_the_switch_reaches_all_peers() {
 fn a_learner_gets_the_peer_urls_of_the_member_list() {
     let world = tls_requested().all(Both).https([2]).with(|world| {
         world.desired.size = crate::ClusterSize::new(5).unwrap();
-        world.incarnations.push(crate::Incarnation { created: ago(1), ..reserved_member(4) });
+        world
+            .incarnations
+            .push(crate::Incarnation { created: ago(1), ..reserved_member(4) });
         let listed = Listed { learner: true, name: String::new(), ..listed(4) };
-        world.list().push(Listed { peer_urls: vec![peer_url(4, Scheme::Https)], ..listed });
+        world
+            .list()
+            .push(Listed { peer_urls: vec![peer_url(4, Scheme::Https)], ..listed });
     });
     let world = world.change(4, |member| listens(member, Both, &["1a2b"]));
     let decision = world.decide();
-    let [Step::Admit { admission, .. }] = decision.steps() else { panic!("{decision:?}") };
+    let [Step::Admit { admission, .. }] = decision.steps() else {
+        panic!("{decision:?}")
+    };
     let mut admitted: Vec<_> = admission.initial_cluster.iter().map(|peer| peer.url.clone()).collect();
     admitted.sort();
     assert_eq!(admitted, [url(1), url(3), peer_url(2, Scheme::Https), peer_url(4, Scheme::Https)]);
@@ -279,5 +300,8 @@ fn missing_certificates_are_reported_and_restart_no_member() {
 /// Disables client TLS in the spec and on all members, so that only peer TLS has pending changes.
 fn client_done(world: &mut World) {
     world.desired.tls.client = Source::None;
-    world.incarnations.iter_mut().for_each(|member| member.transport.client = Default::default());
+    world
+        .incarnations
+        .iter_mut()
+        .for_each(|member| member.transport.client = Default::default());
 }

@@ -83,7 +83,12 @@ impl World {
 
     /// Sets the listeners of all members, and makes them trust `1a2b`.
     pub fn all(self, listen: Listen) -> Self {
-        self.with(|world| world.incarnations.iter_mut().for_each(|member| listens(member, listen, &["1a2b"])))
+        self.with(|world| {
+            world
+                .incarnations
+                .iter_mut()
+                .for_each(|member| listens(member, listen, &["1a2b"]))
+        })
     }
 
     /// Sets the listeners of one member, and makes it trust `1a2b`.
@@ -149,7 +154,10 @@ impl World {
                     certificates.leaves.iter_mut().for_each(|leaf| leaf.issuer = id.clone());
                 }
                 (Step::DropAuthority { side, id }, _) => {
-                    self.certificates.get_mut(*side).authorities.retain(|authority| authority.id != *id);
+                    self.certificates
+                        .get_mut(*side)
+                        .authorities
+                        .retain(|authority| authority.id != *id);
                 }
                 (step, _) => panic!("unexpected step in a TLS change: {step:?}"),
             }

@@ -27,8 +27,16 @@ fn a_volume_that_can_fill_up_is_reported_before_it_does() {
         warning(&world.change(2, |member| member.resources.space = Some(space)))
     };
     assert_eq!(with(on_kubernetes(), 400, 81), None);
-    assert!(with(on_kubernetes(), 400, 80).unwrap().ends_with("the storage request in spec.storage"));
-    assert!(with(cluster(3, 3), 400, 80).unwrap().ends_with("free space on the disk, or expand it"));
+    assert!(
+        with(on_kubernetes(), 400, 80)
+            .unwrap()
+            .ends_with("the storage request in spec.storage")
+    );
+    assert!(
+        with(cluster(3, 3), 400, 80)
+            .unwrap()
+            .ends_with("free space on the disk, or expand it")
+    );
     assert_eq!(with(cluster(3, 3), 100_000, 5_000), None, "etcd reaches its quota first");
 }
 
@@ -63,7 +71,13 @@ fn a_disk_that_is_being_attached_needs_only_time() {
 fn io_errors_call_for_a_new_pod_first() {
     let world = on_kubernetes().exited(2, 1, 1, "fdatasync: input/output error");
     world.waits_for(&format!("run `kubectl delete pod {}`", name(2)));
-    assert!(!world.change(2, |member| member.ephemeral = true).decide().reason().contains("kubectl"));
+    assert!(
+        !world
+            .change(2, |member| member.ephemeral = true)
+            .decide()
+            .reason()
+            .contains("kubectl")
+    );
 }
 
 #[test]

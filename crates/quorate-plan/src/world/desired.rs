@@ -81,7 +81,13 @@ impl Desired {
     /// Defers the changes that the source members of a migration could not follow, or that would remain after
     /// it is abandoned.
     pub fn hold_for(&mut self, join: &Join) {
-        self.tls = Sides::each(|side| if *join.tls.get(side) { Source::Managed } else { Source::None });
+        self.tls = Sides::each(|side| {
+            if *join.tls.get(side) {
+                Source::Managed
+            } else {
+                Source::None
+            }
+        });
         (self.client_plaintext, self.asleep, self.maintenance.make_space) = (false, false, false);
         (self.auth, self.users) = (None, None);
         self.server_only = false;

@@ -325,7 +325,9 @@ impl Incarnation {
 
     /// Returns whether any of `peer_urls` belongs to the member.
     pub fn is_at(&self, peer_urls: &[String]) -> bool {
-        peer_urls.iter().any(|url| *url == self.peer_url || Some(url) == self.second_peer_url.as_ref())
+        peer_urls
+            .iter()
+            .any(|url| *url == self.peer_url || Some(url) == self.second_peer_url.as_ref())
     }
 
     /// Returns the member's peer URL for `scheme`, if it listens on that scheme.

@@ -138,7 +138,9 @@ impl World {
 
     /// Returns all members except `member`.
     pub(crate) fn others(&self, member: Option<&Incarnation>) -> impl Iterator<Item = &Incarnation> {
-        self.incarnations.iter().filter(move |other| member.is_none_or(|member| member.name != other.name))
+        self.incarnations
+            .iter()
+            .filter(move |other| member.is_none_or(|member| member.name != other.name))
     }
 
     /// Returns whether the cluster's migration was abandoned.

@@ -76,8 +76,10 @@ pub struct Listed {
 impl Listed {
     /// Returns whether the name, or the host of a peer URL, has the form of a member name of `cluster`.
     pub fn is_named_for(&self, cluster: &str) -> bool {
-        let hosts =
-            self.peer_urls.iter().filter_map(|url| url.split_once("://")?.1.split(['.', ':', '/']).next());
+        let hosts = self
+            .peer_urls
+            .iter()
+            .filter_map(|url| url.split_once("://")?.1.split(['.', ':', '/']).next());
         hosts.chain([self.name.as_str()]).any(|name| MemberName::is_of(cluster, name))
     }
 }

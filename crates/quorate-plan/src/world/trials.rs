@@ -70,7 +70,11 @@ impl Trials {
 
     /// Returns the result for a change of a member, or `None` if that change has not been tried.
     pub fn result(&self, member: &MemberName, change: &Change) -> Option<Result<(), &TrialError>> {
-        match self.finished.iter().find(|trial| trial.member == *member && trial.change == *change) {
+        match self
+            .finished
+            .iter()
+            .find(|trial| trial.member == *member && trial.change == *change)
+        {
             Some(trial) => Some(trial.result.as_ref().copied()),
             None => self.are_waived.then_some(Ok(())),
         }

@@ -20,7 +20,9 @@ use crate::{
 /// Returns whether `from` can connect to `to` at the URL in the member list. `holds` reports whether a
 /// member's certificate is still valid.
 fn dials(etcd: &Etcd, from: &SimMember, to: &SimMember, holds: &impl Fn(&SimMember) -> bool) -> bool {
-    let Some(entry) = etcd.entry(to.uid) else { return true };
+    let Some(entry) = etcd.entry(to.uid) else {
+        return true;
+    };
     let (own, other) = (&from.started_with.peer, &to.started_with.peer);
     let trusts = |member: &SimMember, other: &SimMember| {
         let issuer = other.leaf.peer.as_ref().map(|leaf| &leaf.issuer);
@@ -182,7 +184,10 @@ impl Model {
     }
 
     pub fn drop_authority(&mut self, side: Side, id: &AuthorityId) -> StepResult {
-        self.certificates.get_mut(side).authorities.retain(|authority| authority.id != *id);
+        self.certificates
+            .get_mut(side)
+            .authorities
+            .retain(|authority| authority.id != *id);
         self.coverage.hit("authority dropped");
         self.lost("authority: answer lost")
     }

@@ -116,7 +116,9 @@ impl Model {
     /// Starts a comparison if one is due, as the reconciler does after it has decided.
     pub fn start_comparison(&mut self, world: &World, decision: &Decision) -> Result<(), Violation> {
         let now = self.now;
-        let Some(question) = comparison::next(world, decision, at(now)) else { return Ok(()) };
+        let Some(question) = comparison::next(world, decision, at(now)) else {
+            return Ok(());
+        };
 
         for (_, member) in voters(world) {
             require(!is_restarting(member, now), EXCLUSIVE, || format!("{} is restarting", member.name))?;

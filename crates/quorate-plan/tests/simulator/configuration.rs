@@ -45,15 +45,21 @@ impl Model {
 
 /// Reverses [`Model::pod_settings`].
 pub fn parse_pod(pod: Option<&PodSettings>) -> (u64, Setting) {
-    let Some(text) = pod.and_then(|pod| pod.template.as_deref()) else { return Default::default() };
+    let Some(text) = pod.and_then(|pod| pod.template.as_deref()) else {
+        return Default::default();
+    };
     let (template, setting) = text.split_once(' ').unwrap();
     (template.parse().unwrap(), Setting::from_name(setting))
 }
 
 /// Checks a step that builds a member.
 pub fn check_step(model: &Model, world: &World, step: &Step) -> Result<(), Violation> {
-    let (Step::Reserve { name, recipe, .. } | Step::Recreate { name, recipe }) = step else { return Ok(()) };
-    let Some(known_good) = &world.configurations.known_good else { return Ok(()) };
+    let (Step::Reserve { name, recipe, .. } | Step::Recreate { name, recipe }) = step else {
+        return Ok(());
+    };
+    let Some(known_good) = &world.configurations.known_good else {
+        return Ok(());
+    };
 
     let works = !is_bad(&known_good.options) && !pods::is_bad(parse_pod(known_good.pod.as_ref()).0);
     require(works, HAS_SERVED, || format!("{known_good:?}"))?;
@@ -127,7 +133,11 @@ fn with_bad_edit(model: &mut Model) -> Result<(), Violation> {
     form(model)?;
 
     let breaks_pods = model.supervised && model.rng.per_mille(500);
-    let bad = if breaks_pods { (EtcdOptions::default(), 2) } else { (bad_options(), 0) };
+    let bad = if breaks_pods {
+        (EtcdOptions::default(), 2)
+    } else {
+        (bad_options(), 0)
+    };
     let good = edit(model, bad.clone());
 
     model.faulty = true;
@@ -153,7 +163,11 @@ fn with_bad_edit(model: &mut Model) -> Result<(), Violation> {
     let now = at(model.now);
     let status = status::describe(&world, &quorate_plan::decide(&world, now), None, None, now);
     let applied = status.get(ConditionType::SpecApplied).unwrap();
-    let field = if breaks_pods { "(podTemplate)" } else { "(extraArgs.no-such-flag)" };
+    let field = if breaks_pods {
+        "(podTemplate)"
+    } else {
+        "(extraArgs.no-such-flag)"
+    };
     require(applied.message.contains(field) && !status.holds(ConditionType::Ready), IS_REPORTED, || {
         format!("{applied:?}")
     })?;

@@ -131,14 +131,21 @@ impl Coverage {
     }
 
     pub fn missing(&self) -> Vec<&'static str> {
-        EXPECTED.iter().filter(|description| !self.counts.contains_key(*description)).copied().collect()
+        EXPECTED
+            .iter()
+            .filter(|description| !self.counts.contains_key(*description))
+            .copied()
+            .collect()
     }
 }
 
 impl fmt::Display for Coverage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let counts: Vec<_> =
-            self.counts.iter().map(|(description, count)| format!("{description} {count}")).collect();
+        let counts: Vec<_> = self
+            .counts
+            .iter()
+            .map(|(description, count)| format!("{description} {count}"))
+            .collect();
         f.write_str(&counts.join(" | "))
     }
 }

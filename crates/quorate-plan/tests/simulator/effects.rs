@@ -56,7 +56,9 @@ impl Model {
             Step::WithdrawRestore(_) => panic!("{step:?}: only restore.rs makes requests"),
             Step::Admit { name, admission } => {
                 self.coverage.hit("admit");
-                let Some(index) = self.index(name) else { return Ok(Err("no such member")) };
+                let Some(index) = self.index(name) else {
+                    return Ok(Err("no such member"));
+                };
                 self.members[index].admission = Some(admission.clone());
                 if self.supervised {
                     self.members[index].created = now;
@@ -69,14 +71,18 @@ impl Model {
             }
             Step::Start { name, .. } => Ok(self.start(name)),
             Step::Stop { name } => {
-                let Some(index) = self.index(name) else { return Ok(Err("no such member")) };
+                let Some(index) = self.index(name) else {
+                    return Ok(Err("no such member"));
+                };
                 self.coverage.hit("restart on request");
                 self.members[index].stop_process(now, 0, "");
                 self.members[index].pod = self.create_pod(self.members[index].pod.template, false);
                 Ok(Ok(()))
             }
             Step::Recreate { name, recipe: template } => {
-                let Some(index) = self.index(name) else { return Ok(Err("no such member")) };
+                let Some(index) = self.index(name) else {
+                    return Ok(Err("no such member"));
+                };
                 let (from, to) = (self.members[index].version, template.version);
                 let pod = self.build_pod(self.members[index].uid, template, false);
                 let member = &mut self.members[index];
@@ -251,7 +257,9 @@ impl Model {
     }
 
     fn set_draining(&mut self, name: &MemberName, since: Option<i64>) -> StepResult {
-        let Some(index) = self.index(name) else { return Err("no such member") };
+        let Some(index) = self.index(name) else {
+            return Err("no such member");
+        };
         let now = self.now;
         let member = &mut self.members[index];
         member.draining = since;
@@ -267,7 +275,9 @@ impl Model {
         done: &'static str,
         lost: &'static str,
     ) -> Result<StepResult, Violation> {
-        let Some(mut etcd) = self.etcd.take() else { return Ok(Err("nobody answers")) };
+        let Some(mut etcd) = self.etcd.take() else {
+            return Ok(Err("nobody answers"));
+        };
         let result = self.propose(&mut etcd, change, done, lost);
         self.etcd = Some(etcd);
         if result == Err("request timed out") {
@@ -285,8 +295,13 @@ impl Model {
         lost: &'static str,
     ) -> StepResult {
         // A leader that has just lost its quorum still accepts requests.
-        let known = etcd.leader.and_then(|leader| self.member_by_uid(leader)).filter(|leader| leader.joined);
-        let Some(leader) = known else { return Err("request timed out") };
+        let known = etcd
+            .leader
+            .and_then(|leader| self.member_by_uid(leader))
+            .filter(|leader| leader.joined);
+        let Some(leader) = known else {
+            return Err("request timed out");
+        };
         let uid = leader.uid;
         if let Change::Remove(id) = &change
             && !etcd.entries.iter().any(|entry| entry.id == *id)
@@ -343,7 +358,9 @@ impl Model {
     }
 
     fn move_leader(&mut self, from: u64, to: u64) -> Result<StepResult, Violation> {
-        let Some(mut etcd) = self.etcd.take() else { return Ok(Err("nobody answers")) };
+        let Some(mut etcd) = self.etcd.take() else {
+            return Ok(Err("nobody answers"));
+        };
         let leader = etcd.active_leader(&self.members).filter(|leader| id_of(leader.uid).0 == from);
         let reached = leader.and_then(|leader| {
             let target = |member: &&SimMember| member.joined && id_of(member.uid).0 == to;

@@ -79,7 +79,10 @@ impl Etcd {
                 })
             })
             .collect();
-        let hash = admission.token.bytes().fold(7u64, |hash, byte| hash * 31 % 0xffff_fffb + u64::from(byte));
+        let hash = admission
+            .token
+            .bytes()
+            .fold(7u64, |hash, byte| hash * 31 % 0xffff_fffb + u64::from(byte));
         Self {
             token: admission.token.clone(),
             cluster_id: ClusterId(hash),
@@ -190,7 +193,8 @@ impl Etcd {
     fn apply(&mut self, change: Change) {
         match change {
             Change::Add { uid, url } => {
-                self.entries.push(Entry { id: id_of(uid), uid, url, name: String::new(), learner: true });
+                self.entries
+                    .push(Entry { id: id_of(uid), uid, url, name: String::new(), learner: true });
             }
             Change::Promote(id) => {
                 self.entries
@@ -284,11 +288,16 @@ impl Model {
     /// Returns whether a reachable peer has the member list that this member was configured with.
     fn confirmed_by_a_peer(&self, index: usize, reported: &[quorate_plan::Peer]) -> bool {
         let member = &self.members[index];
-        let Some(etcd) = &self.etcd else { return false };
+        let Some(etcd) = &self.etcd else {
+            return false;
+        };
         let peer =
             |other: &SimMember| other.joined && etcd.linked(member, other) && etcd.entry(other.uid).is_some();
         reported.len() == etcd.entries.len()
-            && etcd.entries.iter().all(|entry| reported.iter().any(|peer| peer.url == entry.url))
+            && etcd
+                .entries
+                .iter()
+                .all(|entry| reported.iter().any(|peer| peer.url == entry.url))
             && self.members.iter().any(peer)
     }
 
@@ -305,7 +314,9 @@ impl Model {
 
     /// Makes removed members exit once they learn of their removal. Their exit code does not show the cause.
     fn stop_removed(&mut self, etcd: &Etcd) {
-        let Some(group) = etcd.active_leader(&self.members).map(|leader| leader.group) else { return };
+        let Some(group) = etcd.active_leader(&self.members).map(|leader| leader.group) else {
+            return;
+        };
         let now = self.now;
         for index in 0..self.members.len() {
             let member = &mut self.members[index];
@@ -384,8 +395,14 @@ impl Model {
 
     fn write(&mut self, etcd: &Etcd) {
         let most = if self.quiet { 10 } else { 900 };
-        let entries = if self.formed.is_some() { self.rng.below(most) as u64 } else { 1 };
-        let Some(leader) = etcd.active_leader(&self.members).map(|leader| leader.uid) else { return };
+        let entries = if self.formed.is_some() {
+            self.rng.below(most) as u64
+        } else {
+            1
+        };
+        let Some(leader) = etcd.active_leader(&self.members).map(|leader| leader.uid) else {
+            return;
+        };
         if let Some(member) = self.members.iter_mut().find(|member| member.uid == leader) {
             member.log.append(etcd.term, entries);
         }
@@ -394,21 +411,28 @@ impl Model {
     /// Replicates the leader's log to the reachable members, and commits and applies the entries that a
     /// quorum has.
     pub fn replicate(&mut self, etcd: &mut Etcd, slice: i64) {
-        let Some(at) =
-            self.members.iter().position(|member| Some(member.uid) == etcd.leader && member.joined)
+        let Some(at) = self
+            .members
+            .iter()
+            .position(|member| Some(member.uid) == etcd.leader && member.joined)
         else {
             return;
         };
         let leader = &self.members[at];
-        let reached: Vec<bool> =
-            self.members.iter().map(|member| member.joined && etcd.linked(leader, member)).collect();
+        let reached: Vec<bool> = self
+            .members
+            .iter()
+            .map(|member| member.joined && etcd.linked(leader, member))
+            .collect();
         let (log, form, applied) = (leader.log.clone(), leader.form.clone(), leader.commit);
         let mut matched = Vec::new();
         for (index, member) in self.members.iter_mut().enumerate() {
             if !reached[index] || !member.joined {
                 continue;
             }
-            let Some(entry) = etcd.entries.iter_mut().find(|entry| entry.uid == member.uid) else { continue };
+            let Some(entry) = etcd.entries.iter_mut().find(|entry| entry.uid == member.uid) else {
+                continue;
+            };
             if index != at {
                 // The leader remembers this member's progress, and expects it to still have those entries.
                 if member.amnesia
@@ -438,8 +462,11 @@ impl Model {
         if commit < etcd.term_start {
             return;
         }
-        for (member, _) in
-            self.members.iter_mut().zip(reached).filter(|(member, reached)| *reached && member.joined)
+        for (member, _) in self
+            .members
+            .iter_mut()
+            .zip(reached)
+            .filter(|(member, reached)| *reached && member.joined)
         {
             if etcd.entry(member.uid).is_some() {
                 member.commit = member.commit.max(commit.min(member.log.len()));

@@ -46,8 +46,15 @@ impl Model {
     }
 
     pub fn record_expiry(&mut self, index: usize) {
-        let Some(leaf) = &self.members[index].leaf.peer else { return };
-        let signer = self.certificates.peer.authorities.iter().find(|authority| authority.id == leaf.issuer);
+        let Some(leaf) = &self.members[index].leaf.peer else {
+            return;
+        };
+        let signer = self
+            .certificates
+            .peer
+            .authorities
+            .iter()
+            .find(|authority| authority.id == leaf.issuer);
         let authority = signer.map_or(0, |item| item.until.as_millisecond());
         self.members[index].expiry = Expiry { leaf: leaf.not_after.as_millisecond(), authority };
     }

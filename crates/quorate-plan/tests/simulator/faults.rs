@@ -101,7 +101,11 @@ impl Model {
                 self.trace_event(|| "edit: storage".into());
             }
             95..103 => {
-                let side = if self.rng.per_mille(500) { Side::Peer } else { Side::Client };
+                let side = if self.rng.per_mille(500) {
+                    Side::Peer
+                } else {
+                    Side::Client
+                };
                 let source = random_source(&mut self.rng);
                 *self.desired.tls.get_mut(side) = source;
                 self.desired.client_plaintext = self.rng.per_mille(200);
@@ -114,7 +118,11 @@ impl Model {
                 self.trace_event(|| "edit: rotate".into());
             }
             110..113 => {
-                let side = if self.rng.per_mille(500) { Side::Peer } else { Side::Client };
+                let side = if self.rng.per_mille(500) {
+                    Side::Peer
+                } else {
+                    Side::Client
+                };
                 let problem = &mut self.certificates.get_mut(side).problem;
                 *problem = problem.is_none().then(|| "a Secret is missing".to_owned());
                 self.coverage.hit("fault: certificates missing");
@@ -142,7 +150,9 @@ impl Model {
     fn add_unmanaged_learner(&mut self) {
         let (uid, formed) = (self.next_uid, self.formed.is_some());
         let free = |etcd: &&mut Etcd| formed && etcd.learners() == 0 && etcd.serving(&self.members).is_some();
-        let Some(etcd) = self.etcd.as_mut().filter(free) else { return };
+        let Some(etcd) = self.etcd.as_mut().filter(free) else {
+            return;
+        };
         self.next_uid += 1;
         etcd.entries.push(Entry {
             id: id_of(uid),
@@ -161,10 +171,17 @@ impl Model {
         }
         // Sometimes the edit reverts the spec to the version of an existing member.
         let back = self.rng.per_mille(250);
-        let to =
-            if back { self.oldest().unwrap_or(self.desired.version) } else { edited_version(&mut self.rng) };
+        let to = if back {
+            self.oldest().unwrap_or(self.desired.version)
+        } else {
+            edited_version(&mut self.rng)
+        };
         self.desired.version = to;
-        self.coverage.hit(if self.refused().is_some() { "spec: version, refused" } else { "spec: version" });
+        self.coverage.hit(if self.refused().is_some() {
+            "spec: version, refused"
+        } else {
+            "spec: version"
+        });
         self.trace_event(|| format!("edit: version {to}"));
     }
 
@@ -181,13 +198,19 @@ impl Model {
 
     /// Returns the oldest version among the members.
     fn oldest(&self) -> Option<EtcdVersion> {
-        self.members.iter().filter(|member| member.admission.is_some()).map(|member| member.version).min()
+        self.members
+            .iter()
+            .filter(|member| member.admission.is_some())
+            .map(|member| member.version)
+            .min()
     }
 
     /// Returns why the members cannot move to the version in the spec.
     fn refused(&self) -> Option<TransitionError> {
         let admitted = self.members.iter().filter(|member| member.admission.is_some());
-        admitted.map(|member| member.version).find_map(|from| transition(from, self.desired.version).err())
+        admitted
+            .map(|member| member.version)
+            .find_map(|from| transition(from, self.desired.version).err())
     }
 
     fn kill(&mut self, index: usize) {
@@ -217,7 +240,11 @@ impl Model {
             member.forget();
         }
         let name = member.name.clone();
-        self.coverage.hit(if running { "fault: emptied, running" } else { "fault: emptied, stopped" });
+        self.coverage.hit(if running {
+            "fault: emptied, running"
+        } else {
+            "fault: emptied, stopped"
+        });
         self.trace_event(|| format!("fault: the data directory of {name} is emptied"));
     }
 
@@ -263,8 +290,11 @@ impl Model {
         }
         self.heal_at = Some(now + self.rng.between(500, 15_000));
         self.coverage.hit("fault: partition");
-        let groups: Vec<_> =
-            self.members.iter().map(|member| format!("{}:{}", member.name, member.group)).collect();
+        let groups: Vec<_> = self
+            .members
+            .iter()
+            .map(|member| format!("{}:{}", member.name, member.group))
+            .collect();
         self.trace_event(|| format!("fault: partition {}", groups.join(" ")));
     }
 

@@ -183,8 +183,9 @@ fn formed(seed: u64, size: i64) -> Model {
 fn edit_and_correct(seed: u64, hides_updates: bool) -> Result<(), Violation> {
     let mut model = formed(seed, [3, 5][seed as usize % 2]);
     model.in_place.hides_updates = hides_updates;
-    for (round, harmful) in
-        [Setting::TinyCpuLimit, Setting::BlockedLabel, Setting::LowMemoryLimit].into_iter().enumerate()
+    for (round, harmful) in [Setting::TinyCpuLimit, Setting::BlockedLabel, Setting::LowMemoryLimit]
+        .into_iter()
+        .enumerate()
     {
         model.in_place.edit(harmful);
         model.faulty = true;

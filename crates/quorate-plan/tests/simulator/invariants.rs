@@ -33,7 +33,11 @@ pub fn require(
     invariant: &'static str,
     detail: impl FnOnce() -> String,
 ) -> Result<(), Violation> {
-    if holds { Ok(()) } else { Err(Violation::new(invariant, detail())) }
+    if holds {
+        Ok(())
+    } else {
+        Err(Violation::new(invariant, detail()))
+    }
 }
 
 /// Checks which steps a decision contains, and how many of each kind.
@@ -134,7 +138,9 @@ pub fn step(model: &Model, world: &World, from: i64, step: &Step) -> Result<(), 
             moves::check_promotion(world, list, all)
         }
         Step::Remove { id, .. } => {
-            let Some(listed) = list.iter().find(|item| item.id == *id) else { return Ok(()) };
+            let Some(listed) = list.iter().find(|item| item.id == *id) else {
+                return Ok(());
+            };
             require(!is_unmanaged(listed), "what a person added is left alone", all)?;
             if listed.learner {
                 return Ok(());
@@ -151,7 +157,9 @@ pub fn step(model: &Model, world: &World, from: i64, step: &Step) -> Result<(), 
             check_disruption_is_safe(model, from, &listed.peer_urls[0], all)
         }
         Step::Stop { name } | Step::Recreate { name, .. } => {
-            let Some(index) = model.index(name) else { return Ok(()) };
+            let Some(index) = model.index(name) else {
+                return Ok(());
+            };
             let machine = model.machines.of(&model.members[index]);
             let silent = machine.is_some_and(|machine| model.machines.noticed(machine, from));
             require(!silent, "no restart on a silent machine", all)?;
@@ -252,8 +260,12 @@ fn check_disruption_is_safe(
     url: &str,
     all: impl Fn() -> String,
 ) -> Result<(), Violation> {
-    let Some(etcd) = &model.etcd else { return Ok(()) };
-    let Some(member) = model.members.iter().find(|member| member.is_at(url)) else { return Ok(()) };
+    let Some(etcd) = &model.etcd else {
+        return Ok(());
+    };
+    let Some(member) = model.members.iter().find(|member| member.is_at(url)) else {
+        return Ok(());
+    };
     if !etcd.voter(member.uid) || !etcd.ready(member, &model.members) {
         return Ok(());
     }
@@ -303,18 +315,24 @@ pub fn state(model: &Model) -> Result<(), Violation> {
         format!("{damaged} voters cannot start")
     })?;
     let options: Vec<_> = model.members.iter().map(|member| &member.options).collect();
-    let apart =
-        options.iter().find_map(|one| Some((one, options.iter().find(|other| !are_compatible(one, other))?)));
+    let apart = options
+        .iter()
+        .find_map(|one| Some((one, options.iter().find(|other| !are_compatible(one, other))?)));
     require(!formed || apart.is_none(), "times go together", || format!("{apart:?}"))?;
     let learners = model.etcd.as_ref().map_or(0, |etcd| etcd.learners());
     require(learners <= 1, "one learner", || format!("{learners} learners"))?;
     minors::state(model)?;
-    model.etcd.as_ref().map_or(Ok(()), |etcd| trust::check_connectivity(model, etcd))
+    model
+        .etcd
+        .as_ref()
+        .map_or(Ok(()), |etcd| trust::check_connectivity(model, etcd))
 }
 
 /// Checks that the true state matches the spec.
 pub fn converged(model: &Model) -> Result<(), String> {
-    let Some(etcd) = &model.etcd else { return Err("no cluster".into()) };
+    let Some(etcd) = &model.etcd else {
+        return Err("no cluster".into());
+    };
     let desired = model.desired.size.get();
     if etcd.voters() != desired || etcd.learners() != 0 || model.members.len() != desired {
         return Err(format!(
@@ -359,7 +377,11 @@ pub fn converged(model: &Model) -> Result<(), String> {
             return Err(format!("{} authorities are left on the {side} side", known.len()));
         }
     }
-    let scheme = if model.desired.tls.peer == Source::None { Scheme::Http } else { Scheme::Https };
+    let scheme = if model.desired.tls.peer == Source::None {
+        Scheme::Http
+    } else {
+        Scheme::Https
+    };
     match etcd.entries.iter().find(|entry| Scheme::of(&entry.url) != scheme) {
         Some(entry) => Err(format!("{} is still in the list", entry.url)),
         None => Ok(()),
@@ -368,14 +390,23 @@ pub fn converged(model: &Model) -> Result<(), String> {
 
 /// Returns whether every voter that has its data is running.
 pub fn intact_run(model: &Model) -> bool {
-    let Some(etcd) = &model.etcd else { return true };
+    let Some(etcd) = &model.etcd else {
+        return true;
+    };
     let idle = |member: &crate::model::SimMember| !member.lost() && !member.running();
-    !etcd.entries.iter().filter(|entry| !entry.learner).filter_map(|e| model.member_by_uid(e.uid)).any(idle)
+    !etcd
+        .entries
+        .iter()
+        .filter(|entry| !entry.learner)
+        .filter_map(|e| model.member_by_uid(e.uid))
+        .any(idle)
 }
 
 /// Returns whether too few voters have their data to form a quorum.
 pub fn majority_lost(model: &Model) -> bool {
-    let Some(etcd) = &model.etcd else { return false };
+    let Some(etcd) = &model.etcd else {
+        return false;
+    };
     let intact = |uid: u32| model.member_by_uid(uid).is_some_and(|member| !member.lost());
     let intact = etcd.entries.iter().filter(|entry| !entry.learner && intact(entry.uid)).count();
     intact < quorum(etcd.voters())

@@ -68,8 +68,11 @@ impl Model {
     /// Returns the lasting fault that affects the member with this UID.
     pub fn fault_of(&self, uid: u32) -> Option<Fault> {
         let Lasting { fault, only, first_new, .. } = self.lasting?;
-        let is_spared =
-            if uid < first_new { fault.spares_existing_members() } else { fault == Fault::TerminatingPvc };
+        let is_spared = if uid < first_new {
+            fault.spares_existing_members()
+        } else {
+            fault == Fault::TerminatingPvc
+        };
         (!is_spared && only.is_none_or(|only| only == uid)).then_some(fault)
     }
 
@@ -151,13 +154,17 @@ impl Model {
     }
 
     fn run_trial(&self, step: &Step) -> Option<Trial> {
-        let Step::Try { name, change } = step.clone() else { return None };
+        let Step::Try { name, change } = step.clone() else {
+            return None;
+        };
         let uid = match *change {
             Change::Restart(_) => self.members[self.index(&name)?].uid,
             Change::Replace(_) => self.next_uid,
         };
-        let error =
-            self.fault_of(uid).and_then(Fault::start_error).filter(|_| !self.has_flaw(Flaw::BlindTrials));
+        let error = self
+            .fault_of(uid)
+            .and_then(Fault::start_error)
+            .filter(|_| !self.has_flaw(Flaw::BlindTrials));
 
         let (Change::Restart(config) | Change::Replace(config)) = &*change;
         let finds_bad_options = self.configurations.trials_run_etcd && is_bad(&config.options);

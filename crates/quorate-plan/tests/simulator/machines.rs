@@ -63,7 +63,9 @@ impl Machines {
     }
 
     pub fn is_off(&self, member: &SimMember) -> bool {
-        self.of(member).and_then(|machine| machine.silence).is_some_and(|silence| silence.off)
+        self.of(member)
+            .and_then(|machine| machine.silence)
+            .is_some_and(|silence| silence.off)
     }
 
     /// Returns whether a member's machine is silent, and its last report says that the member is down.
@@ -74,7 +76,9 @@ impl Machines {
 
     /// Returns whether the platform has noticed that a machine is silent.
     pub fn noticed(&self, machine: &Machine, now: i64) -> bool {
-        machine.silence.is_some_and(|silence| !self.nodes || now - silence.since >= GRACE)
+        machine
+            .silence
+            .is_some_and(|silence| !self.nodes || now - silence.since >= GRACE)
     }
 }
 
@@ -103,7 +107,12 @@ impl Model {
                 leaving: *abandoned || machine.drained,
                 trouble: problem,
             };
-            (if *nodes { occupied && !abandoned } else { occupied || !abandoned }).then_some(host)
+            (if *nodes {
+                occupied && !abandoned
+            } else {
+                occupied || !abandoned
+            })
+            .then_some(host)
         };
         all.iter().filter_map(host).collect()
     }
@@ -150,8 +159,10 @@ impl Model {
 
     /// Returns the predecessor of an unscheduled member, if its removal would let that member run.
     pub fn occupant(&self, member: &SimMember) -> Option<&SimMember> {
-        let predecessor =
-            self.members.iter().find(|other| Some(&other.node) == member.predecessor_node.as_ref())?;
+        let predecessor = self
+            .members
+            .iter()
+            .find(|other| Some(&other.node) == member.predecessor_node.as_ref())?;
         let waits_for_node = self.is_unscheduled(member) && self.missing_class != Some(member.storage);
         (waits_for_node && self.machines.exclusive && self.takes_pods(self.machines.of(predecessor)?))
             .then_some(predecessor)
@@ -164,12 +175,15 @@ impl Model {
         // On Kubernetes, the guard responds as long as the network reaches it.
         let responds = silence.is_none_or(|silence| self.machines.nodes && !silence.off);
         member.supervisor_responded = self.supervised && responds && !self.is_cut_off();
-        member.blocker =
-            self.occupant(sim_member).map(|occupant| Blocker::RoomTakenBy(occupant.name.clone()));
+        member.blocker = self
+            .occupant(sim_member)
+            .map(|occupant| Blocker::RoomTakenBy(occupant.name.clone()));
         if machine.is_some_and(|machine| machine.drained && !self.machines.nodes) {
             member.misplaced = Some("its host is being removed".into());
         }
-        let Some(machine) = machine.filter(|_| !responds) else { return member };
+        let Some(machine) = machine.filter(|_| !responds) else {
+            return member;
+        };
         let blocked = |reason: &str| Process::Blocked { why: reason.into(), at: at(sim_member.created) };
         let nothing = (blocked("it is being created"), Data::known(false, false));
         (member.process, member.data) = self.machines.stale.get(&sim_member.uid).cloned().unwrap_or(nothing);
@@ -190,9 +204,16 @@ impl Model {
         let (off, forever) = (self.rng.per_mille(700), self.rng.per_mille(500));
         let until = (!off || !forever).then(|| self.now + self.rng.between(2_000, 90_000));
         // Half of the failures hit the newest member, which may not have started yet.
-        let newest =
-            self.members.last().filter(|_| self.rng.per_mille(500)).map(|member| member.node.clone());
-        let newest = self.machines.all.iter().position(|machine| Some(&machine.name) == newest.as_ref());
+        let newest = self
+            .members
+            .last()
+            .filter(|_| self.rng.per_mille(500))
+            .map(|member| member.node.clone());
+        let newest = self
+            .machines
+            .all
+            .iter()
+            .position(|machine| Some(&machine.name) == newest.as_ref());
         let chosen = newest.unwrap_or_else(|| self.rng.below(self.machines.all.len()));
         for index in 0..self.machines.all.len() {
             let hit =
@@ -201,7 +222,11 @@ impl Model {
                 self.silence_machine(index, Silence { since: self.now, until, off });
             }
         }
-        self.coverage.hit(if zone { "fault: zone silent" } else { "fault: machine silent" });
+        self.coverage.hit(if zone {
+            "fault: zone silent"
+        } else {
+            "fault: machine silent"
+        });
     }
 
     pub fn silence_machine(&mut self, index: usize, silence: Silence) {
@@ -229,7 +254,9 @@ impl Model {
     /// Brings back the machines whose time is up.
     pub fn return_machines(&mut self) {
         for machine in &mut self.machines.all {
-            machine.silence.take_if(|silence| silence.until.is_some_and(|until| until <= self.now));
+            machine
+                .silence
+                .take_if(|silence| silence.until.is_some_and(|until| until <= self.now));
         }
     }
 }

@@ -43,14 +43,27 @@ fn results(world: &World, now: Timestamp) -> String {
 fn messages(world: &mut World) -> Vec<&mut String> {
     let mut all: Vec<&mut String> = Vec::new();
     let desired = &mut world.desired;
-    all.extend([&mut desired.not_applied, &mut desired.warnings, &mut desired.unfit].into_iter().flatten());
+    all.extend(
+        [&mut desired.not_applied, &mut desired.warnings, &mut desired.unfit]
+            .into_iter()
+            .flatten(),
+    );
     all.extend(&mut world.restored);
-    let failure = world.configurations.candidate.as_mut().and_then(|candidate| candidate.failure.as_mut());
+    let failure = world
+        .configurations
+        .candidate
+        .as_mut()
+        .and_then(|candidate| candidate.failure.as_mut());
     all.extend(failure.map(|failure| &mut failure.message));
     all.extend(
-        world.trials.finished.iter_mut().filter_map(|trial| trial.result.as_mut().err()).map(
-            |(TrialError::Rejected(cause) | TrialError::NoRoom(cause) | TrialError::Unknown(cause))| cause,
-        ),
+        world
+            .trials
+            .finished
+            .iter_mut()
+            .filter_map(|trial| trial.result.as_mut().err())
+            .map(|(TrialError::Rejected(cause) | TrialError::NoRoom(cause) | TrialError::Unknown(cause))| {
+                cause
+            }),
     );
     all.extend(world.hosts.iter_mut().filter_map(|host| host.trouble.as_mut()));
     let successor = world.successor.iter_mut().filter_map(|successor| successor.member.as_mut());

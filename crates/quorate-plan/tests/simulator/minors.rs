@@ -40,8 +40,9 @@ pub fn renewed(model: &Model, member: &SimMember, to: EtcdVersion) -> Result<(),
     }
     if minor < from.minor() && member.has_data {
         let agreed = model.etcd.as_ref().and_then(|etcd| etcd.versions.cluster);
-        let above =
-            [agreed, member.form.cluster, member.form.storage].into_iter().any(|item| item > Some(minor));
+        let above = [agreed, member.form.cluster, member.form.storage]
+            .into_iter()
+            .any(|item| item > Some(minor));
         require(!above, "a downgrade is enabled before the first goes down", || {
             let (cluster, storage) = (member.form.cluster, member.form.storage);
             format!(
@@ -65,7 +66,9 @@ pub fn state(model: &Model) -> Result<(), Violation> {
 
 /// Checks the versions of a settled cluster.
 pub fn check_settled(model: &Model) -> Result<(), Violation> {
-    let Some(etcd) = &model.etcd else { return Ok(()) };
+    let Some(etcd) = &model.etcd else {
+        return Ok(());
+    };
     let desired = model.desired.version.minor();
     let left = |detail: String| Err(Violation::new("nothing of a downgrade is left", detail));
     if let Some(to) = etcd.versions.downgrade {

@@ -394,7 +394,11 @@ pub fn random_version(rng: &mut Rng) -> EtcdVersion {
 pub fn edited_version(rng: &mut Rng) -> EtcdVersion {
     let common = ["3.5.35", "3.5.36", "3.6.16", "3.6.16", "3.6.17", "3.7.3", "3.7.3"];
     let old = ["3.5.31", "3.6.10"];
-    version(if rng.per_mille(100) { old[rng.below(2)] } else { common[rng.below(7)] })
+    version(if rng.per_mille(100) {
+        old[rng.below(2)]
+    } else {
+        common[rng.below(7)]
+    })
 }
 
 /// Returns valid options. Different numbers give different options with mutually incompatible timing.
@@ -414,7 +418,11 @@ pub fn bad_options() -> EtcdOptions {
 }
 
 pub fn random_source(rng: &mut Rng) -> Source {
-    if rng.per_mille(500) { Source::Managed } else { Source::None }
+    if rng.per_mille(500) {
+        Source::Managed
+    } else {
+        Source::None
+    }
 }
 
 /// Returns whether these options make etcd exit on every start.

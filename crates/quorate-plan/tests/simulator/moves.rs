@@ -42,7 +42,10 @@ pub fn check_removal(
     let is_due = member.replace_requested
         || (member.misplaced.is_some() && world.desired.replaces_misplaced)
         || host.is_some_and(|host| host.leaving);
-    let differs = world.divergence.as_ref().is_some_and(|last| matches!(last.outcome, Outcome::Differ(_)));
+    let differs = world
+        .divergence
+        .as_ref()
+        .is_some_and(|last| matches!(last.outcome, Outcome::Differ(_)));
     if !is_due || !is_healthy(world, voter) || differs {
         return Ok(());
     }
@@ -66,8 +69,10 @@ fn takes_room(model: &Model, world: &World, member: &Incarnation) -> bool {
         }
         hosts::zone_warning(&after).is_none() || hosts::zone_warning(&world.hosts).is_some()
     };
-    let mut spares =
-        world.hosts.iter().filter(|host| !host.occupied && !host.leaving && host.trouble.is_none());
+    let mut spares = world
+        .hosts
+        .iter()
+        .filter(|host| !host.occupied && !host.leaving && host.trouble.is_none());
     world.hosts.iter().any(|host| host.name == member.node && !host.leaving) && !spares.any(keeps_zones)
 }
 
@@ -114,7 +119,11 @@ fn request_move(model: &mut Model) {
             model.trace_event(|| "edit: storage".into());
         }
         1 => {
-            model.machines.all.iter_mut().for_each(|machine| machine.drained |= machine.name == node);
+            model
+                .machines
+                .all
+                .iter_mut()
+                .for_each(|machine| machine.drained |= machine.name == node);
             model.trace_event(|| format!("edit: drain {node}"));
         }
         _ => {
@@ -177,7 +186,11 @@ fn a_successor_that_cannot_start_costs_nothing() {
         run::with_faults(model, None, |model| {
             let node = model.members[model.rng.below(model.members.len())].node.clone();
             if model.machines.nodes && model.rng.per_mille(100) {
-                model.machines.all.iter_mut().for_each(|machine| machine.drained |= machine.name == node);
+                model
+                    .machines
+                    .all
+                    .iter_mut()
+                    .for_each(|machine| machine.drained |= machine.name == node);
             } else {
                 model.desired.options = good_options(model.rng.below(3) as i64);
             }

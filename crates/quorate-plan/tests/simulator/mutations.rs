@@ -239,13 +239,17 @@ impl Mutation {
             Mutation::DroppedBeforeReissued => {
                 for side in Side::ALL {
                     let certificates = world.certificates.get_mut(side);
-                    let Some(issuer) = certificates.issuer.clone() else { continue };
+                    let Some(issuer) = certificates.issuer.clone() else {
+                        continue;
+                    };
                     certificates.leaves.iter_mut().for_each(|leaf| leaf.issuer = issuer.clone());
                 }
             }
             Mutation::SpreadNotWaitedFor => world.policy.spread = std::time::Duration::ZERO,
             Mutation::MissingSecretUnseen => {
-                Side::ALL.into_iter().for_each(|side| world.certificates.get_mut(side).problem = None);
+                Side::ALL
+                    .into_iter()
+                    .for_each(|side| world.certificates.get_mut(side).problem = None);
             }
             Mutation::AuthorityNeverDue => {
                 for side in Side::ALL {
@@ -276,7 +280,10 @@ impl Mutation {
                 world.silent.values_mut().for_each(|silence| *silence = ProbeError::NoLeader);
             }
             Mutation::LastReportBelieved => {
-                world.incarnations.iter_mut().for_each(|member| member.supervisor_responded = true);
+                world
+                    .incarnations
+                    .iter_mut()
+                    .for_each(|member| member.supervisor_responded = true);
             }
             Mutation::SilenceUnseen => world.hosts.iter_mut().for_each(|host| host.trouble = None),
             Mutation::SilenceUnnamed => {
@@ -305,11 +312,15 @@ fn under(url: &str, scheme: Scheme) -> String {
 
 /// Hides TLS from the planner while voters are missing.
 fn pretend_plain_while_joining(world: &mut World) {
-    let Membership::Known(list) = &mut world.membership else { return };
+    let Membership::Known(list) = &mut world.membership else {
+        return;
+    };
     if list.iter().filter(|member| !member.learner).count() >= world.desired.size.get() {
         return;
     }
-    list.iter_mut().flat_map(|item| &mut item.peer_urls).for_each(|url| *url = under(url, Scheme::Http));
+    list.iter_mut()
+        .flat_map(|item| &mut item.peer_urls)
+        .for_each(|url| *url = under(url, Scheme::Http));
     world.desired.tls = Sides::default();
     for member in &mut world.incarnations {
         member.transport = Transport::default();
@@ -326,15 +337,20 @@ fn list(world: &World) -> Vec<Listed> {
 }
 
 fn keep(world: &mut World, keep: impl Fn(&Listed, Option<&Incarnation>) -> bool) {
-    let World { membership: Membership::Known(list), incarnations, .. } = world else { return };
+    let World { membership: Membership::Known(list), incarnations, .. } = world else {
+        return;
+    };
     list.retain(|member| {
         keep(member, incarnations.iter().find(|sim_member| sim_member.is_at(&member.peer_urls)))
     });
 }
 
 fn fake_report(listed: &Listed, world: &World) -> Option<Report> {
-    let newest =
-        world.incarnations.iter().filter_map(|member| member.report.as_ref()).max_by_key(|r| r.raft_index)?;
+    let newest = world
+        .incarnations
+        .iter()
+        .filter_map(|member| member.report.as_ref())
+        .max_by_key(|r| r.raft_index)?;
     Some(Report {
         id: listed.id,
         ready: !listed.learner,

@@ -53,8 +53,9 @@ impl Model {
             }
         }
         self.trace_event(|| {
-            let rule =
-                rule.map(|rule| format!("\n{:>11}rule {}: {}", "", rule.name, rule.why)).unwrap_or_default();
+            let rule = rule
+                .map(|rule| format!("\n{:>11}rule {}: {}", "", rule.name, rule.why))
+                .unwrap_or_default();
             format!("decided: {} {}{rule}", kinds(&decision), decision.reason())
         });
         let seen = !mutation.is_some_and(Mutation::unseen);
@@ -169,8 +170,11 @@ impl Model {
             let member = &self.members[index];
             if report.is_none() && (member.running() || cut_off) {
                 let leaderless = member.joined && !member.served && !cut_off;
-                let silence =
-                    if leaderless { ProbeError::NoLeader } else { ProbeError::Unheard(String::new()) };
+                let silence = if leaderless {
+                    ProbeError::NoLeader
+                } else {
+                    ProbeError::Unheard(String::new())
+                };
                 silent.insert(member.name.clone(), silence);
             }
             let observed = self.through_fault(member, self.incarnation(member, report));

@@ -108,7 +108,9 @@ impl Model {
     /// Routes clients to the voters that are not drained, as the reconciler does after each pass.
     pub fn serve(&mut self, world: &World) {
         let known = self.supervised && world.record.cluster_id.is_some();
-        let Some(open) = status::in_service(world).filter(|_| known) else { return };
+        let Some(open) = status::in_service(world).filter(|_| known) else {
+            return;
+        };
         for member in &mut self.members {
             let since = member.pod.opened.unwrap_or(self.now);
             member.pod.opened = open.contains(&member.name).then_some(since);
@@ -118,7 +120,11 @@ impl Model {
     /// Edits the `podTemplate`. Every third template is broken.
     pub fn edit_template(&mut self) {
         self.template += 1;
-        self.coverage.hit(if is_bad(self.template) { "spec: bad podTemplate" } else { "spec: podTemplate" });
+        self.coverage.hit(if is_bad(self.template) {
+            "spec: bad podTemplate"
+        } else {
+            "spec: podTemplate"
+        });
         let template = self.template;
         self.trace_event(|| format!("edit: podTemplate {template}"));
     }

@@ -33,7 +33,9 @@ impl Etcd {
             }
             Change::Promote(id) => {
                 let entry = self.entries.iter().find(|entry| entry.id == *id);
-                let Some(entry) = entry else { return Some("member not found") };
+                let Some(entry) = entry else {
+                    return Some("member not found");
+                };
                 let matched = standing(entry.uid).map_or(0, |member| member.log.common(&leader.log));
                 if !entry.learner {
                     Some("can only promote a learner member")

@@ -99,7 +99,10 @@ impl<'m> Run<'m> {
     }
 
     fn is_serving(&self) -> bool {
-        self.model.etcd.as_ref().is_some_and(|etcd| etcd.serving(&self.model.members).is_some())
+        self.model
+            .etcd
+            .as_ref()
+            .is_some_and(|etcd| etcd.serving(&self.model.members).is_some())
     }
 
     /// Returns the observed state, without the request.
@@ -198,8 +201,10 @@ impl<'m> Run<'m> {
     fn observe_request(&mut self) -> Result<World, Violation> {
         let mut world = self.observe()?;
         let is_source = |member: &Incarnation| Some(&member.name) == self.request.survivor.as_ref();
-        let waits_for_volume =
-            world.incarnations.iter().any(|member| is_source(member) && !member.data.is_absent());
+        let waits_for_volume = world
+            .incarnations
+            .iter()
+            .any(|member| is_source(member) && !member.data.is_absent());
         world.successor = Some(Successor { member: self.new_member(), waits_for_volume });
         // The model assigns addresses when it creates a member, so only the new member gets them in advance.
         if self.request.new.is_none() {
@@ -233,8 +238,9 @@ impl<'m> Run<'m> {
             messages::check(world, at(self.model.now))?;
         }
         let (ruling, serving) = (plan::apply_rules(world, at(self.model.now)), self.is_serving());
-        let is_own =
-            ruling.rule.is_some_and(|rule| ["replace-data", "withdraw-restore"].contains(&rule.name));
+        let is_own = ruling
+            .rule
+            .is_some_and(|rule| ["replace-data", "withdraw-restore"].contains(&rule.name));
         let loaded = self.request.new.as_ref().is_some_and(|new| new.loaded);
         for step in ruling.decision.steps() {
             if self.model.faulty && self.model.rng.per_mille(150) {
@@ -287,17 +293,25 @@ impl<'m> Run<'m> {
     /// observed like any other member.
     fn check_reversible(&mut self, withdrawn: bool) -> Result<(), Violation> {
         self.model.clear_faults();
-        let mut world = if withdrawn { self.observe()? } else { self.observe_request()? };
+        let mut world = if withdrawn {
+            self.observe()?
+        } else {
+            self.observe_request()?
+        };
         world.incarnations.extend(self.new_member().filter(|_| withdrawn));
         if self.request.set_aside.is_empty() || !majority_lost(self.model) {
             return Ok(());
         }
-        let Membership::Unknown { .. } = world.membership else { return Ok(()) };
+        let Membership::Unknown { .. } = world.membership else {
+            return Ok(());
+        };
         self.model.coverage.hit("the way back was needed");
         let now = at(self.model.now);
         let status = plan::status::describe(&world, &plan::decide(&world, now), None, None, now);
-        let named =
-            status.conditions.iter().any(|condition| condition.message.contains("quorate restore --claim"));
+        let named = status
+            .conditions
+            .iter()
+            .any(|condition| condition.message.contains("quorate restore --claim"));
         require(named, REVERSIBLE, || format!("{:#?}", status.conditions))
     }
 }
@@ -326,8 +340,14 @@ fn leader_of_new_cluster() -> Report {
 
 fn run(seed: u64, flaw: Option<Flaw>) -> Result<Coverage, Violation> {
     let mut model = Model::new(seed, false);
-    let Some(mut run) = Run::begin(&mut model, flaw)? else { return Ok(Coverage::default()) };
-    let end = if run.model.rng.per_mille(700) { run.by_reconciler()? } else { run.by_command()? };
+    let Some(mut run) = Run::begin(&mut model, flaw)? else {
+        return Ok(Coverage::default());
+    };
+    let end = if run.model.rng.per_mille(700) {
+        run.by_reconciler()?
+    } else {
+        run.by_command()?
+    };
     run.model.coverage.hit(end);
     if run.request.survivor.is_some() && end.ends_with("done") {
         run.model.coverage.hit("recovered");
@@ -342,7 +362,11 @@ pub fn replaces_cluster(model: &mut Model) -> Result<bool, Violation> {
     for survivor in [Some(model.members[0].name.clone()), None] {
         let request = Request { survivor, usable, new: None, set_aside: Vec::new() };
         let mut run = Run { model, request, flaw: None };
-        let end = if run.model.machines.nodes { run.by_reconciler()? } else { run.by_command()? };
+        let end = if run.model.machines.nodes {
+            run.by_reconciler()?
+        } else {
+            run.by_command()?
+        };
         if end.ends_with("done") || !run.request.set_aside.is_empty() {
             return Ok(true);
         }

@@ -110,7 +110,11 @@ fn settle_down(model: &mut Model, mutation: Option<Mutation>) -> Result<(), Viol
     let mut resting: Option<i64> = None;
     let mut last = None;
     // A mutation that never settles needs less time to detect.
-    let timeout = if mutation.is_some() { SETTLE_TIMEOUT / 5 } else { SETTLE_TIMEOUT };
+    let timeout = if mutation.is_some() {
+        SETTLE_TIMEOUT / 5
+    } else {
+        SETTLE_TIMEOUT
+    };
     while model.now - start < timeout {
         let pause = model.rng.between(300, 1100);
         model.pass_time(pause)?;

@@ -34,9 +34,13 @@ impl Model {
         }
         self.snapshots.retain(|snapshot| !same(snapshot));
         let until = self.now + self.rng.between(100, 4000);
-        let narrow = self.members.iter().any(|member| member.uid == by && member.storage != self.storage);
+        let narrow = self
+            .members
+            .iter()
+            .any(|member| member.uid == by && member.storage != self.storage);
         let fails = (self.faulty && self.rng.per_mille(150)) || (self.full && on_volumes && narrow);
-        self.snapshots.push(SavedSnapshot { to, by, state: SaveState::Running { until, fails } });
+        self.snapshots
+            .push(SavedSnapshot { to, by, state: SaveState::Running { until, fails } });
         self.coverage.hit("snapshot: begun");
         self.lost("snapshot: answer lost")
     }
@@ -54,7 +58,9 @@ impl Model {
             }
         }
         for snapshot in &mut self.snapshots {
-            let SaveState::Running { until, fails } = snapshot.state else { continue };
+            let SaveState::Running { until, fails } = snapshot.state else {
+                continue;
+            };
             let serves = members.iter().any(|member| member.uid == snapshot.by && member.joined);
             if !serves || (fails && now >= until) {
                 snapshot.state = SaveState::Failed { at: now };
@@ -73,7 +79,8 @@ impl Model {
         self.attempts = None;
         if !self.snapshots_on_volumes {
             let before = self.snapshots.len();
-            self.snapshots.retain(|snapshot| matches!(snapshot.state, SaveState::Taken { .. }));
+            self.snapshots
+                .retain(|snapshot| matches!(snapshot.state, SaveState::Taken { .. }));
             if self.snapshots.len() < before {
                 self.coverage.hit("snapshot: lost with the operator");
             }
@@ -105,7 +112,10 @@ impl Model {
             }
         };
         let best = |to| self.snapshots.iter().filter(|snapshot| snapshot.to == to).min_by_key(rank);
-        Minor::ALL.into_iter().filter_map(|to| Some(Snapshot { to, state: observed(best(to)?) })).collect()
+        Minor::ALL
+            .into_iter()
+            .filter_map(|to| Some(Snapshot { to, state: observed(best(to)?) }))
+            .collect()
     }
 
     /// Returns whether a complete snapshot from the last hour exists.

@@ -19,7 +19,9 @@ pub const GREEN: &str = "the status is never falsely green";
 
 /// Checks the status of an observation that has just ended.
 pub fn check(model: &Model, world: &World, status: &ClusterStatus) -> Result<(), Violation> {
-    let Some(etcd) = model.etcd.as_ref().filter(|_| world.record.cluster_id.is_some()) else { return Ok(()) };
+    let Some(etcd) = model.etcd.as_ref().filter(|_| world.record.cluster_id.is_some()) else {
+        return Ok(());
+    };
     let observed = || format!("{:#?}", status.conditions);
     let is_false = |kind| status.get(kind).unwrap().is_false();
     let responded = |member: &SimMember| {
@@ -33,7 +35,11 @@ pub fn check(model: &Model, world: &World, status: &ClusterStatus) -> Result<(),
     let claimed = message
         .split_once(" voters are known to be running")
         .map(|(before, _)| before.rsplit(' ').nth(2).unwrap().parse::<usize>().unwrap());
-    let running = model.members.iter().filter(|member| member.running() || responded(member)).count();
+    let running = model
+        .members
+        .iter()
+        .filter(|member| member.running() || responded(member))
+        .count();
     require(claimed.unwrap_or_default() <= running, KNOWN, observed)?;
     if model.is_cut_off() && etcd.serving(&model.members).is_some() && !majority_lost(model) {
         let unavailable = is_false(Available) && status.reason(Available) != Some(Reason::MajorityDataLost);

@@ -136,7 +136,11 @@ impl Cell {
         require(created <= at_once * (retries::MAX_ATTEMPTS as usize + 1), BOUNDED, || {
             format!("{created} volumes")
         })?;
-        if model.attempts.as_ref().is_some_and(|attempts| attempts.at > at(model.now - ATTEMPT)) {
+        if model
+            .attempts
+            .as_ref()
+            .is_some_and(|attempts| attempts.at > at(model.now - ATTEMPT))
+        {
             let end = model.now + ATTEMPT;
             while model.now < end {
                 self.check_status(model, true)?;
@@ -189,7 +193,11 @@ impl Cell {
             Some(Lasting { fault: self.fault, only: (!self.on_all).then_some(victim), first_new, flaw });
         model.trace_event(|| format!("fault: {self:?}"));
         if self.fault == Fault::MachineDown {
-            for machine in if self.on_all { 0..model.machines.all.len() } else { index..index + 1 } {
+            for machine in if self.on_all {
+                0..model.machines.all.len()
+            } else {
+                index..index + 1
+            } {
                 model.silence_machine(machine, Silence { since: model.now, until: None, off: true });
             }
         }
@@ -211,8 +219,10 @@ impl Cell {
             Fault::BlockedPeers => &["peer URLs", "validating peerURLs"],
             other => &[other.start_error().unwrap()],
         };
-        let is_at_risk =
-            world.incarnations.iter().any(|member| member.data.started && member.data.risk().is_some());
+        let is_at_risk = world
+            .incarnations
+            .iter()
+            .any(|member| member.data.started && member.data.risk().is_some());
         let is_named = names.iter().any(|name| messages.contains(name));
         let is_true = if is_at_risk {
             is_named && !status.holds(ConditionType::Ready)

@@ -72,7 +72,11 @@ fn trusting(etcd: &Etcd, up: &[&SimMember], valid: impl Fn(&SimMember) -> bool) 
     let ties: Vec<u32> = up.iter().map(|item| ties(item)).collect();
     let is_connected =
         |group: &u32| (0..up.len()).all(|index| group >> index & 1 == 0 || ties[index] & group == *group);
-    (0..1 << up.len()).filter(is_connected).map(u32::count_ones).max().unwrap_or_default() as usize
+    (0..1 << up.len())
+        .filter(is_connected)
+        .map(u32::count_ones)
+        .max()
+        .unwrap_or_default() as usize
 }
 
 /// Checks that a CA may become the issuer.
@@ -83,7 +87,12 @@ pub fn used(model: &Model, side: Side, id: &AuthorityId, all: impl Fn() -> Strin
         !trusts(channel(&member.transport)) || member.joined && !trusts(channel(&member.started_with))
     });
     require(stranger.is_none(), "everybody trusts who signs", &all)?;
-    let known = model.certificates.get(side).authorities.iter().find(|authority| authority.id == *id);
+    let known = model
+        .certificates
+        .get(side)
+        .authorities
+        .iter()
+        .find(|authority| authority.id == *id);
     require(known.is_some_and(|item| has_propagated(model, item.since)), "clients get the time to fetch", all)
 }
 

@@ -118,14 +118,23 @@ impl Model {
             return Some("Failed to validate schema: version is not supported");
         }
         let old = |entry: &&(u64, u64)| entry.1 > snapped && member.log.term_at(entry.1) == Some(entry.0);
-        let replays = || self.etcd.iter().flat_map(|etcd| &etcd.versions.old_entries).any(|item| old(&item));
+        let replays = || {
+            self.etcd
+                .iter()
+                .flat_map(|etcd| &etcd.versions.old_entries)
+                .any(|item| old(&item))
+        };
         (minor == Minor::V3_7 && replays()).then_some(OLD_ENTRIES)
     }
 
     /// Advances the version state of the leader and its followers, if the leader is serving.
     pub fn follow_versions(&mut self, etcd: &mut Etcd) {
-        let Some(at) = etcd.serving(&self.members).map(|leader| leader.uid) else { return };
-        let Some(at) = self.members.iter().position(|member| member.uid == at) else { return };
+        let Some(at) = etcd.serving(&self.members).map(|leader| leader.uid) else {
+            return;
+        };
+        let Some(at) = self.members.iter().position(|member| member.uid == at) else {
+            return;
+        };
         let near = |member: &SimMember| {
             member.joined && etcd.linked(&self.members[at], member) && etcd.entry(member.uid).is_some()
         };
@@ -133,8 +142,12 @@ impl Model {
         if self.now >= etcd.versions.next_check_at {
             etcd.versions.next_check_at = self.now + self.rng.between(1000, 4000);
             let all = near.iter().filter(|near| **near).count() == etcd.entries.len();
-            let minors =
-                self.members.iter().zip(&near).filter(|(_, near)| **near).map(|(member, _)| member.minor());
+            let minors = self
+                .members
+                .iter()
+                .zip(&near)
+                .filter(|(_, near)| **near)
+                .map(|(member, _)| member.minor());
             if let Some((lowest, highest)) = minors.clone().min().zip(minors.max()).filter(|_| all) {
                 self.compare(etcd, at, lowest, highest);
             }
@@ -157,7 +170,11 @@ impl Model {
             (Some(now), None) => Some(lowest).filter(|lowest| *lowest > now),
         };
         if let Some(next) = next {
-            self.coverage.hit(if now > Some(next) { "cluster version: down" } else { "cluster version: up" });
+            self.coverage.hit(if now > Some(next) {
+                "cluster version: down"
+            } else {
+                "cluster version: up"
+            });
             etcd.versions.cluster = Some(next);
             let log = &mut self.members[leader].log;
             log.append(etcd.term, 1);
@@ -204,7 +221,12 @@ impl Model {
     pub fn advance_log(&mut self) -> StepResult {
         let etcd = self.etcd.as_ref().ok_or("request timed out")?;
         let leader = etcd.serving(&self.members).ok_or("request timed out")?.uid;
-        self.members.iter_mut().find(|member| member.uid == leader).unwrap().log.append(etcd.term, 500);
+        self.members
+            .iter_mut()
+            .find(|member| member.uid == leader)
+            .unwrap()
+            .log
+            .append(etcd.term, 500);
         self.coverage.hit("log advanced");
         Ok(())
     }

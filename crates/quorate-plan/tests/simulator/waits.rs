@@ -26,8 +26,11 @@ pub fn stall(model: &mut Model, mutation: Option<Mutation>) -> Result<Option<Str
         model.pass_time(pause)?;
         model.heal();
         let decision = model.pass(mutation)?;
-        let returns =
-            model.machines.all.iter().any(|machine| machine.silence.is_some_and(|item| item.until.is_some()));
+        let returns = model
+            .machines
+            .all
+            .iter()
+            .any(|machine| machine.silence.is_some_and(|item| item.until.is_some()));
         match &decision {
             Decision::Settled if !returns && model.now - unsettled >= 10_000 => return Ok(None),
             Decision::Settled => continue,
@@ -51,10 +54,14 @@ fn with_lasting_faults(model: &mut Model) -> Result<(), Violation> {
     model.policy.leaf_life *= 1000;
     run::with_faults(model, None, Model::fault)?;
     model.faulty = false;
-    let Some(reason) = stall(model, None)? else { return Ok(()) };
+    let Some(reason) = stall(model, None)? else {
+        return Ok(());
+    };
     model.coverage.hit("end: a wait names its end");
     require(
-        ["`", "spec", "cannot start: ", "a Secret is missing"].iter().any(|end| reason.contains(end)),
+        ["`", "spec", "cannot start: ", "a Secret is missing"]
+            .iter()
+            .any(|end| reason.contains(end)),
         WAITS_TERMINATE,
         || reason.clone(),
     )
@@ -65,7 +72,11 @@ pub fn with_lost_machines(model: &mut Model, mutation: Option<Mutation>) -> Resu
     (model.supervised, model.full, model.may_lose_majority) = (true, false, false);
     (model.desired.tls, model.desired.replaces_misplaced) = (Sides::default(), true);
     model.machines.nodes = model.rng.per_mille(500);
-    let count = if model.machines.nodes { 6 } else { model.desired.size.get() + model.rng.below(3) };
+    let count = if model.machines.nodes {
+        6
+    } else {
+        model.desired.size.get() + model.rng.below(3)
+    };
     (0..count).for_each(|_| model.machines.add());
     run::with_faults(model, mutation, fault)?;
     model.faulty = false;
@@ -116,7 +127,10 @@ fn follow(model: &mut Model, reason: &str) -> Result<bool, Violation> {
         }
         ["quorate", "host", "add", ..] => model.machines.add(),
         ["quorate", "replace", name] => {
-            model.members.iter_mut().for_each(|member| member.replace_requested |= member.name.0 == *name);
+            model
+                .members
+                .iter_mut()
+                .for_each(|member| member.replace_requested |= member.name.0 == *name);
         }
         ["quorate", "recover" | "restore"] => {
             let etcd = model.etcd.as_ref().unwrap();

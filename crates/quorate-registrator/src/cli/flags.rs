@@ -65,7 +65,10 @@ pub fn parse(known: &[Flag], arguments: &[String]) -> Result<ParsedArgs, FlagErr
         if argument == "--" {
             break;
         }
-        let word = argument.strip_prefix("--").or_else(|| argument.strip_prefix('-')).unwrap_or_default();
+        let word = argument
+            .strip_prefix("--")
+            .or_else(|| argument.strip_prefix('-'))
+            .unwrap_or_default();
         if word.is_empty() || word.starts_with(['-', '=']) {
             return wrong(format!("bad flag syntax: {argument}"));
         }
@@ -113,7 +116,10 @@ impl ParsedArgs {
     /// Returns the last value of a flag without surrounding whitespace, which env files can leave behind.
     /// Returns `None` if the result is empty.
     pub fn filled(&self, name: &str) -> Option<String> {
-        self.text(name).map(str::trim).filter(|text| !text.is_empty()).map(str::to_owned)
+        self.text(name)
+            .map(str::trim)
+            .filter(|text| !text.is_empty())
+            .map(str::to_owned)
     }
 
     /// Returns all values of a repeatable flag.

@@ -276,7 +276,11 @@ fn settings(args: &ParsedArgs, uri: &str, set: &dyn Fn(&str) -> Option<String>) 
         retry_attempts: u64::try_from(args.integer("retry-attempts").unwrap_or(0)).ok(),
         retry_interval: Duration::from_millis(retry_interval.unsigned_abs()),
         listen,
-        log_format: if choice("log-format", ["text", "json"])? { LogFormat::Json } else { LogFormat::Text },
+        log_format: if choice("log-format", ["text", "json"])? {
+            LogFormat::Json
+        } else {
+            LogFormat::Text
+        },
         host_name: args.filled("host-name"),
         dry_run: args.switch("dry-run"),
         docker: DockerAccess {
@@ -383,15 +387,22 @@ fn access(registry: uri::Registry, set: &dyn Fn(&str) -> Option<String>) -> Resu
     if cert_file.is_some() != key_file.is_some() {
         return Err(Refusal::value("ETCD_CERT_FILE and ETCD_KEY_FILE must be set together or not at all"));
     }
-    let scheme = if registry.tls || ca_file.is_some() || cert_file.is_some() { "https" } else { "http" };
+    let scheme = if registry.tls || ca_file.is_some() || cert_file.is_some() {
+        "https"
+    } else {
+        "http"
+    };
     let url = |host: &str| match host.contains("://") {
         true => host.trim_end_matches('/').to_owned(),
         false => format!("{scheme}://{}", uri::with_port(host, 2379)),
     };
     let endpoints = match set("ETCD_ENDPOINTS") {
-        Some(list) => {
-            list.split(',').map(str::trim).filter(|endpoint| !endpoint.is_empty()).map(url).collect()
-        }
+        Some(list) => list
+            .split(',')
+            .map(str::trim)
+            .filter(|endpoint| !endpoint.is_empty())
+            .map(url)
+            .collect(),
         None => registry.hosts.iter().map(|host| url(host)).collect(),
     };
     let password_file = set("ETCD_PASSWORD_FILE");
@@ -404,7 +415,11 @@ fn access(registry: uri::Registry, set: &dyn Fn(&str) -> Option<String>) -> Resu
 
 /// Parses the value of `-listen`. As in Go, `:8479` means all addresses.
 fn address_of(text: &str) -> Result<SocketAddr, Refusal> {
-    let address = if text.starts_with(':') { format!("[::]{text}") } else { text.to_owned() };
+    let address = if text.starts_with(':') {
+        format!("[::]{text}")
+    } else {
+        text.to_owned()
+    };
     address
         .parse()
         .map_err(|_| Refusal::value(format!("-listen must be IP:PORT or :PORT, such as :8479, got {text:?}")))

@@ -79,8 +79,12 @@ pub fn parse(uri: &str) -> Result<Registry, UriError> {
         Some((user, password)) => (unescape(user), unescape(password)),
         None => (unescape(user), String::new()),
     });
-    let mut hosts: Vec<String> =
-        hosts.split(',').map(str::trim).filter(|host| !host.is_empty()).map(str::to_owned).collect();
+    let mut hosts: Vec<String> = hosts
+        .split(',')
+        .map(str::trim)
+        .filter(|host| !host.is_empty())
+        .map(str::to_owned)
+        .collect();
     if hosts.is_empty() {
         hosts.push("127.0.0.1".to_owned());
     }
@@ -111,7 +115,11 @@ fn unsupported_backend(scheme: &str) -> Option<UriError> {
 /// Appends `port` to an address that has no port. An IPv6 address must be in brackets.
 pub(crate) fn with_port(host: &str, port: u16) -> String {
     let after_brackets = host.rsplit_once(']').map_or(host, |(_, rest)| rest);
-    if after_brackets.contains(':') { host.to_owned() } else { format!("{host}:{port}") }
+    if after_brackets.contains(':') {
+        host.to_owned()
+    } else {
+        format!("{host}:{port}")
+    }
 }
 
 /// Decodes percent-encoding. Invalid escapes are left unchanged.
@@ -122,7 +130,9 @@ fn unescape(text: &str) -> String {
 /// Redacts the password of a URI. The URI may be malformed, so everything between the user name and the last
 /// `@` counts as the password.
 pub fn without_password(uri: &str) -> String {
-    let Some((before, rest)) = uri.rsplit_once('@') else { return uri.to_owned() };
+    let Some((before, rest)) = uri.rsplit_once('@') else {
+        return uri.to_owned();
+    };
     let (scheme, account) = before.split_at(before.find("://").map_or(0, |at| at + 3));
     let user = account.split(':').next().unwrap_or_default();
     format!("{scheme}{user}:…@{rest}")

@@ -31,8 +31,13 @@ impl Flavor {
         let forwards_all = rootlesskit.is_some_and(|kit| {
             text(kit, "/Details/NetworkDriver") == "pasta" && text(kit, "/Details/PortDriver").is_empty()
         });
-        let mut numbers = text(reply, "/Version").split('.').map_while(|number| number.parse::<u32>().ok());
-        let is_old = numbers.next().zip(numbers.next()).is_some_and(|of| of < REAL_HOST_NETWORK_SINCE);
+        let mut numbers = text(reply, "/Version")
+            .split('.')
+            .map_while(|number| number.parse::<u32>().ok());
+        let is_old = numbers
+            .next()
+            .zip(numbers.next())
+            .is_some_and(|of| of < REAL_HOST_NETWORK_SINCE);
         Self {
             is_podman: component("Podman Engine").is_some(),
             has_rootlesskit: rootlesskit.is_some(),
@@ -52,7 +57,9 @@ impl Flavor {
         if self.is_podman {
             // Podman 5 reports a binding on all addresses of both families as 0.0.0.0.
             let bindings = container.ports.values_mut().flatten();
-            bindings.filter(|binding| binding.ip == "0.0.0.0").for_each(|binding| binding.ip.clear());
+            bindings
+                .filter(|binding| binding.ip == "0.0.0.0")
+                .for_each(|binding| binding.ip.clear());
         }
         if !self.is_rootless_docker(inspected) {
             return;

@@ -13,7 +13,11 @@ pub(super) fn restore(container: &mut Value) {
         return;
     }
     let of_network = |network: &str, field: &str| {
-        container.pointer("/NetworkSettings/Networks")?.get(network)?.get(field).cloned()
+        container
+            .pointer("/NetworkSettings/Networks")?
+            .get(network)?
+            .get(field)
+            .cloned()
     };
     // These fields described the default bridge, and were empty for a container that is not attached to it.
     let of_bridge = |field: &str, empty: Value| of_network("bridge", field).unwrap_or(empty);
@@ -43,7 +47,9 @@ pub(super) fn restore(container: &mut Value) {
 }
 
 fn add(container: &mut Value, section: &str, fields: impl IntoIterator<Item = (&'static str, Value)>) {
-    let Some(section) = container.get_mut(section).and_then(Value::as_object_mut) else { return };
+    let Some(section) = container.get_mut(section).and_then(Value::as_object_mut) else {
+        return;
+    };
     for (name, value) in fields {
         section.entry(name).or_insert(value);
     }

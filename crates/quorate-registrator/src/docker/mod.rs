@@ -173,7 +173,9 @@ impl Engine {
         let action = format!("inspect the container {}", short(id));
         let found =
             self.call(&action, INSPECTION_TIMEOUT, async { client?.inspect_container(id, None).await });
-        let (Some(found), Some(document)) = (found.await?, document.get()) else { return Ok(None) };
+        let (Some(found), Some(document)) = (found.await?, document.get()) else {
+            return Ok(None);
+        };
         let mut container = read::container(found);
         container.extra_tags = self.tags.of(&container.id, document).await;
         if container.uses_host_network() && self.flavor().is_rootless_docker(document) {
@@ -196,7 +198,9 @@ impl Engine {
             .connection
             .client(|reply| Ok(normalize::container(&normalize::without_environment(reply)?, |_| false)));
         let inspect = async { client?.inspect_container(id, None).await };
-        let found = self.call("inspect a registrator's container", INSPECTION_TIMEOUT, inspect).await?;
+        let found = self
+            .call("inspect a registrator's container", INSPECTION_TIMEOUT, inspect)
+            .await?;
         Ok(found.and_then(|container| container.state?.running) == Some(true))
     }
 
@@ -234,7 +238,9 @@ impl Engine {
         let network = self.call("inspect a network", INSPECTION_TIMEOUT, inspect).await.ok()??;
         let options = network.options.unwrap_or_default();
         let routed = [(Family::V4, "ipv4"), (Family::V6, "ipv6")].into_iter().filter(|(_, name)| {
-            options.get(&format!("{}{name}", normalize::GATEWAY_MODE)).is_some_and(|mode| mode == "routed")
+            options
+                .get(&format!("{}{name}", normalize::GATEWAY_MODE))
+                .is_some_and(|mode| mode == "routed")
         });
         let kind = NetworkKind {
             in_lan: matches!(network.driver.as_deref(), Some("macvlan" | "ipvlan")),
@@ -294,7 +300,9 @@ impl Events {
     /// # Errors
     /// Returns an error if the subscription fails or the stream breaks.
     pub(crate) async fn receive(&mut self) -> Result<Option<ContainerEvent>, EngineError> {
-        self.read().await.map_err(|error| self.engine.failed("read the events", describe(&error)))
+        self.read()
+            .await
+            .map_err(|error| self.engine.failed("read the events", describe(&error)))
     }
 
     async fn read(&mut self) -> Result<Option<ContainerEvent>, Error> {
@@ -312,7 +320,9 @@ impl Events {
 }
 
 fn subscribe(client: &Docker) -> BoxStream<'static, Result<EventMessage, Error>> {
-    client.events(Some(EventsOptionsBuilder::new().filters(&read::event_filters()).build())).boxed()
+    client
+        .events(Some(EventsOptionsBuilder::new().filters(&read::event_filters()).build()))
+        .boxed()
 }
 
 /// Returns whether an error means "not found". Podman responds with status 500 instead of 404 while it

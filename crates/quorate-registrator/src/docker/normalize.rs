@@ -32,7 +32,10 @@ pub(super) fn list(reply: &[u8]) -> serde_json::Result<Value> {
             "NetworkSettings": {"Networks": networks(&entry)},
         }))
     };
-    serde_json::from_slice::<Vec<&RawValue>>(reply)?.into_iter().map(entry).collect()
+    serde_json::from_slice::<Vec<&RawValue>>(reply)?
+        .into_iter()
+        .map(entry)
+        .collect()
 }
 
 /// Parses the whole reply to `/containers/ID/json`, and removes all environment variables except `SERVICE_*`.
@@ -86,7 +89,10 @@ pub(super) fn network(reply: &[u8]) -> serde_json::Result<Value> {
 fn networks(container: &Value) -> Value {
     let addresses = |network: &Value| -> Value {
         let fields = ["NetworkID", "IPAddress", "GlobalIPv6Address", "GwPriority"];
-        fields.into_iter().filter_map(|field| Some((field, network.get(field)?.clone()))).collect()
+        fields
+            .into_iter()
+            .filter_map(|field| Some((field, network.get(field)?.clone())))
+            .collect()
     };
     let all = entries(container.pointer("/NetworkSettings/Networks"));
     all.map(|(name, network)| (name, addresses(network))).collect()

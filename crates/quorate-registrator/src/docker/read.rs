@@ -39,8 +39,11 @@ impl From<ContainerSummary> for Listed {
         let mut ports: Vec<String> = summary.ports.iter().flatten().map(|port| format!("{port:?}")).collect();
         ports.sort();
         // In "Up 3 minutes (healthy)", only the part in parentheses is a change worth an inspection.
-        let health =
-            summary.status.as_deref().and_then(|status| status.split_once('(')).map(|(_, rest)| rest);
+        let health = summary
+            .status
+            .as_deref()
+            .and_then(|status| status.split_once('('))
+            .map(|(_, rest)| rest);
         let networks = networks(summary.network_settings.and_then(|settings| settings.networks));
         Self {
             id: summary.id.unwrap_or_default(),
@@ -75,7 +78,10 @@ pub(super) fn container_event(event: EventMessage) -> Option<ContainerEvent> {
     let actor = event.actor?;
     let mut attributes = actor.attributes.unwrap_or_default();
     if event.typ == Some(EventMessageTypeEnum::NETWORK) {
-        return attributes.remove("container").filter(|id| !id.is_empty()).map(ContainerEvent::Container);
+        return attributes
+            .remove("container")
+            .filter(|id| !id.is_empty())
+            .map(ContainerEvent::Container);
     }
     let id = actor.id.filter(|id| !id.is_empty())?;
     match event.action.as_deref() {
@@ -152,7 +158,10 @@ fn networks(all: Option<HashMap<String, EndpointSettings>>) -> BTreeMap<String, 
         ip6: endpoint.global_ipv6_address.unwrap_or_default(),
         gateway_priority: endpoint.gw_priority.unwrap_or(0),
     };
-    all.into_iter().flatten().map(|(name, endpoint)| (name, network(endpoint))).collect()
+    all.into_iter()
+        .flatten()
+        .map(|(name, endpoint)| (name, network(endpoint)))
+        .collect()
 }
 
 /// Parses a signal number or name.

@@ -77,7 +77,11 @@ async fn rewrite(
 ) -> Result<Response<Incoming>, Error> {
     let status = reply.status();
     let body = reply.collect().await?.to_bytes();
-    let body = if status.is_success() { normalize(&body)?.to_string().into() } else { body };
+    let body = if status.is_success() {
+        normalize(&body)?.to_string().into()
+    } else {
+        body
+    };
     Ok(replay(status, body).await?)
 }
 

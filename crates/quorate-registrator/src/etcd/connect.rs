@@ -86,8 +86,18 @@ where
 {
     let (mut connector, is_discovered) = (Some(connector), endpoint.discovered_in.is_some());
     service_fn(move |uri| {
-        let connector = if is_discovered { connector.take() } else { connector.clone() };
-        async move { connector.ok_or("the connection was closed")?.oneshot(uri).await.map_err(Into::into) }
+        let connector = if is_discovered {
+            connector.take()
+        } else {
+            connector.clone()
+        };
+        async move {
+            connector
+                .ok_or("the connection was closed")?
+                .oneshot(uri)
+                .await
+                .map_err(Into::into)
+        }
     })
 }
 
@@ -96,9 +106,9 @@ async fn log_in(access: &Access, channel: tonic::transport::Channel) -> Result<C
     let options = ConnectOptions::new().with_require_leader(true);
     if let Some((user, password)) = &access.credentials {
         let password = match &access.password_file {
-            Some(path) => {
-                certificates::read("password file", path)?.trim_end_matches(['\r', '\n']).to_owned()
-            }
+            Some(path) => certificates::read("password file", path)?
+                .trim_end_matches(['\r', '\n'])
+                .to_owned(),
             None => password.clone(),
         };
         let options = options.clone().with_user(user, password).with_auto_token_refresh(true);

@@ -144,9 +144,15 @@ async fn check_tls(access: &Access, uri: Uri) -> Result<(), Diagnosis> {
 
 /// Returns whether the server at an `http` URL presents a certificate in a TLS handshake.
 pub(super) async fn expects_tls(url: &str) -> bool {
-    let Some(address) = url.strip_prefix("http://") else { return false };
-    let Ok(uri) = format!("https://{address}").parse::<Uri>() else { return false };
-    let Ok(builder) = tls_builder() else { return false };
+    let Some(address) = url.strip_prefix("http://") else {
+        return false;
+    };
+    let Ok(uri) = format!("https://{address}").parse::<Uri>() else {
+        return false;
+    };
+    let Ok(builder) = tls_builder() else {
+        return false;
+    };
 
     let trusts_nobody = builder.with_root_certificates(RootCertStore::empty()).with_no_client_auth();
     let handshake = secured(Arc::new(trusts_nobody), None).oneshot(uri);

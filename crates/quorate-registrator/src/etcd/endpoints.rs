@@ -18,7 +18,10 @@ pub(super) struct Endpoint {
 
 /// Returns the configured endpoints, starting after the one that was used last.
 pub(super) fn configured(urls: &[String], last: &str) -> Vec<Endpoint> {
-    let mut all: Vec<_> = urls.iter().map(|url| Endpoint { url: url.clone(), discovered_in: None }).collect();
+    let mut all: Vec<_> = urls
+        .iter()
+        .map(|url| Endpoint { url: url.clone(), discovered_in: None })
+        .collect();
     all.rotate_left(urls.iter().position(|url| url == last).map_or(0, |index| index + 1));
     all
 }

@@ -136,7 +136,9 @@ impl CallError {
 
     /// Returns whether etcd itself gave up waiting, which shows that it is reachable but slow.
     pub(super) fn is_server_timeout(&self) -> bool {
-        ["request timed out", "context deadline exceeded"].iter().any(|text| self.message.starts_with(text))
+        ["request timed out", "context deadline exceeded"]
+            .iter()
+            .any(|text| self.message.starts_with(text))
     }
 
     pub(super) fn timed_out(description: &'static str, endpoint: &str, deadline: Duration) -> Self {

@@ -114,7 +114,11 @@ impl Store {
                 client.lease_client().time_to_live(id, Some(options)).await
             })
             .await?;
-        if lease.granted_ttl() > 0 { Ok(lease) } else { Err(self.lease_gone("read the lease")) }
+        if lease.granted_ttl() > 0 {
+            Ok(lease)
+        } else {
+            Err(self.lease_gone("read the lease"))
+        }
     }
 
     fn lease_gone(&self, description: &'static str) -> CallError {

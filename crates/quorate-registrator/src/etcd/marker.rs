@@ -304,7 +304,9 @@ impl Marker {
 
     /// Notes in the marker that this process has exited, unless another process wrote the marker last.
     pub(super) async fn retire(&mut self, store: &mut Store, lease: i64) -> Result<(), CallError> {
-        let Some(revision) = self.revision else { return Ok(()) };
+        let Some(revision) = self.revision else {
+            return Ok(());
+        };
         self.own.has_exited = true;
         store.swap(&self.key, revision, Some(&self.own.encode()), lease).await.map(drop)
     }
@@ -312,7 +314,11 @@ impl Marker {
     /// Deletes the marker regardless of its writer, because a running registrator writes it again. Returns
     /// whether another registrator is running and maintains the keys.
     pub(super) async fn withdraw(&mut self, store: &mut Store, lease: i64) -> bool {
-        match store.delete_key(&self.key).await.map(|last| last.as_deref().map(Identity::parse)) {
+        match store
+            .delete_key(&self.key)
+            .await
+            .map(|last| last.as_deref().map(Identity::parse))
+        {
             // Any other registrator has already shut down.
             Ok(None) => false,
             Ok(Some(last)) if last.instance != self.own.instance => {

@@ -36,7 +36,11 @@ impl Ownership {
         let is_proven = leases(self.id).contains(&lease)
             || (is_written && lease == 0)
             || desired.is_some_and(|desired| is_same_value(value, desired));
-        if is_proven { self.of_proven(lease) } else { Owner::Foreign }
+        if is_proven {
+            self.of_proven(lease)
+        } else {
+            Owner::Foreign
+        }
     }
 
     /// Returns the state of a key that is known to belong to this host.
@@ -49,7 +53,11 @@ impl Ownership {
     pub(super) fn has_default_form(&self, key: &str, value: &str) -> bool {
         let is_port = |text: &str| text.parse::<u16>().is_ok();
         let has_default_id = |output: &Output| {
-            let id = key.rsplit('/').next().and_then(|id| id.strip_prefix(&output.host)).unwrap_or_default();
+            let id = key
+                .rsplit('/')
+                .next()
+                .and_then(|id| id.strip_prefix(&output.host))
+                .unwrap_or_default();
             matches!(Vec::from_iter(id.split(':')).as_slice(),
                 ["", _, port] | ["", _, port, "udp" | "sctp"] if is_port(port))
         };

@@ -37,7 +37,8 @@ impl Store {
         visit: impl FnMut(&str, KeyState),
     ) -> Result<(), CallError> {
         // etcd rejects an empty key.
-        self.scan(if prefix.is_empty() { "\0" } else { prefix }, range_end(prefix), visit).await
+        self.scan(if prefix.is_empty() { "\0" } else { prefix }, range_end(prefix), visit)
+            .await
     }
 
     /// Visits the keys from `start` up to, but not including, `end`. Always reads the values, because etcd 3.7
@@ -84,7 +85,9 @@ impl Store {
     pub(super) async fn get_one(&mut self, key: &str) -> Result<Option<KeyState>, CallError> {
         let responses = self.apply_each("read a key", &[TxnOp::get(key, None)]).await?;
         let responses = responses.into_iter().collect::<Result<_, _>>()?;
-        Ok(key_states([key].into_iter(), responses).into_iter().find_map(|(_, found)| found))
+        Ok(key_states([key].into_iter(), responses)
+            .into_iter()
+            .find_map(|(_, found)| found))
     }
 
     /// Reads the current state of the given keys. Omits a key that etcd refuses to read.

@@ -136,7 +136,10 @@ impl Store {
 
     fn established(&self) -> Option<(Endpoint, Option<Connection>)> {
         let route = self.route.lock();
-        route.connection.clone().map(|connection| (route.current.clone(), Some(connection)))
+        route
+            .connection
+            .clone()
+            .map(|connection| (route.current.clone(), Some(connection)))
     }
 
     /// Returns all endpoints, the configured ones first.

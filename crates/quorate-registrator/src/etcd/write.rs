@@ -27,8 +27,10 @@ impl Store {
     /// 0.
     pub(super) async fn commit(&mut self, lease: i64, batch: &[Operation]) -> Result<Outcome, CallError> {
         let key = |operation: &Operation| operation.key.as_bytes().to_vec();
-        let guards: Vec<Compare> =
-            batch.iter().map(|op| Compare::mod_revision(key(op), CompareOp::Equal, op.expects)).collect();
+        let guards: Vec<Compare> = batch
+            .iter()
+            .map(|op| Compare::mod_revision(key(op), CompareOp::Equal, op.expects))
+            .collect();
         let operations: Vec<TxnOp> = batch
             .iter()
             .map(|op| match &op.value {
@@ -79,6 +81,9 @@ impl Store {
                 client.kv_client().delete(key, Some(DeleteOptions::new().with_prev_key())).await
             })
             .await?;
-        Ok(response.prev_kvs().first().map(|op| String::from_utf8_lossy(op.value()).into_owned()))
+        Ok(response
+            .prev_kvs()
+            .first()
+            .map(|op| String::from_utf8_lossy(op.value()).into_owned()))
     }
 }

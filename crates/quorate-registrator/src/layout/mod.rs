@@ -66,7 +66,11 @@ impl FromStr for Format {
 
     fn from_str(text: &str) -> Result<Self, UnknownFormat> {
         let fits = |format: &&Format| format.name() == text;
-        Format::ALL.iter().find(fits).copied().ok_or_else(|| UnknownFormat(text.to_owned()))
+        Format::ALL
+            .iter()
+            .find(fits)
+            .copied()
+            .ok_or_else(|| UnknownFormat(text.to_owned()))
     }
 }
 
@@ -116,9 +120,14 @@ impl Output {
     /// Returns all keys and values for a service: its [entry](Self::entry), and a second DNS record if
     /// gliderlabs/registrator gives the service another DNS name.
     pub(crate) fn entries(&self, service: &Service) -> Result<Vec<Entry>, BadKey> {
-        let Some((key, value)) = self.entry(service)? else { return Ok(Vec::new()) };
+        let Some((key, value)) = self.entry(service)? else {
+            return Ok(Vec::new());
+        };
         let alias = (self.format == Format::Skydns).then(|| skydns::verbatim_key(&self.prefix, service));
-        let alias = alias.flatten().filter(|alias| *alias != key).map(|alias| (alias, value.clone()));
+        let alias = alias
+            .flatten()
+            .filter(|alias| *alias != key)
+            .map(|alias| (alias, value.clone()));
         Ok([(key, value)].into_iter().chain(alias).collect())
     }
 
@@ -140,7 +149,9 @@ pub fn address_in(value: &str) -> Option<String> {
         Some((address, _)) if !address.contains(':') || address.ends_with(']') => address,
         _ => text,
     };
-    Some(address.trim_matches(['[', ']'])).filter(|address| !address.is_empty()).map(str::to_owned)
+    Some(address.trim_matches(['[', ']']))
+        .filter(|address| !address.is_empty())
+        .map(str::to_owned)
 }
 
 /// Returns the part of a value in any format that clients connect to, such as `ADDRESS:PORT`.
@@ -156,7 +167,9 @@ pub(crate) fn target_in(value: &str) -> String {
 
 /// Returns the part of a key in any format that the instances of a service share.
 pub(crate) fn service_in(key: &str) -> &str {
-    key.rsplit_once("/loadbalancer/servers/").or(key.rsplit_once('/')).map_or(key, |(service, _)| service)
+    key.rsplit_once("/loadbalancer/servers/")
+        .or(key.rsplit_once('/'))
+        .map_or(key, |(service, _)| service)
 }
 
 /// Returns whether a stored value is the desired one. Other registrators write only the host and the port of a
@@ -174,5 +187,9 @@ fn to_json(value: &impl Serialize) -> String {
 
 /// Formats `ip:port`, with brackets around an IPv6 address.
 fn join_host_port(ip: &str, port: u16) -> String {
-    if ip.contains(':') { format!("[{ip}]:{port}") } else { format!("{ip}:{port}") }
+    if ip.contains(':') {
+        format!("[{ip}]:{port}")
+    } else {
+        format!("{ip}:{port}")
+    }
 }

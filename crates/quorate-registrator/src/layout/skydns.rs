@@ -42,7 +42,13 @@ pub(super) fn verbatim_key(prefix: &Prefix, service: &Service) -> Option<String>
     if !service.name.split('/').all(is_label) {
         return None;
     }
-    let to_label = |part: &str| if is_label(part) { part.to_ascii_lowercase() } else { label(part) };
+    let to_label = |part: &str| {
+        if is_label(part) {
+            part.to_ascii_lowercase()
+        } else {
+            label(part)
+        }
+    };
     let id: Vec<String> = service.id.split('/').map(to_label).collect();
     prefix.key(&service.name.to_ascii_lowercase(), &id.join("/")).ok()
 }

@@ -144,7 +144,9 @@ impl Run<'_> {
     }
 
     fn command(&mut self, command: &[Operand], piped: Option<Value>, dot: &Value) -> Result<Value, String> {
-        let Some((first, rest)) = command.split_first() else { return Err("missing value".into()) };
+        let Some((first, rest)) = command.split_first() else {
+            return Err("missing value".into());
+        };
         if let Operand::Function(name) = first {
             let mut arguments = Vec::new();
             for operand in rest {
@@ -185,8 +187,15 @@ impl Run<'_> {
 fn field(value: &Value, names: &[String]) -> Value {
     let mut value = value;
     for name in names {
-        let Value::Object(fields) = value else { return Value::Null };
-        let alike = || fields.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value);
+        let Value::Object(fields) = value else {
+            return Value::Null;
+        };
+        let alike = || {
+            fields
+                .iter()
+                .find(|(key, _)| key.eq_ignore_ascii_case(name))
+                .map(|(_, value)| value)
+        };
         match fields.get(name).or_else(alike) {
             Some(next) => value = next,
             None => return Value::Null,

@@ -79,7 +79,9 @@ fn block(keyword: &str, head: &str, all: &mut Pieces, depth: usize) -> Result<No
 
 /// Removes the declaration from the tokens of `range $index, $element := …`, and returns the variable names.
 fn range_names(tokens: &mut Vec<Token>) -> Result<Vec<String>, String> {
-    let Some(sign) = tokens.iter().position(|token| *token == Token::Declare) else { return Ok(Vec::new()) };
+    let Some(sign) = tokens.iter().position(|token| *token == Token::Declare) else {
+        return Ok(Vec::new());
+    };
     let names: Vec<String> = tokens
         .drain(..=sign)
         .filter_map(|token| match token {

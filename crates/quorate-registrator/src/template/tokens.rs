@@ -173,7 +173,9 @@ fn fields(text: &str) -> (Vec<String>, &str) {
 }
 
 fn number(text: &str) -> Result<(Token, &str), String> {
-    let end = text.find(|c: char| !c.is_alphanumeric() && !"+-._".contains(c)).unwrap_or(text.len());
+    let end = text
+        .find(|c: char| !c.is_alphanumeric() && !"+-._".contains(c))
+        .unwrap_or(text.len());
     let (number, rest) = text.split_at(end);
     let value = match number.parse::<i64>() {
         Ok(integer) => Value::from(integer),

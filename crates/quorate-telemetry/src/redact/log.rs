@@ -116,7 +116,11 @@ fn line(text: &str) -> Option<String> {
     let (time, level) = (words.next()?.parse::<Timestamp>(), words.next().unwrap_or_default());
     let is_known =
         time.is_ok() && LEVELS.contains(&level) || FAILURES.iter().any(|start| text.starts_with(start));
-    if is_known { Some(message(text)) } else { stack_frame(text) }
+    if is_known {
+        Some(message(text))
+    } else {
+        stack_frame(text)
+    }
 }
 
 fn json_line(fields: &Map<String, Value>) -> Option<String> {
@@ -152,9 +156,10 @@ fn strings(value: &Value, allowed: bool) -> Value {
         _ if !allowed => REDACTED.into(),
         Value::String(text) => message(text).into(),
         Value::Array(items) => items.iter().map(|item| strings(item, allowed)).collect(),
-        Value::Object(fields) => {
-            fields.iter().map(|(name, item)| (name.clone(), strings(item, allowed))).collect()
-        }
+        Value::Object(fields) => fields
+            .iter()
+            .map(|(name, item)| (name.clone(), strings(item, allowed)))
+            .collect(),
     }
 }
 

@@ -135,24 +135,37 @@ fn without_credentials(word: &str) -> String {
     if let Some((before, _)) = word.split_once(PASSWORD_ROLE) {
         return format!("{}{PASSWORD_ROLE}{REDACTED}", without_credentials(before));
     }
-    let Some((before, url)) = word.split_once("://") else { return word.to_owned() };
+    let Some((before, url)) = word.split_once("://") else {
+        return word.to_owned();
+    };
     // A password may contain any character, so the last `@` ends it. If a query begins before that, it is unknown
     // which of the two the rest belongs to.
-    let (address, query) = url.split_once(['?', '#']).map_or((url, None), |(url, query)| (url, Some(query)));
+    let (address, query) = url
+        .split_once(['?', '#'])
+        .map_or((url, None), |(url, query)| (url, Some(query)));
     if query.is_some_and(|query| query.contains('@')) {
         return format!("{before}://{REDACTED}");
     }
-    let address =
-        address.rsplit_once('@').map_or(address.to_owned(), |(_, host)| format!("{REDACTED}@{host}"));
+    let address = address
+        .rsplit_once('@')
+        .map_or(address.to_owned(), |(_, host)| format!("{REDACTED}@{host}"));
     let query = query.map(|_| format!("?{REDACTED}")).unwrap_or_default();
     format!("{before}://{address}{query}")
 }
 
 fn without_uids(mut rest: &str) -> String {
-    let fits =
-        |(byte, form): (&u8, &u8)| if *form == b'-' { *byte == b'-' } else { byte.is_ascii_hexdigit() };
+    let fits = |(byte, form): (&u8, &u8)| {
+        if *form == b'-' {
+            *byte == b'-'
+        } else {
+            byte.is_ascii_hexdigit()
+        }
+    };
     let mut retained = String::new();
-    while let Some(at) = rest.as_bytes().windows(UID.len()).position(|bytes| bytes.iter().zip(UID).all(fits))
+    while let Some(at) = rest
+        .as_bytes()
+        .windows(UID.len())
+        .position(|bytes| bytes.iter().zip(UID).all(fits))
     {
         retained += rest.get(..at).unwrap_or_default();
         retained += REDACTED;

@@ -166,7 +166,9 @@ fn field(parent: &str, name: &str, value: &Value) -> Value {
         (.., Value::Array(items)) => items.iter().map(|item| field(parent, name, item)).collect(),
         (.., Value::Object(fields)) => {
             let fields = fields.iter().filter(|(inner, _)| *inner != "managedFields");
-            fields.map(|(inner, value)| (inner.clone(), field(name, inner, value))).collect()
+            fields
+                .map(|(inner, value)| (inner.clone(), field(name, inner, value)))
+                .collect()
         }
         _ => value.clone(),
     }
@@ -178,9 +180,10 @@ fn free_form(name: &str, value: &Value) -> Value {
         Value::String(text) if FREE_FORM_FIELDS.contains(&name) => message(text).into(),
         Value::String(_) | Value::Number(_) => REDACTED.into(),
         Value::Array(items) => items.iter().map(|item| free_form(name, item)).collect(),
-        Value::Object(fields) => {
-            fields.iter().map(|(name, value)| (name.clone(), free_form(name, value))).collect()
-        }
+        Value::Object(fields) => fields
+            .iter()
+            .map(|(name, value)| (name.clone(), free_form(name, value)))
+            .collect(),
     }
 }
 

@@ -75,8 +75,9 @@ impl Watches {
 
         let thread = std::thread::spawn(move || {
             let prefixes = (0..RESOURCES).map(prefix).chain(["load/".to_owned()]);
-            let watches =
-                prefixes.enumerate().map(|(turn, prefix)| keep_watching(&endpoints, &tls, turn, prefix));
+            let watches = prefixes
+                .enumerate()
+                .map(|(turn, prefix)| keep_watching(&endpoints, &tls, turn, prefix));
             runtime().block_on(async {
                 tokio::select! {
                     _ = stopped => {}
@@ -99,11 +100,17 @@ async fn keep_watching(endpoints: &Endpoints, tls: &Path, turn: usize, prefix: S
         tokio::time::sleep(Duration::from_millis(20 * turn as u64 + 20)).await;
 
         let urls = endpoints();
-        let Some(url) = urls.iter().cycle().nth(turn) else { continue };
-        let Some(mut client) = connect_with(url, tls).await else { continue };
+        let Some(url) = urls.iter().cycle().nth(turn) else {
+            continue;
+        };
+        let Some(mut client) = connect_with(url, tls).await else {
+            continue;
+        };
 
         let options = WatchOptions::new().with_prefix().with_prev_key();
-        let Ok(mut events) = client.watch(prefix.as_str(), Some(options)).await else { continue };
+        let Ok(mut events) = client.watch(prefix.as_str(), Some(options)).await else {
+            continue;
+        };
         while let Ok(Some(_)) = events.message().await {}
     }
 }

@@ -19,7 +19,12 @@ impl TestNamespace {
             serde_json::from_str(&must("config view --minify --flatten -o=json")).unwrap();
         config["users"][0]["user"] =
             json!({"token": must("create token administrator --duration=6h").trim()});
-        let path = self.user.insert(tempfile::NamedTempFile::new().unwrap()).path().display().to_string();
+        let path = self
+            .user
+            .insert(tempfile::NamedTempFile::new().unwrap())
+            .path()
+            .display()
+            .to_string();
         std::fs::write(&path, config.to_string()).unwrap();
         // A role takes effect a moment after it is bound.
         self.kubectl.eventually(&["get", "pods,etcdmembers", "--kubeconfig", &path]);

@@ -21,7 +21,12 @@ pub enum Direction {
 
 /// Waits for the client Secret of the cluster `demo` and writes the TLS client's files to `dir`.
 pub fn fetch(namespace: &TestNamespace, dir: &Path) {
-    let read = || namespace.wait_for(namespace.api::<Secret>().get_opt("demo-client")).unwrap()?.data;
+    let read = || {
+        namespace
+            .wait_for(namespace.api::<Secret>().get_opt("demo-client"))
+            .unwrap()?
+            .data
+    };
     wait_until("the client Secret exists", || read().is_some());
     let data = read().unwrap();
     let name = format!("demo.{}.svc", namespace.kubectl.name()).into_bytes();

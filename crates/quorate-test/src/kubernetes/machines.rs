@@ -70,8 +70,12 @@ pub fn prepare(namespace: &TestNamespace, open: &[&str]) {
             .kubectl
             .must(&["wait", "node", node, "--for=create", "--for=condition=Ready", TIMEOUT_FLAG], "");
         // This fails if the node has no such taint.
-        namespace.kubectl.run(&["taint", "node", node, "node.kubernetes.io/out-of-service-"], "");
-        namespace.kubectl.must(&[if open.contains(&node) { "uncordon" } else { "cordon" }, node], "");
+        namespace
+            .kubectl
+            .run(&["taint", "node", node, "node.kubernetes.io/out-of-service-"], "");
+        namespace
+            .kubectl
+            .must(&[if open.contains(&node) { "uncordon" } else { "cordon" }, node], "");
     }
     // The taints of a failed node are removed a moment after it is ready.
     let taints = ["get", "nodes", "--output=jsonpath={.items[*].spec.taints[*].key}"];
@@ -100,7 +104,13 @@ pub fn placement(status: &ClusterStatus) -> Vec<String> {
 
 /// Returns the name of a member on `node`.
 pub fn member_on(namespace: &TestNamespace, node: &str) -> String {
-    namespace.status("demo").members.into_iter().find(|member| member.node == node).expect("a member").name
+    namespace
+        .status("demo")
+        .members
+        .into_iter()
+        .find(|member| member.node == node)
+        .expect("a member")
+        .name
 }
 
 /// Returns the node of the leader.

@@ -126,7 +126,9 @@ impl TestNamespace {
 
     /// Returns the status of a cluster, or the default if it has none yet.
     pub fn status(&self, name: &str) -> ClusterStatus {
-        let found = self.wait_for(self.api::<EtcdCluster>().get_opt(name)).expect("the request succeeds");
+        let found = self
+            .wait_for(self.api::<EtcdCluster>().get_opt(name))
+            .expect("the request succeeds");
         found.and_then(|cluster| cluster.status).unwrap_or_default()
     }
 
@@ -178,7 +180,11 @@ impl TestNamespace {
 
     /// Waits until the cluster `demo` is ready with its current spec.
     pub fn wait_applied(&self) -> Duration {
-        let generation = self.wait_for(self.api::<EtcdCluster>().get("demo")).unwrap().metadata.generation;
+        let generation = self
+            .wait_for(self.api::<EtcdCluster>().get("demo"))
+            .unwrap()
+            .metadata
+            .generation;
         self.wait_up_to("demo", "the spec is applied", Duration::from_secs(360), |status| {
             status.observed_generation == generation && status.is("Ready")
         })
@@ -210,7 +216,12 @@ impl TestNamespace {
     pub fn follower(&self) -> String {
         let status = self.status("demo");
         let follows = |name: &String| Some(name) != status.leader.as_ref();
-        status.members.iter().map(|member| member.name.clone()).find(follows).expect("a follower")
+        status
+            .members
+            .iter()
+            .map(|member| member.name.clone())
+            .find(follows)
+            .expect("a follower")
     }
 
     /// Returns the names of the Pods that are not terminating.
@@ -225,7 +236,11 @@ impl TestNamespace {
     /// Returns the names of the PVCs.
     pub fn pvcs(&self) -> Vec<String> {
         let list = self.wait_for(self.api::<PersistentVolumeClaim>().list_metadata(&ListParams::default()));
-        list.expect("the request succeeds").items.iter().map(ResourceExt::name_any).collect()
+        list.expect("the request succeeds")
+            .items
+            .iter()
+            .map(ResourceExt::name_any)
+            .collect()
     }
 
     /// Returns the IP address of a member's Pod.
@@ -236,8 +251,11 @@ impl TestNamespace {
 
     /// Returns the UID of a Pod, or `None` if it is missing or terminating.
     pub fn pod_uid(&self, name: &str) -> Option<String> {
-        let pod = self.wait_for(self.api::<Pod>().get_metadata_opt(name)).expect("the request succeeds");
-        pod.filter(|pod| pod.metadata.deletion_timestamp.is_none()).and_then(|pod| pod.metadata.uid)
+        let pod = self
+            .wait_for(self.api::<Pod>().get_metadata_opt(name))
+            .expect("the request succeeds");
+        pod.filter(|pod| pod.metadata.deletion_timestamp.is_none())
+            .and_then(|pod| pod.metadata.uid)
     }
 
     /// Returns the UIDs of the members' Pods, in the order of `names`.
@@ -248,9 +266,13 @@ impl TestNamespace {
     /// Returns whether a Pod's `Ready` condition is true.
     pub fn pod_ready(&self, name: &str) -> bool {
         let pod = self.wait_for(self.api::<Pod>().get_opt(name)).expect("the request succeeds");
-        let conditions =
-            pod.and_then(|pod| pod.status).and_then(|status| status.conditions).unwrap_or_default();
-        conditions.iter().any(|condition| condition.type_ == "Ready" && condition.status == "True")
+        let conditions = pod
+            .and_then(|pod| pod.status)
+            .and_then(|status| status.conditions)
+            .unwrap_or_default();
+        conditions
+            .iter()
+            .any(|condition| condition.type_ == "Ready" && condition.status == "True")
     }
 
     /// Returns whether a deleted Pod has a ready successor. Use this with `--wait=false`: kubectl 1.32 can mistake
@@ -267,8 +289,9 @@ impl TestNamespace {
 
     /// Returns the Events of EtcdClusters as `reason: message`.
     pub fn events(&self) -> Vec<String> {
-        let list =
-            self.wait_for(self.api::<Event>().list(&ListParams::default())).expect("the request succeeds");
+        let list = self
+            .wait_for(self.api::<Event>().list(&ListParams::default()))
+            .expect("the request succeeds");
         let about = |event: &Event| event.involved_object.kind.as_deref() == Some("EtcdCluster");
         list.items
             .into_iter()
@@ -416,7 +439,10 @@ pub fn until_all_gone() {
 
 /// Returns the puts per second from `QUORATE_E2E_RATE`, or `usual`. Set the variable when a test runs alone.
 pub fn rate_or(usual: u32) -> u32 {
-    std::env::var("QUORATE_E2E_RATE").ok().and_then(|rate| rate.parse().ok()).unwrap_or(usual)
+    std::env::var("QUORATE_E2E_RATE")
+        .ok()
+        .and_then(|rate| rate.parse().ok())
+        .unwrap_or(usual)
 }
 
 pub fn runtime() -> tokio::runtime::Runtime {
@@ -440,12 +466,16 @@ pub fn addresses(slice: &EndpointSlice) -> impl Iterator<Item = &String> {
 /// Returns the target port of a named Service port in an EndpointSlice.
 pub fn port(slice: &EndpointSlice, name: &str) -> Option<i32> {
     let ports = slice.ports.iter().flatten();
-    ports.filter(|port| port.name.as_deref() == Some(name)).find_map(|port| port.port)
+    ports
+        .filter(|port| port.name.as_deref() == Some(name))
+        .find_map(|port| port.port)
 }
 
 /// Returns the data of a Secret, or `None` if it does not exist.
 pub fn secret(namespace: &TestNamespace, name: &str) -> Option<BTreeMap<String, String>> {
-    let found = namespace.wait_for(namespace.api::<Secret>().get_opt(name)).expect("the request succeeds")?;
+    let found = namespace
+        .wait_for(namespace.api::<Secret>().get_opt(name))
+        .expect("the request succeeds")?;
     let text = |(name, bytes): (String, ByteString)| (name, String::from_utf8(bytes.0).unwrap());
     Some(found.data.unwrap_or_default().into_iter().map(text).collect())
 }

@@ -56,7 +56,11 @@ pub fn increases(
 /// Returns the number of writes among the calls, excluding Lease renewals.
 pub fn mutating(calls: &BTreeMap<(String, String), u64>) -> u64 {
     let changes = |verb: &str| !["get", "list", "watch"].contains(&verb);
-    calls.iter().filter(|((verb, kind), _)| changes(verb) && kind != "leases").map(|(_, count)| count).sum()
+    calls
+        .iter()
+        .filter(|((verb, kind), _)| changes(verb) && kind != "leases")
+        .map(|(_, count)| count)
+        .sum()
 }
 
 /// Returns the metrics of the leading replica.

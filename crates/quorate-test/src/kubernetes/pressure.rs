@@ -28,7 +28,9 @@ impl BusyPods {
     pub fn start() -> Self {
         let busy = Self(Namespace::create("quorate-neighbors"));
         // etcd's image has no shell, so the Pods use the node's.
-        let dirs = ["bin", "lib", "lib64", "usr"].into_iter().filter(|dir| Path::new("/").join(dir).exists());
+        let dirs = ["bin", "lib", "lib64", "usr"]
+            .into_iter()
+            .filter(|dir| Path::new("/").join(dir).exists());
         let mount = |name| {
             let path = format!("/{name}");
             (
@@ -54,7 +56,8 @@ impl BusyPods {
         for _ in 0..std::thread::available_parallelism().unwrap().get() {
             busy.0.must(&["create", "--filename", "-"], &pod.to_string());
         }
-        busy.0.must(&["wait", "--for=condition=Ready", TIMEOUT_FLAG, "pods", "--all"], "");
+        busy.0
+            .must(&["wait", "--for=condition=Ready", TIMEOUT_FLAG, "pods", "--all"], "");
         busy
     }
 }
@@ -77,10 +80,15 @@ pub fn create_backup_volume(namespace: &TestNamespace) {
 /// Connects to the leader of the cluster `demo`, as its administrator if it has TLS. Returns `None` without a leader.
 pub fn leader_client(namespace: &TestNamespace) -> Option<Client> {
     let status = namespace.status("demo");
-    let leader = status.members.iter().find(|member| status.leader.as_ref() == Some(&member.name))?;
+    let leader = status
+        .members
+        .iter()
+        .find(|member| status.leader.as_ref() == Some(&member.name))?;
     let address = namespace.address(&leader.name);
     if !leader.client_url.starts_with("https://") {
-        return namespace.wait_for(Client::connect([format!("http://{address}:2379")], None)).ok();
+        return namespace
+            .wait_for(Client::connect([format!("http://{address}:2379")], None))
+            .ok();
     }
     let dir = tempfile::tempdir().unwrap();
     clients::fetch(namespace, dir.path());
@@ -90,7 +98,9 @@ pub fn leader_client(namespace: &TestNamespace) -> Option<Client> {
 /// Writes up to `count` values of `bytes` each to the leader of the cluster `demo`, and stops at the first failure.
 /// Returns the number of acknowledged writes.
 pub fn write_values(namespace: &TestNamespace, count: usize, bytes: usize) -> usize {
-    let Some(mut client) = leader_client(namespace) else { return 0 };
+    let Some(mut client) = leader_client(namespace) else {
+        return 0;
+    };
     namespace.wait_for(async {
         for written in 0..count {
             let put = client.put(format!("large/{written}"), vec![b'x'; bytes], None);
@@ -107,5 +117,7 @@ pub fn metric(namespace: &TestNamespace, member: &str, name: &str) -> f64 {
     let path = format!("/api/v1/namespaces/{}/pods/{member}:2381/proxy/metrics", namespace.kubectl.name());
     let page = namespace.kubectl.eventually(&["get", "--raw", &path]);
     let series = page.lines().filter(|line| line.split([' ', '{']).next() == Some(name));
-    series.map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap()).sum()
+    series
+        .map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap())
+        .sum()
 }

@@ -40,7 +40,10 @@ impl Reader {
         let (home, terminal) = (TestNamespace::new(prefix), workstation());
         let must = |line: &str| home.kubectl.must(&Vec::from_iter(line.split(' ')), "");
         let group = format!("system:serviceaccounts:{}", home.kubectl.name());
-        terminal.set("prod", home.kubectl.name()).set("GROUP", &group).run("guides/teams#one-team");
+        terminal
+            .set("prod", home.kubectl.name())
+            .set("GROUP", &group)
+            .run("guides/teams#one-team");
         must(&format!("create rolebinding admin --clusterrole=admin --group={group}"));
         must("create serviceaccount reader");
         // The context's namespace is not the reader's, so a command without -n fails.
@@ -67,7 +70,8 @@ impl Reader {
 
     fn log_in(&self) {
         self.terminal.new_shell();
-        self.terminal.export("KUBECONFIG", self.terminal.path("kubeconfig").to_str().unwrap());
+        self.terminal
+            .export("KUBECONFIG", self.terminal.path("kubeconfig").to_str().unwrap());
     }
 
     /// Follows a page in a new shell. A failure does not stop the later pages.
@@ -100,7 +104,8 @@ impl Reader {
     /// Adds the fields that a section shows to the cluster `demo`.
     pub fn edit(&self, section: &str) {
         self.save(section, "edit.yaml");
-        self.terminal.sh("kubectl patch -n prod etcdcluster demo --type=merge --patch-file=edit.yaml");
+        self.terminal
+            .sh("kubectl patch -n prod etcdcluster demo --type=merge --patch-file=edit.yaml");
     }
 }
 

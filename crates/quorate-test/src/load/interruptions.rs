@@ -59,15 +59,24 @@ async fn watch_member(shared: Arc<Shared>, url: String) {
             (committed, rounds) = (None, 0);
             continue;
         }
-        let Ok(Some(answer)) = timeout(PUT_TIMEOUT, ask(&shared, &url)).await else { continue };
-        rounds = if committed.replace(answer.committed) == Some(answer.committed) { rounds + 1 } else { 0 };
+        let Ok(Some(answer)) = timeout(PUT_TIMEOUT, ask(&shared, &url)).await else {
+            continue;
+        };
+        rounds = if committed.replace(answer.committed) == Some(answer.committed) {
+            rounds + 1
+        } else {
+            0
+        };
         let interruption = match rounds {
             ROUNDS_FOR_HANDOVER.. if answer.leader_has_left => Interruption::LeaderLeftWithoutTransfer,
             ROUNDS_FOR_ELECTION.. => Interruption::NoCommits,
             _ => continue,
         };
         let mut outcome = shared.outcome.lock().unwrap();
-        outcome.interruptions.entry((url.clone(), interruption)).or_insert_with(jiff::Timestamp::now);
+        outcome
+            .interruptions
+            .entry((url.clone(), interruption))
+            .or_insert_with(jiff::Timestamp::now);
     }
 }
 
@@ -106,7 +115,11 @@ async fn ask(shared: &Shared, url: &str) -> Option<Answer> {
 pub(super) async fn check_drain(shared: Arc<Shared>, url: String) {
     let was_stopped = refuses_connections(&url).await;
     let mut outcome = shared.outcome.lock().unwrap();
-    if was_stopped { outcome.undrained.push(url) } else { outcome.drained += 1 }
+    if was_stopped {
+        outcome.undrained.push(url)
+    } else {
+        outcome.drained += 1
+    }
 }
 
 async fn refuses_connections(url: &str) -> bool {

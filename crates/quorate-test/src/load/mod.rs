@@ -138,7 +138,10 @@ fn slowest_sync(stop: &AtomicBool, syncs: &AtomicUsize) -> Duration {
     let mut slowest = Duration::ZERO;
     while !stop.load(Ordering::Relaxed) {
         let start = Instant::now();
-        file.rewind().and_then(|()| file.write_all(&[0; 4096])).and_then(|()| file.sync_data()).unwrap();
+        file.rewind()
+            .and_then(|()| file.write_all(&[0; 4096]))
+            .and_then(|()| file.sync_data())
+            .unwrap();
         slowest = slowest.max(start.elapsed());
         syncs.fetch_add(1, Ordering::Relaxed);
         std::thread::sleep(DISK_INTERVAL);
@@ -162,7 +165,9 @@ fn runtime() -> tokio::runtime::Runtime {
 
 /// Connects to a member without TLS.
 pub async fn connect(url: &str) -> Option<Client> {
-    let options = ConnectOptions::new().with_connect_timeout(PUT_TIMEOUT).with_timeout(PUT_TIMEOUT);
+    let options = ConnectOptions::new()
+        .with_connect_timeout(PUT_TIMEOUT)
+        .with_timeout(PUT_TIMEOUT);
     Client::connect([url], Some(options)).await.ok()
 }
 
@@ -197,7 +202,9 @@ pub fn channel_to(url: &str, mut config: ClientConfig, name: Option<ServerName<'
     let mut tcp = HttpConnector::new();
     tcp.enforce_http(false);
     tcp.set_nodelay(true);
-    let endpoint = tonic::transport::Endpoint::from_shared(url.to_owned()).ok()?.connect_timeout(PUT_TIMEOUT);
+    let endpoint = tonic::transport::Endpoint::from_shared(url.to_owned())
+        .ok()?
+        .connect_timeout(PUT_TIMEOUT);
     let connector = match name {
         Some(name) => HttpsConnector::new(tcp, config, false, Arc::new(FixedServerNameResolver::new(name))),
         None => HttpsConnector::from((tcp, Arc::new(config))),
@@ -341,8 +348,9 @@ async fn attempt(shared: &Shared, turn: usize, number: usize) -> Attempt {
     let url = endpoints.get(turn % endpoints.len().max(1)).cloned().unwrap_or_default();
 
     let start = Instant::now();
-    let is_acknowledged =
-        tokio::time::timeout(PUT_TIMEOUT, put_at(shared, &url, number)).await.unwrap_or(false);
+    let is_acknowledged = tokio::time::timeout(PUT_TIMEOUT, put_at(shared, &url, number))
+        .await
+        .unwrap_or(false);
 
     let mut last_served = shared.last_served.lock().unwrap();
     if is_acknowledged {
@@ -361,7 +369,9 @@ async fn attempt(shared: &Shared, turn: usize, number: usize) -> Attempt {
 }
 
 async fn put_at(shared: &Shared, url: &str, number: usize) -> bool {
-    let Some(mut client) = shared.client(url).await else { return false };
+    let Some(mut client) = shared.client(url).await else {
+        return false;
+    };
     let Ok(response) = client.put(key(&shared.prefix, number), number.to_string(), None).await else {
         return false;
     };
@@ -397,11 +407,21 @@ fn lost(target: &Target, prefix: &str, acked: &BTreeMap<usize, Instant>) -> usiz
 /// Returns the keys with `prefix` from the first member that responds.
 async fn read(endpoints: &[String], tls: &Path, prefix: &str) -> Option<HashSet<String>> {
     for url in endpoints {
-        let Some(mut client) = connect_with(url, tls).await else { continue };
+        let Some(mut client) = connect_with(url, tls).await else {
+            continue;
+        };
         let options = GetOptions::new().with_prefix().with_keys_only();
         let response = tokio::time::timeout(PUT_TIMEOUT * 5, client.get(prefix, Some(options))).await;
-        let Ok(Ok(found)) = response else { continue };
-        return Some(found.kvs().iter().map(|kv| String::from_utf8_lossy(kv.key()).into_owned()).collect());
+        let Ok(Ok(found)) = response else {
+            continue;
+        };
+        return Some(
+            found
+                .kvs()
+                .iter()
+                .map(|kv| String::from_utf8_lossy(kv.key()).into_owned())
+                .collect(),
+        );
     }
     None
 }

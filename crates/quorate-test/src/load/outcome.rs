@@ -60,7 +60,10 @@ impl Outcome {
     }
 
     fn acked_in_time(&self) -> impl Iterator<Item = Instant> {
-        self.acked.values().copied().filter(|at| self.finished_at.is_none_or(|finished| *at <= finished))
+        self.acked
+            .values()
+            .copied()
+            .filter(|at| self.finished_at.is_none_or(|finished| *at <= finished))
     }
 
     /// Returns the number of acknowledged puts.
@@ -105,7 +108,11 @@ impl Outcome {
 impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // The start of the longest gap helps to find it in the member logs.
-        let ago = self.gaps_with_start().first().map(|(_, start)| start.elapsed()).unwrap_or_default();
+        let ago = self
+            .gaps_with_start()
+            .first()
+            .map(|(_, start)| start.elapsed())
+            .unwrap_or_default();
         let slowest_ago = self.slowest.map(|(_, start)| start.elapsed()).unwrap_or_default();
         write!(
             f,

@@ -258,7 +258,11 @@ impl Engine {
         }
         let mut networks = json!({});
         networks[&run.network.0] = json!({"IPAddress": run.network.1, "NetworkID": run.network.0});
-        let mode = if run.network.0 == "bridge" { "default" } else { &run.network.0 };
+        let mode = if run.network.0 == "bridge" {
+            "default"
+        } else {
+            &run.network.0
+        };
         let container = json!({
             "Id": run.id, "Name": format!("/{}", run.name), "Image": "sha256:abc", "Created": "2026-11-22T00:00:00Z",
             "State": state,
@@ -410,13 +414,23 @@ async fn inspect(State(engine): State<Engine>, Path(id): Path<String>) -> Respon
 
 /// Returns a network that the test has set, or else one whose driver name is the same as its ID.
 async fn network(State(engine): State<Engine>, Path(id): Path<String>) -> Json {
-    Json(engine.lock().networks.get(&id).cloned().unwrap_or_else(|| json!({"Id": id, "Driver": id})))
+    Json(
+        engine
+            .lock()
+            .networks
+            .get(&id)
+            .cloned()
+            .unwrap_or_else(|| json!({"Id": id, "Driver": id})),
+    )
 }
 
 async fn forbidden(State(engine): State<Engine>, request: Request) -> StatusCode {
     let allowed = request.method() == Method::GET && request.uri().path() == "/_ping";
     if !allowed {
-        engine.lock().forbidden.push(format!("{} {}", request.method(), request.uri().path()));
+        engine
+            .lock()
+            .forbidden
+            .push(format!("{} {}", request.method(), request.uri().path()));
     }
     if allowed { StatusCode::OK } else { StatusCode::FORBIDDEN }
 }

@@ -44,7 +44,11 @@ impl Registry {
     pub async fn all(&self, prefix: &str) -> BTreeMap<String, String> {
         let options = GetOptions::new().with_prefix();
         let found = self.client.kv_client().get(prefix, Some(options)).await.unwrap();
-        found.kvs().iter().map(|kv| (kv.key_str().unwrap().into(), kv.value_str().unwrap().into())).collect()
+        found
+            .kvs()
+            .iter()
+            .map(|kv| (kv.key_str().unwrap().into(), kv.value_str().unwrap().into()))
+            .collect()
     }
 
     pub async fn keys(&self, prefix: &str) -> Vec<String> {
@@ -71,7 +75,14 @@ impl Registry {
 
     /// Returns etcd's current revision, which increases with every write.
     pub async fn revision(&self) -> i64 {
-        self.client.kv_client().get("x", None).await.unwrap().header().unwrap().revision()
+        self.client
+            .kv_client()
+            .get("x", None)
+            .await
+            .unwrap()
+            .header()
+            .unwrap()
+            .revision()
     }
 
     /// Returns the numbers of keys that a prefix has had at the revisions since `first`.
@@ -93,10 +104,14 @@ impl Registry {
             while let Ok(Some(response)) = stream.message().await {
                 let at = Instant::now();
                 for event in response.events() {
-                    let Some(kv) = event.kv() else { continue };
+                    let Some(kv) = event.kv() else {
+                        continue;
+                    };
                     let value =
                         (event.event_type() == EventType::Put).then(|| kv.value_str().unwrap().to_owned());
-                    seen.lock().unwrap().push(Change { key: kv.key_str().unwrap().to_owned(), value, at });
+                    seen.lock()
+                        .unwrap()
+                        .push(Change { key: kv.key_str().unwrap().to_owned(), value, at });
                 }
             }
         });
@@ -111,7 +126,11 @@ impl Watcher {
 
     /// Returns the keys that were deleted.
     pub fn deleted(&self) -> Vec<String> {
-        self.changes().into_iter().filter(|change| change.value.is_none()).map(|change| change.key).collect()
+        self.changes()
+            .into_iter()
+            .filter(|change| change.value.is_none())
+            .map(|change| change.key)
+            .collect()
     }
 }
 

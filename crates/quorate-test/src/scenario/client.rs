@@ -119,8 +119,9 @@ impl Login {
                 let config =
                     tls_config(ca, own.as_ref().map(|(certificate, key)| (certificate.as_str(), key)));
                 let name = server_name.clone().map(|name| name.try_into().unwrap());
-                let options =
-                    user.as_ref().map(|(user, password)| ConnectOptions::new().with_user(user, password));
+                let options = user
+                    .as_ref()
+                    .map(|(user, password)| ConnectOptions::new().with_user(user, password));
                 Client::from_channel(
                     channel_to(url, config.unwrap(), name).expect("the URL is valid"),
                     options,
@@ -141,7 +142,10 @@ pub fn read_files(root: &Path, dirs: &[&str]) -> Files {
 }
 
 fn file(files: &Files, name: &str) -> Result<String, String> {
-    files.get(name).cloned().ok_or_else(|| format!("{name} is not among {:?}", files.keys()))
+    files
+        .get(name)
+        .cloned()
+        .ok_or_else(|| format!("{name} is not among {:?}", files.keys()))
 }
 
 async fn range(client: &mut Client, prefix: &str) -> Result<GetResponse, Error> {
@@ -149,5 +153,9 @@ async fn range(client: &mut Client, prefix: &str) -> Result<GetResponse, Error> 
 }
 
 fn keys(found: &GetResponse) -> Keys {
-    found.kvs().iter().map(|kv| (kv.key_str().unwrap().into(), kv.value_str().unwrap().into())).collect()
+    found
+        .kvs()
+        .iter()
+        .map(|kv| (kv.key_str().unwrap().into(), kv.value_str().unwrap().into()))
+        .collect()
 }

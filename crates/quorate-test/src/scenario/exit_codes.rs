@@ -82,8 +82,9 @@ pub fn run(platform: &dyn Platform, letter: char, special: impl Fn(&str) -> Opti
         eventually(condition, || {
             let output = command(platform, "status -o json");
             let status = serde_json::from_slice::<ClusterStatus>(&output.stdout).ok();
-            let member =
-                status.filter(|status| status.is(condition)).and_then(|mut status| status.members.pop());
+            let member = status
+                .filter(|status| status.is(condition))
+                .and_then(|mut status| status.members.pop());
             member.map(|member| member.name).ok_or_else(|| printed(&output))
         })
     };
@@ -112,7 +113,10 @@ fn command(platform: &dyn Platform, line: &str) -> Output {
     let line = line.replace("--wait", "--wait --timeout=120");
     let words = Vec::from_iter(line.split(' '));
     // The subcommands of `backup` lack the alias.
-    let flags = platform.flags(words[0]).into_iter().map(|flag| flag.replace("--to=", "--store="));
+    let flags = platform
+        .flags(words[0])
+        .into_iter()
+        .map(|flag| flag.replace("--to=", "--store="));
     let mut command = Command::new("timeout");
     command.arg(TIMEOUT.to_string()).arg(quorate_path()).args(&words).args(flags);
     command.env_remove("QUORATE_DIR").env_remove("QUORATE_ETCD").output().unwrap()

@@ -74,8 +74,10 @@ impl Platform for Hosts {
     }
 
     fn lose(&mut self, members: &[&MemberStatus]) {
-        let lost: Vec<_> =
-            members.iter().map(|member| (number(&member.node), &member.name, self.process(member))).collect();
+        let lost: Vec<_> = members
+            .iter()
+            .map(|member| (number(&member.node), &member.name, self.process(member)))
+            .collect();
         // Suspend all of them first. Otherwise the first could be replaced while the quorum still exists.
         for (host, _, pid) in &lost {
             self.sh(*host, &format!("kill -STOP {pid}"));
@@ -97,7 +99,11 @@ impl Platform for Hosts {
     fn reboot_machine(&self, member: &MemberStatus) {
         let run = |arguments: &[&str]| {
             let output = super::command(self, arguments);
-            if output.status.success() { Ok(()) } else { Err(super::printed(&output)) }
+            if output.status.success() {
+                Ok(())
+            } else {
+                Err(super::printed(&output))
+            }
         };
         // A drain is refused while a member misses a response.
         super::eventually("the drain", || run(&["host", "drain", &member.node]));

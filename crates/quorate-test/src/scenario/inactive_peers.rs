@@ -57,7 +57,9 @@ fn mark_inactive(scenario: &Scenario<'_>, pairs: [(&MemberStatus, &MemberStatus)
     sleep(SECONDS(2));
     for (member, _) in pairs {
         let added = scenario.admin.call(&scenario.platform.endpoint(member), async |client| {
-            client.member_add(["http://127.0.0.1:1"], Some(MemberAddOptions::new().with_is_learner())).await
+            client
+                .member_add(["http://127.0.0.1:1"], Some(MemberAddOptions::new().with_is_learner()))
+                .await
         });
         let refusal = added.expect_err("the fault was not produced");
         assert!(refusal.contains("unhealthy cluster"), "{refusal}");
@@ -78,7 +80,9 @@ fn hold_message(
     let listener = TcpListener::bind((route.local_addr().unwrap().ip(), 0)).unwrap();
     listener.set_nonblocking(true).unwrap();
     let set_urls = |urls: Vec<String>| {
-        scenario.admin.call(&endpoint, async |client| client.member_update(id(to), urls).await)
+        scenario
+            .admin
+            .call(&endpoint, async |client| client.member_update(id(to), urls).await)
     };
     let is_message = |connection: &mut TcpStream| {
         let mut head = [0; 1024];
@@ -92,7 +96,9 @@ fn hold_message(
         set_urls(vec![format!("http://{}", listener.local_addr().unwrap()), to.peer_url.clone()])?;
         Etcd::for_member(from).interrupt_streams(from.peer_url.rsplit_once(':').unwrap().1);
         let mut connections = listener.incoming().map_while(Result::ok);
-        connections.find_map(|mut one| is_message(&mut one).then_some(one)).ok_or("no message".into())
+        connections
+            .find_map(|mut one| is_message(&mut one).then_some(one))
+            .ok_or("no message".into())
     });
     drop(listener);
     eventually("the peer URL is restored", || set_urls(vec![to.peer_url.clone()]));
@@ -104,9 +110,18 @@ fn hold_message(
 fn restore_leader(scenario: &Scenario<'_>, leader: &MemberStatus) -> Result<(), String> {
     let transfers = |member| {
         let endpoint = scenario.platform.endpoint(member);
-        scenario.admin.call(&endpoint, async |client| client.move_leader(id(leader)).await).is_ok()
+        scenario
+            .admin
+            .call(&endpoint, async |client| client.move_leader(id(leader)).await)
+            .is_ok()
     };
-    scenario.status.members.iter().any(transfers).then_some(()).ok_or("no member transfers leadership".into())
+    scenario
+        .status
+        .members
+        .iter()
+        .any(transfers)
+        .then_some(())
+        .ok_or("no member transfers leadership".into())
 }
 
 fn id(member: &MemberStatus) -> u64 {

@@ -37,12 +37,18 @@ impl Platform for TestNamespace {
     }
 
     fn published_status(&self) -> Option<Status> {
-        let status = self.kubectl.must(&["get", "etcdcluster", "demo", "--output=jsonpath={.status}"], "");
+        let status = self
+            .kubectl
+            .must(&["get", "etcdcluster", "demo", "--output=jsonpath={.status}"], "");
         serde_json::from_str(&status).ok()
     }
 
     fn admin_files(&self) -> Files {
-        ["demo-client", "demo-login"].into_iter().filter_map(|name| secret(self, name)).flatten().collect()
+        ["demo-client", "demo-login"]
+            .into_iter()
+            .filter_map(|name| secret(self, name))
+            .flatten()
+            .collect()
     }
 
     fn user_files(&self) -> Files {
@@ -95,7 +101,10 @@ impl Platform for TestNamespace {
         let format =
             r#"--output=jsonpath={range .items[*]}{.type} {.action} {.reason}: {.message}{"\n"}{end}"#;
         let events = self.kubectl.must(&["get", "events", own, format], "");
-        let log = self.kubectl.run(&["logs", "--namespace=quorate-system", "deployment/quorate"], "").out;
+        let log = self
+            .kubectl
+            .run(&["logs", "--namespace=quorate-system", "deployment/quorate"], "")
+            .out;
         let lines = log.lines().filter(|line| line.contains(self.kubectl.name()));
         let guards =
             String::from_iter(self.status("demo").members.iter().map(|member| guard_log(self, &member.name)));
@@ -112,7 +121,9 @@ impl Platform for TestNamespace {
 
 /// Returns the guard's lines in the log of a member. etcd writes JSON to the same log.
 fn guard_log(namespace: &TestNamespace, member: &str) -> String {
-    let log = namespace.kubectl.run(&["logs", member, "--container=etcd", "--request-timeout=30s"], "");
+    let log = namespace
+        .kubectl
+        .run(&["logs", member, "--container=etcd", "--request-timeout=30s"], "");
     if !log.ok {
         println!("cannot read the log of {member}: {}", log.err);
     }

@@ -215,7 +215,8 @@ impl Scenario<'_> {
     }
 
     fn add_user(&mut self) {
-        self.platform.add_user(&self.fields(), &user(USER, &format!("{{prefix: {PREFIX}, may: ReadWrite}}")));
+        self.platform
+            .add_user(&self.fields(), &user(USER, &format!("{{prefix: {PREFIX}, may: ReadWrite}}")));
         self.user = Some(eventually("the user's credentials", || {
             let files = self.platform.user_files();
             files.get("username").ok_or("the user has no files")?;
@@ -261,7 +262,10 @@ impl Scenario<'_> {
     /// The restore must undo the write that follows the backup.
     fn restore(&mut self) {
         assert_ne!(self.keys, self.backed_up);
-        assert!(self.succeed(&["restore", "--dry-run"]).contains("lost      every write after revision"));
+        assert!(
+            self.succeed(&["restore", "--dry-run"])
+                .contains("lost      every write after revision")
+        );
         self.check();
         self.succeed(&["restore", "--yes"]);
         self.keys = self.backed_up.clone();
@@ -272,7 +276,8 @@ impl Scenario<'_> {
     fn recover(&mut self) {
         let (leader, members) = (self.leader(), self.status.members.clone());
         let survivor = members.iter().find(|member| member.name != leader.name).unwrap();
-        self.platform.lose(&Vec::from_iter(members.iter().filter(|member| member.name != survivor.name)));
+        self.platform
+            .lose(&Vec::from_iter(members.iter().filter(|member| member.name != survivor.name)));
         let output = self.succeed(&["recover", "--yes"]);
         self.platform.after_recovery(survivor, &output);
         self.expect_new_cluster();
@@ -288,7 +293,11 @@ impl Scenario<'_> {
         assert_eq!(same, retained, "the number of members that stayed: {before:?} → {after:?}");
         for gone in self.status.members.iter().filter(|member| !after.contains_key(&member.name)) {
             eventually(&format!("the storage of {} is deleted", gone.name), || {
-                if self.platform.has_storage(gone) { Err("it still exists".into()) } else { Ok(()) }
+                if self.platform.has_storage(gone) {
+                    Err("it still exists".into())
+                } else {
+                    Ok(())
+                }
             });
         }
         self.status = now;
@@ -326,14 +335,20 @@ impl Scenario<'_> {
                 eventually(&format!("the admin reads {name}"), || self.admin.contents(&endpoint, PREFIX));
             assert_eq!(found, expected, "the contents of {name} (left) are not as expected (right)");
             // The member has just answered, so a closed TLS connection is a refusal and not an outage.
-            let refusal = if tls { Some("") } else { auth.then_some("user name is empty") };
+            let refusal = if tls {
+                Some("")
+            } else {
+                auth.then_some("user name is empty")
+            };
             let anonymous = self.admin.anonymous();
             expect_read(&format!("a client without credentials on {name}"), refusal, || {
                 anonymous.get(&endpoint, PREFIX)
             });
         }
         // One member is enough for the user, because each password check costs 100 ms of CPU time.
-        let Some(user) = &self.user else { return };
+        let Some(user) = &self.user else {
+            return;
+        };
         let endpoint = self.platform.endpoint(self.status.members.last().unwrap());
         assert_eq!(eventually("the user reads its prefix", || user.get(&endpoint, PREFIX)), self.keys);
         let refusal = auth.then_some("permission denied");
@@ -431,7 +446,11 @@ fn prepared(platform: &dyn Platform, arguments: &[&str]) -> Command {
 
 /// Returns the ID of each member by name.
 fn identities(status: &ClusterStatus) -> BTreeMap<String, Option<String>> {
-    status.members.iter().map(|member| (member.name.clone(), member.id.clone())).collect()
+    status
+        .members
+        .iter()
+        .map(|member| (member.name.clone(), member.id.clone()))
+        .collect()
 }
 
 fn printed(output: &Output) -> String {

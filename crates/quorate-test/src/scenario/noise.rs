@@ -105,7 +105,11 @@ impl Noise {
             self.overloaded.insert(step.to_owned());
         }
 
-        self.aftermath = if is_overloaded { AFTERMATH } else { self.aftermath.saturating_sub(seen.duration) };
+        self.aftermath = if is_overloaded {
+            AFTERMATH
+        } else {
+            self.aftermath.saturating_sub(seen.duration)
+        };
     }
 
     /// Prints every finding that is excused, and returns the others.

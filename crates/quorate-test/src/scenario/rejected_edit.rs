@@ -40,7 +40,11 @@ pub(super) fn check(scenario: &Scenario<'_>) {
 
     eventually("the status names the rejected edit", || {
         let status = scenario.platform.published_status().ok_or("there is no status")?;
-        if names_edit(&status) { Ok(()) } else { Err(format!("{status:#?}")) }
+        if names_edit(&status) {
+            Ok(())
+        } else {
+            Err(format!("{status:#?}"))
+        }
     });
 }
 
@@ -76,7 +80,9 @@ fn crash(scenario: &mut Scenario<'_>) {
     for _ in 0..3 {
         etcd.kill();
         etcd = eventually("the killed member runs again", || {
-            Etcd::find(&member).filter(|next| next.pid != etcd.pid).ok_or("it has no new process".into())
+            Etcd::find(&member)
+                .filter(|next| next.pid != etcd.pid)
+                .ok_or("it has no new process".into())
         });
         assert!(!etcd.command_line.contains(FLAG), "{} has the edit", member.name);
     }
@@ -106,5 +112,10 @@ fn revert(scenario: &mut Scenario<'_>) {
 }
 
 fn pids(scenario: &Scenario<'_>) -> Vec<i32> {
-    scenario.status.members.iter().map(|member| Etcd::for_member(member).pid).collect()
+    scenario
+        .status
+        .members
+        .iter()
+        .map(|member| Etcd::for_member(member).pid)
+        .collect()
 }

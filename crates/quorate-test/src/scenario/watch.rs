@@ -81,7 +81,11 @@ impl Seen {
                     && others.all(|member| !condition.message.contains(&member.name))
             };
             faults.extend(
-                status.conditions.iter().filter(|condition| !is_expected(condition)).filter_map(fault),
+                status
+                    .conditions
+                    .iter()
+                    .filter(|condition| !is_expected(condition))
+                    .filter_map(fault),
             );
         }
         assert!(faults.is_empty(), "the status reported faults: {faults:#?}");

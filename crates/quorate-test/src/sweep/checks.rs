@@ -57,7 +57,10 @@ pub(super) fn step(operation: Operation, copies: &[String], before: &Observation
     if matches!(operation, Operation::Restore | Operation::Uninstall) {
         return;
     }
-    let became = |state| now.voters().find(|voter| voter.state == state && before.is(&voter.name, State::Up));
+    let became = |state| {
+        now.voters()
+            .find(|voter| voter.state == state && before.is(&voter.name, State::Up))
+    };
     if let Some(Member { name, .. }) = became(State::Stopped) {
         let is_out = |other: &&Member| {
             other.name != *name

@@ -98,7 +98,9 @@ pub fn run<S: Subject>(selection: Selection) {
             None => cells.push(cell),
         }
     }
-    excluded.iter().for_each(|(reason, count)| println!("excluded {count} cells: {reason}"));
+    excluded
+        .iter()
+        .for_each(|(reason, count)| println!("excluded {count} cells: {reason}"));
     match (std::env::var("QUORATE_SWEEP_CELLS"), selection) {
         (Ok(patterns), _) => cells.retain(|cell| cell.matches(&patterns)),
         (Err(_), Selection::Covering) => cells = covering(seed, |cell| S::exclusion(cell).is_none()),
@@ -163,8 +165,11 @@ impl<S: Subject> Run<S> {
         self.observe();
         let refusal = self.subject.begin().err();
         let told = |now: &Observation| format!("{}\n{}", refusal.as_deref().unwrap_or_default(), now.report);
-        let names =
-            |line: &&str| phrases.iter().any(|phrase| line.to_lowercase().contains(&phrase.to_lowercase()));
+        let names = |line: &&str| {
+            phrases
+                .iter()
+                .any(|phrase| line.to_lowercase().contains(&phrase.to_lowercase()))
+        };
         let named = |now: &Observation| told(now).lines().find(names).map(str::to_owned);
         let may_stay_down = S::is_unforeseeable(self.cell) || self.cell.operation == Operation::Uninstall;
         let stranded = |now: &Observation| {

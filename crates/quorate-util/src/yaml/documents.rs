@@ -60,7 +60,8 @@ fn closes_document(line: &str) -> bool {
 }
 
 fn marker<'a>(line: &'a str, marker: &str) -> Option<&'a str> {
-    line.strip_prefix(marker).filter(|rest| rest.is_empty() || rest.starts_with([' ', '\t', '\r', '\n']))
+    line.strip_prefix(marker)
+        .filter(|rest| rest.is_empty() || rest.starts_with([' ', '\t', '\r', '\n']))
 }
 
 fn has_content(line: &str) -> bool {
@@ -72,7 +73,10 @@ fn has_content(line: &str) -> bool {
 fn blank_outside(text: &str, start: usize, end: usize) -> String {
     let blank = |part: Option<&str>| -> String {
         // Replace each byte, not each character, with a space to preserve byte offsets.
-        part.unwrap_or_default().bytes().map(|byte| if byte == b'\n' { '\n' } else { ' ' }).collect()
+        part.unwrap_or_default()
+            .bytes()
+            .map(|byte| if byte == b'\n' { '\n' } else { ' ' })
+            .collect()
     };
     format!(
         "{}{}{}",

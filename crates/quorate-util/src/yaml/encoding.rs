@@ -28,7 +28,11 @@ fn decode_wide(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, Error> 
 
 /// Converts the lone carriage returns that classic Mac OS uses as line endings.
 fn normalize_line_endings(text: &str) -> String {
-    if text.contains('\n') { text.to_owned() } else { text.replace('\r', "\n") }
+    if text.contains('\n') {
+        text.to_owned()
+    } else {
+        text.replace('\r', "\n")
+    }
 }
 
 /// Returns the error for an invalid character that follows the text `before`.

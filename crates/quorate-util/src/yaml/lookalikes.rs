@@ -10,7 +10,10 @@ const QUOTES: [char; 8] = ['“', '”', '„', '‘', '’', '‚', '«', '»']
 pub(super) fn refuse_quotes(text: &str) -> Result<(), Error> {
     let quoted = |text: &str| text.starts_with(QUOTES) && text.ends_with(QUOTES);
     let nodes = outline(text).unwrap_or_default();
-    match nodes.iter().find(|node| matches!(&node.shape, Shape::Plain(text) if quoted(text))) {
+    match nodes
+        .iter()
+        .find(|node| matches!(&node.shape, Shape::Plain(text) if quoted(text)))
+    {
         Some(node) => {
             Err(error(node.at, "typographic quotes would be part of the value: use straight quotes"))
         }
@@ -25,8 +28,11 @@ pub(super) fn cause(text: &str) -> Option<Error> {
         let content = line.trim_start_matches([' ', '-']);
         let key = |c: char| c.is_ascii_alphanumeric() || "._-/\"'".contains(c);
         let is_comment = content.starts_with("//");
-        let behind =
-            if is_comment { content } else { content.trim_start_matches(key).trim_start_matches([':', ' ']) };
+        let behind = if is_comment {
+            content
+        } else {
+            content.trim_start_matches(key).trim_start_matches([':', ' '])
+        };
         let message = match behind.chars().next()? {
             '：' => "found a full-width colon: use an ASCII colon",
             '/' if is_comment => "found a // comment: YAML comments begin with #",

@@ -109,7 +109,11 @@ impl Walk {
             self.value(shape, span);
             return;
         };
-        let key = if let Shape::Plain(text) | Shape::Text(text) = shape { text } else { "*".into() };
+        let key = if let Shape::Plain(text) | Shape::Text(text) = shape {
+            text
+        } else {
+            "*".into()
+        };
         open.entry = Entry::Value(key, position(span));
     }
 
@@ -141,7 +145,8 @@ impl Walk {
                 }
             }
         }
-        self.nodes.push(Node { path: path.clone(), key, at, bytes: span.byte_range(), shape });
+        self.nodes
+            .push(Node { path: path.clone(), key, at, bytes: span.byte_range(), shape });
         path
     }
 }

@@ -70,7 +70,9 @@ pub fn assert_members_keep_running(old: &Path) {
 /// Returns the ID and PID of each member by name.
 fn processes(up: &Up) -> BTreeMap<String, (Option<String>, Option<i32>)> {
     let members = up.status().members.into_iter();
-    members.map(|member| (member.name.clone(), (member.id, up.member_pid(&member.name)))).collect()
+    members
+        .map(|member| (member.name.clone(), (member.id, up.member_pid(&member.name))))
+        .collect()
 }
 
 /// Returns the contents of the cluster record and of each member's file.

@@ -75,7 +75,8 @@ impl SourceCluster {
     fn manifest(&self, fields: &[&str], rest: &str) -> String {
         let dir = self.files.path().display();
         let fields: String = fields.iter().map(|field| format!("{field}: {{folder: {dir}}}\n")).collect();
-        self.hosts.edited_manifest(ADOPT, 3, |text| format!("{text}port: {}\n{fields}{rest}", self.port))
+        self.hosts
+            .edited_manifest(ADOPT, 3, |text| format!("{text}port: {}\n{fields}{rest}", self.port))
     }
 
     fn assert_adopted_privately(&self) {
@@ -122,7 +123,14 @@ fn clients_with_only_a_password_keep_working_until_certificates_are_required() {
 
     succeeded(hosts.apply(&old.manifest(&[], "requireClientCertificates: true\n"), &[]));
     hosts.wait_healthy();
-    assert!(!by_password.command("get before --dial-timeout=1s").output().unwrap().status.success());
+    assert!(
+        !by_password
+            .command("get before --dial-timeout=1s")
+            .output()
+            .unwrap()
+            .status
+            .success()
+    );
     assert_eq!(old.etcdctl(&old.certificate()).run("get before --print-value-only"), "yes");
 }
 

@@ -41,7 +41,11 @@ fn a_fourth_host_joins_a_member_moves_and_an_address_changes() {
         status.is("Ready") && status.members.iter().any(|member| member.client_url.contains(&new))
     });
     assert_eq!(hosts.wait_healthy(), members);
-    assert!(hosts.etcdctl(&["member", "list"]).contains(&format!("https://{new}:2380, https://{new}:2379")));
+    assert!(
+        hosts
+            .etcdctl(&["member", "list"])
+            .contains(&format!("https://{new}:2380, https://{new}:2379"))
+    );
     hosts.finish_load("address change");
 }
 
@@ -53,7 +57,9 @@ fn cas_are_rotated() {
     let before = keys(1);
     hosts.begin_load(RATE);
     assert!(
-        hosts.succeed(&["rotate-certificates", "--wait", "--timeout", "5m"]).contains("clients have 5 s")
+        hosts
+            .succeed(&["rotate-certificates", "--wait", "--timeout", "5m"])
+            .contains("clients have 5 s")
     );
     let status: ClusterStatus = serde_json::from_str(&hosts.succeed(&["status", "-o", "json"])).unwrap();
     assert_eq!(status.condition("CertificatesReady").unwrap().reason, "AsExpected");

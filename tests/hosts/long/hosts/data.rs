@@ -89,7 +89,10 @@ fn an_encrypted_backup_restores_the_cas_and_the_login() {
     assert_eq!((read(files[0]), read(files[3])), (before[0].clone(), before[3].clone()));
     hosts.wait_on(1, "grep -qx 'my own' /var/lib/quorate/users/app/password");
     // Connect with the certificate of the lost cluster.
-    files.iter().zip(&before).for_each(|(file, text)| std::fs::write(hosts.dir().join(file), text).unwrap());
+    files
+        .iter()
+        .zip(&before)
+        .for_each(|(file, text)| std::fs::write(hosts.dir().join(file), text).unwrap());
     assert_eq!(hosts.etcdctl(&["get", "key", "--print-value-only"]).trim(), SECRET);
 }
 
@@ -113,13 +116,21 @@ fn the_writes_just_before_a_shutdown_are_restored() {
         &format!("quorate restore --at {revision} 2>&1 </dev/null | grep 'will be REPLACED'"),
     );
     assert!(hosts.sh(engine, "quorate backup list").contains("restorable"));
-    assert!(hosts.sh(engine, "quorate restore --yes").contains(&format!("replaces  timeline {former}")));
+    assert!(
+        hosts
+            .sh(engine, "quorate restore --yes")
+            .contains(&format!("replaces  timeline {former}"))
+    );
     hosts.wait_healthy();
     assert_eq!(hosts.etcdctl(&["get", "key", "--print-value-only"]), "last\n");
 
     let listed = hosts.sh(engine, &format!("quorate backup list | grep 'earlier timeline' | grep {former}"));
     let location = listed.split_whitespace().last().unwrap();
-    assert!(hosts.sh(engine, &format!("quorate backup keep --backup {location}")).contains("is kept"));
+    assert!(
+        hosts
+            .sh(engine, &format!("quorate backup keep --backup {location}"))
+            .contains("is kept")
+    );
 
     // The cluster state keeps the lineage and an added field, which `up` can change.
     let output = hosts.up(&spec("second"), 3);

@@ -32,7 +32,9 @@ fn power_cycle_after(
     begin();
     let start = Instant::now();
     while !left.is_empty()
-        || !hosts.leader_status().is_some_and(|(_, status)| status.is("Ready") && done(&status))
+        || !hosts
+            .leader_status()
+            .is_some_and(|(_, status)| status.is("Ready") && done(&status))
     {
         assert!(start.elapsed() < SECONDS(400), "steps {left:?} remain: {:#?}", hosts.leader_status());
         sleep(MILLIS(500));
@@ -109,8 +111,9 @@ fn clients_delete_all_keys_change_them_and_fill_the_database() {
     hosts.etcdctl(&["del", "", "--prefix"]);
     hosts.begin_load(RATE);
     back();
-    let edited =
-        get("/quorate/register").replace("\"size\":3", "\"size\":7").replace("\"number\":", "\"number\":9");
+    let edited = get("/quorate/register")
+        .replace("\"size\":3", "\"size\":7")
+        .replace("\"number\":", "\"number\":9");
     hosts.etcdctl(&["put", "/quorate/leader", "nobody"]);
     hosts.etcdctl(&["put", "/quorate/register", edited.trim()]);
     back();

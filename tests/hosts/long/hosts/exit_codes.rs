@@ -21,6 +21,7 @@ fn an_exit_code_tells_whether_the_change_is_in_effect() {
             let host = format!("host{number}={}", hosts.address(number.parse().unwrap()));
             return Some(hosts.command(&["host", "add", &host]));
         }
-        line.strip_prefix("up ").map(|spec| hosts.try_up(&spec.replace("NEW", &new), 3, 120))
+        line.strip_prefix("up ")
+            .map(|spec| hosts.try_up(&spec.replace("NEW", &new), 3, 120))
     });
 }

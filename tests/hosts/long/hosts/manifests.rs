@@ -16,7 +16,10 @@ fn up_on_terminal(hosts: &Hosts, manifest: &str, response: &str) -> Output {
     let (binary, dir) = (quorate_path(), hosts.dir());
     let line = format!("{} up -f {manifest} --dir {} --etcd {}", binary.display(), dir.display(), etcds());
     let mut script = Command::new("script");
-    script.args(["-qec", &line, "/dev/null"]).stdin(Stdio::piped()).stdout(Stdio::piped());
+    script
+        .args(["-qec", &line, "/dev/null"])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped());
     let mut child = script.spawn().unwrap();
     let mut keyboard = child.stdin.take().unwrap();
     writeln!(keyboard, "{response}").unwrap();
@@ -37,7 +40,10 @@ fn a_wrong_manifest_changes_nothing_without_notice() {
 
     let staging = hosts.edited_manifest("size: 3", 4, |text| {
         let is_production = |line: &&str| (1..=3).any(|n| line.contains(&format!("host{n}")));
-        text.lines().filter(|line| !is_production(line)).flat_map(|line| [line, "\n"]).collect()
+        text.lines()
+            .filter(|line| !is_production(line))
+            .flat_map(|line| [line, "\n"])
+            .collect()
     });
     assert_refused(&hosts.apply(&staging, &[]), 3, "its own directory with --dir");
     hosts.sh(4, "[ ! -e /var/lib/quorate ]");
@@ -55,13 +61,21 @@ fn a_wrong_manifest_changes_nothing_without_notice() {
 
     hosts.add(4);
     let listing_all = hosts.manifest("size: 3, auth: {mode: Disabled}", 4);
-    assert!(hosts.succeed(&["host", "remove", "host4"]).contains("delete it from your manifest"));
+    assert!(
+        hosts
+            .succeed(&["host", "remove", "host4"])
+            .contains("delete it from your manifest")
+    );
     assert!(succeeded(hosts.apply(&listing_all, &["--dry-run"])).contains("brings back a removed host"));
     hosts.switch("off", &[4]);
     assert_refused(&hosts.apply(&listing_all, &[]), 3, "host host4 was removed from the cluster");
 
     hosts.switch("off", &[3]);
-    assert!(hosts.succeed(&["host", "forget", "host3"]).contains("cannot be replaced yet: no spare host"));
+    assert!(
+        hosts
+            .succeed(&["host", "forget", "host3"])
+            .contains("cannot be replaced yet: no spare host")
+    );
     let rotation = hosts.succeed(&["rotate-certificates"]);
     assert!(
         rotation.contains("clients have 120 s") && rotation.contains("does not start until"),

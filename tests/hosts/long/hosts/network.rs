@@ -30,9 +30,18 @@ fn a_private_cluster_with_its_own_ca_moves_to_new_addresses_and_to_names() {
     let (before, listener) = (member(), "python3 -m http.server --bind 127.0.0.1 4379");
     let pid = hosts.sh(1, &format!("{listener} >/dev/null 2>&1 & echo $!"));
     hosts.wait_on(1, "ss -ltn | grep -q 127.0.0.1:4379");
-    let more = |n| if n == 1 { private(n).replace(']', ", 127.0.0.1]") } else { private(n) };
+    let more = |n| {
+        if n == 1 {
+            private(n).replace(']', ", 127.0.0.1]")
+        } else {
+            private(n)
+        }
+    };
     assert!(
-        !hosts.command(&["up", "-f", &manifest(4379, issued.path(), &more), "--timeout=10"]).status.success()
+        !hosts
+            .command(&["up", "-f", &manifest(4379, issued.path(), &more), "--timeout=10"])
+            .status
+            .success()
     );
     hosts.wait_for_message("port 4379 on 127.0.0.1 is already in use");
     succeeded(hosts.apply(&manifest(4379, issued.path(), &private), &[]));

@@ -54,7 +54,11 @@ impl Cgroup {
         let runtime = tokio::runtime::Runtime::new().unwrap();
         wait_until("the member is killed", || {
             runtime.block_on(async {
-                connect_with(url, &dir.join("tls")).await?.put("key", vec![b'x'; 500_000], None).await.ok()
+                connect_with(url, &dir.join("tls"))
+                    .await?
+                    .put("key", vec![b'x'; 500_000], None)
+                    .await
+                    .ok()
             });
             fs::read_to_string(self.dir.join("cgroup.procs")).unwrap().is_empty()
         });
@@ -79,7 +83,9 @@ fn reports(status: &ClusterStatus, member: &str) -> bool {
 fn in_local_mode() {
     let up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
-    let [victim, other] = &up.followers()[..] else { panic!("two followers") };
+    let [victim, other] = &up.followers()[..] else {
+        panic!("two followers")
+    };
     let (cgroup, pid) = (Cgroup::around(victim), up.member_pid(other));
     // The restart also shows that Quorate has observed the victim in its new cgroup.
     up.signal_member(other, Signal::KILL);

@@ -56,7 +56,13 @@ fn the_ca_is_replaced_and_renewed_under_load() {
     assert!(can_write(second) && !can_write(first));
 
     let renew = "req -x509 -key ca.key -subj /C=DE/O=Old/CN=old -days 90 -out ca.crt";
-    succeeded(Command::new("openssl").current_dir(second).args(renew.split(' ')).output().unwrap());
+    succeeded(
+        Command::new("openssl")
+            .current_dir(second)
+            .args(renew.split(' '))
+            .output()
+            .unwrap(),
+    );
     apply(second);
     assert_trusts_only(second);
     assert!(can_write(second), "certificates from the same key stay valid");

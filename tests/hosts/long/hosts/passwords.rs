@@ -44,7 +44,9 @@ fn every_host_gets_the_password_and_etcd_never_stores_it() {
 
     let store = hosts.dir().join("store").display().to_string();
     hosts.succeed(&["backup", "--to", &store, "--skip-verification"]);
-    let before = hosts.wait("the cluster ID is known", |status| status.cluster_id.is_some()).cluster_id;
+    let before = hosts
+        .wait("the cluster ID is known", |status| status.cluster_id.is_some())
+        .cluster_id;
     let gateway = Gateway::new(&user_files(&hosts.dir().join("tls")), &["ca.crt"], None);
     let admin = fs::read_to_string(hosts.dir().join("login/password")).unwrap();
     let login = ("app", "second-password");

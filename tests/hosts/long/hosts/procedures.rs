@@ -48,7 +48,9 @@ fn look_up_a_deletion(hosts: &Hosts, terminal: &Terminal) {
 fn the_disk_test_prints_the_percentile_that_the_guide_names() {
     let output = Terminal::open(&[]).set("DIRECTORY", ".").run("guides/storage#test-a-disk");
     assert!(
-        output.split_once("sync percentiles").is_some_and(|(_, rest)| rest.contains("99.00th")),
+        output
+            .split_once("sync percentiles")
+            .is_some_and(|(_, rest)| rest.contains("99.00th")),
         "{output}"
     );
 }

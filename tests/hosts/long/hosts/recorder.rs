@@ -29,5 +29,9 @@ fn another_host_records_and_takes_extra_backups_when_the_leading_host_dies() {
     // Without a quorum, no agent leads.
     hosts.switch("off", &[next]);
     let shown = hosts.command(&["status", "-o", "json"]).stdout;
-    assert!(!serde_json::from_slice::<quorate_plan::status::ClusterStatus>(&shown).unwrap().is("Recording"));
+    assert!(
+        !serde_json::from_slice::<quorate_plan::status::ClusterStatus>(&shown)
+            .unwrap()
+            .is("Recording")
+    );
 }

@@ -19,7 +19,10 @@ fn uninstall(hosts: &Hosts) -> String {
     runtime().block_on(async {
         let named = Admin::open(dir.clone()).unwrap().hosts().await;
         let installation = Installation::inspect(dir, &named).await.unwrap();
-        installation.uninstall(&|line| reported.borrow_mut().push_str(line)).await.unwrap();
+        installation
+            .uninstall(&|line| reported.borrow_mut().push_str(line))
+            .await
+            .unwrap();
     });
     reported.into_inner()
 }

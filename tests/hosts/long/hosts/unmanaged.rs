@@ -73,7 +73,11 @@ fn source_members_keep_serving_while_the_new_hosts_are_disconnected() {
     let out = hosts.temp_dir.path().join("out");
     hosts.succeed(&["export", "--to", out.to_str().unwrap()]);
     succeeded(
-        Command::new("timeout").current_dir(&out).args(["90", "sh", "-e", "steps.sh"]).output().unwrap(),
+        Command::new("timeout")
+            .current_dir(&out)
+            .args(["90", "sh", "-e", "steps.sh"])
+            .output()
+            .unwrap(),
     );
     (1..=3).for_each(|host| _ = hosts.sh(host, "! pgrep -x quorate"));
     let admin = format!("--user=quorate-admin:{}", std::fs::read_to_string(out.join("password")).unwrap());

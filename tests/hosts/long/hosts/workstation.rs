@@ -30,7 +30,9 @@ fn a_store_in_a_directory_is_used_only_where_it_is_shared() {
     };
     let on_host = |script: &str, code: i32, words: &str| {
         let mut shell = hosts.prepared(&["exec", "2", "sh", "-ec", script]);
-        shell.env_remove("QUORATE_ETCD").env("PATH", "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin");
+        shell
+            .env_remove("QUORATE_ETCD")
+            .env("PATH", "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin");
         expect(script, shell.output().unwrap(), code, words);
     };
 
@@ -39,7 +41,9 @@ fn a_store_in_a_directory_is_used_only_where_it_is_shared() {
     let unshared = dir.path().display().to_string();
     hosts.up(&spec(&unshared), 3);
     assert!(
-        !hosts.wait_for_message("one directory on host1, another on host2, another on host3").is("BackedUp")
+        !hosts
+            .wait_for_message("one directory on host1, another on host2, another on host3")
+            .is("BackedUp")
     );
     on_host("quorate restore --dry-run", 4, "the hosts do not share the backup store");
     for line in
@@ -81,7 +85,10 @@ fn a_store_in_a_directory_is_used_only_where_it_is_shared() {
     clock.set(5 * 3600);
     for arguments in [&["backup", "--store", &own][..], &["usage"]] {
         let mut command = Command::new(&hosts.quorate);
-        command.args(arguments).env("QUORATE_DIR", hosts.dir()).envs(clock.environment());
+        command
+            .args(arguments)
+            .env("QUORATE_DIR", hosts.dir())
+            .envs(clock.environment());
         expect("a fast clock", command.output().unwrap(), 3, "minutes ahead of the hosts' clocks");
     }
     assert!(hosts.wait("a status", |status| status.backup.is_some()).is("BackedUp"));

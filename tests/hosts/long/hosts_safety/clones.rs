@@ -62,5 +62,7 @@ fn hosts_with_dns_names_boot_without_a_quorum_but_their_clones_do_not() {
     [1, 3].iter().for_each(|host| hosts.wait_on(*host, "pgrep -x etcd"));
     hosts.wait_on(4, "grep -q 'so it starts no member' /var/log/quorate.log");
     hosts.sh(4, "! pgrep -x etcd");
-    [1, 3, 4].iter().for_each(|host| _ = hosts.sh(*host, "! grep -e --wipe /var/log/quorate.log"));
+    [1, 3, 4]
+        .iter()
+        .for_each(|host| _ = hosts.sh(*host, "! grep -e --wipe /var/log/quorate.log"));
 }

@@ -73,7 +73,8 @@ fn uploads_do_not_disturb_each_other() {
     std::thread::scope(|scope| {
         for name in ["first", "second"] {
             let mut up = std::process::Command::new(&hosts.quorate);
-            up.args(["up", "--timeout", "180", "-f"]).arg(hosts.temp_dir.path().join("cluster.yaml"));
+            up.args(["up", "--timeout", "180", "-f"])
+                .arg(hosts.temp_dir.path().join("cluster.yaml"));
             up.arg("--dir").arg(hosts.temp_dir.path().join(name)).env_remove("QUORATE_ETCD");
             scope.spawn(move || succeeded(up.output().unwrap()));
         }

@@ -26,7 +26,9 @@ fn the_leader_is_not_restarted_until_the_followers_reach_each_other() {
     hosts.etcdctl(&["put", "key", "written"]);
     assert_eq!(processes(&hosts), before);
 
-    followers.iter().for_each(|host| _ = hosts.sh(*host, "nft delete table ip peers"));
+    followers
+        .iter()
+        .for_each(|host| _ = hosts.sh(*host, "nft delete table ip peers"));
     hosts.wait("the restart is done", |status| status.is("Ready") && status.operation.is_none());
     assert_ne!(processes(&hosts)[leader - 1], before[leader - 1]);
 }

@@ -27,7 +27,9 @@ impl Members {
         on.iter().for_each(|host| self.observe_host(hosts, *host));
         let mut up = self.0.values().filter(|tracked| tracked.member.state == State::Up);
         if let Some(voters) = up.find_map(|tracked| voters(hosts, tracked.host)) {
-            self.0.iter_mut().for_each(|(name, tracked)| tracked.member.is_voter = voters.contains(name));
+            self.0
+                .iter_mut()
+                .for_each(|(name, tracked)| tracked.member.is_voter = voters.contains(name));
         }
         self.0.values().map(|tracked| tracked.member.clone()).collect()
     }
@@ -54,8 +56,9 @@ impl Members {
             }
         }
         for (name, numbers) in found {
-            let now: [u32; 3] =
-                Vec::from_iter(numbers.split(' ').map(|number| number.parse().unwrap())).try_into().unwrap();
+            let now: [u32; 3] = Vec::from_iter(numbers.split(' ').map(|number| number.parse().unwrap()))
+                .try_into()
+                .unwrap();
             let member = Member {
                 name: name.into(),
                 is_voter: false,
@@ -67,8 +70,11 @@ impl Members {
                 self.0.entry(name.into()).or_insert(Tracked { host, member, last_up: now });
             let [pid, signals, crashes] = now;
             if member.state == State::Up && pid != last_up[0] {
-                member.state =
-                    if signals <= last_up[1] && crashes > last_up[2] { State::Down } else { State::Stopped };
+                member.state = if signals <= last_up[1] && crashes > last_up[2] {
+                    State::Down
+                } else {
+                    State::Stopped
+                };
             }
             if member.state != State::Up && pid != 0 && is_live(hosts, host) {
                 (member.state, *last_up) = (State::Up, now);

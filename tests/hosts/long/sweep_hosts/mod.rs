@@ -85,7 +85,9 @@ impl Subject for Cluster {
         let (members, new_ca) = (Members::default(), intermediate_ca(CONSTRAINED));
         let cluster = Self { cell, hosts, count, on: (1..=count).collect(), members, before, new_ca };
         if cell.operation == Operation::Restore {
-            cluster.hosts.succeed(&["backup", "--to", &cluster.store(), "--skip-verification"]);
+            cluster
+                .hosts
+                .succeed(&["backup", "--to", &cluster.store(), "--skip-verification"]);
         }
         cluster
     }
@@ -100,7 +102,11 @@ impl Subject for Cluster {
             }
             Fault::FullDisk => {
                 // An adopted database is too large even for a disk with room for an empty member.
-                let left = if self.cell.operation == Operation::Adoption { 80_000 } else { 0 };
+                let left = if self.cell.operation == Operation::Adoption {
+                    80_000
+                } else {
+                    0
+                };
                 self.on_faulty(&format!("echo >.used; mount -o remount,size=$(($(df --output=used . | tail -1) + {left} + 256))k $PWD"));
                 self.on_faulty("head -c 1M /dev/zero >.used || true");
                 self.on_faulty(&probes::full(".", left + probes::WAL_KIB));
@@ -185,7 +191,9 @@ impl Subject for Cluster {
                 .for_each(|member| member.is_released = member.name == self.first_member_on("host3"));
         }
         let status = self.hosts.leader_status().map(|(_, status)| status);
-        let report = status.as_ref().map_or_else(|| text(&self.hosts.command(&["status"])), sweep::messages);
+        let report = status
+            .as_ref()
+            .map_or_else(|| text(&self.hosts.command(&["status"])), sweep::messages);
         let is_done = match self.cell.operation {
             Operation::Uninstall => members.iter().all(|member| !member.has_data),
             operation => {
@@ -253,22 +261,32 @@ impl Subject for Cluster {
 
 impl Cluster {
     fn faulty(&self) -> Vec<usize> {
-        if self.cell.scope == Scope::One { vec![3] } else { (1..=self.count).collect() }
+        if self.cell.scope == Scope::One {
+            vec![3]
+        } else {
+            (1..=self.count).collect()
+        }
     }
 
     fn on_faulty(&self, script: &str) {
-        self.faulty().iter().for_each(|host| _ = self.hosts.sh(*host, &format!("cd {MEMBERS}; {script}")));
+        self.faulty()
+            .iter()
+            .for_each(|host| _ = self.hosts.sh(*host, &format!("cd {MEMBERS}; {script}")));
     }
 
     /// Runs a script in the directory of each member on a faulty host.
     fn on_faulty_members(&self, script: &str) {
         let faulty = self.faulty();
         let members = Vec::from_iter(
-            self.before.members.iter().filter(|member| faulty.contains(&number(&member.node))),
+            self.before
+                .members
+                .iter()
+                .filter(|member| faulty.contains(&number(&member.node))),
         );
         assert!(!members.is_empty(), "the fault affects no member");
         for member in members {
-            self.hosts.sh(number(&member.node), &format!("cd {MEMBERS}/{}; {script}", member.name));
+            self.hosts
+                .sh(number(&member.node), &format!("cd {MEMBERS}/{}; {script}", member.name));
         }
     }
 
@@ -283,7 +301,11 @@ impl Cluster {
     /// Runs a command. The agents continue after its timeout.
     fn request(&self, arguments: &[&str]) -> Result<(), String> {
         let output = self.hosts.command(arguments);
-        if matches!(output.status.code(), Some(0 | 5)) { Ok(()) } else { Err(text(&output)) }
+        if matches!(output.status.code(), Some(0 | 5)) {
+            Ok(())
+        } else {
+            Err(text(&output))
+        }
     }
 
     /// Uninstalls from one host, which may be refused but must keep the quorum, and then from all hosts.
@@ -315,9 +337,10 @@ impl Cluster {
                 Operation::Move => names.all(|name| name != self.first_member_on("host2")),
                 Operation::Restore => status.cluster_id != self.before.cluster_id,
                 // A trial has the new flag before the status shows the update.
-                Operation::RollingUpdate => {
-                    self.hosts.sh(1, "pgrep -ax etcd | grep -v name=trial || true").contains("=4321")
-                }
+                Operation::RollingUpdate => self
+                    .hosts
+                    .sh(1, "pgrep -ax etcd | grep -v name=trial || true")
+                    .contains("=4321"),
                 Operation::CertificateChange => ca(&self.hosts.dir().join("tls")) == ca(self.new_ca.path()),
                 _ => true,
             }
@@ -325,7 +348,10 @@ impl Cluster {
 }
 
 fn serving(members: &[Member]) -> usize {
-    members.iter().filter(|member| member.is_voter && member.state == State::Up).count()
+    members
+        .iter()
+        .filter(|member| member.is_voter && member.state == State::Up)
+        .count()
 }
 
 fn text(output: &Output) -> String {

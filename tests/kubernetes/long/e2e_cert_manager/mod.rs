@@ -155,7 +155,11 @@ fn certificates_are_renewed_and_follow_two_renewals_of_the_ca() {
         ("demo-client-issued.example.com", facts.since + SECONDS(3600))
     );
     assert!(!facts.names.contains(&"localhost".into()), "{:?}", facts.names);
-    let algorithm = |file| rcgen::KeyPair::from_pem(&member_files(&namespace, file)[0]).unwrap().algorithm();
+    let algorithm = |file| {
+        rcgen::KeyPair::from_pem(&member_files(&namespace, file)[0])
+            .unwrap()
+            .algorithm()
+    };
     assert_eq!(["peer.key", "server.key"].map(algorithm), [&rcgen::PKCS_ED25519, &rcgen::PKCS_RSA_SHA256]);
 
     let (mount, members, pods) = (Mount::new(&namespace), namespace.names(), restarts(&namespace));
@@ -185,7 +189,9 @@ fn certificates_are_renewed_and_follow_two_renewals_of_the_ca() {
     drop(manager);
     namespace.kubectl.must(&["delete", "etcd", "demo"], "");
     eventually("the keys are deleted", || {
-        ["demo-issued", "demo-tls-source"].iter().all(|name| secret(&namespace, name).is_none())
+        ["demo-issued", "demo-tls-source"]
+            .iter()
+            .all(|name| secret(&namespace, name).is_none())
     });
 }
 
@@ -203,7 +209,9 @@ fn certificates_that_would_outlive_their_ca_are_renewed_early() {
     assert_no_failed_write(load);
 
     // With server-side TLS only, a user needs no certificate from the issuer.
-    namespace.kubectl.must(&["apply", "--filename=-"], &app("app", "secret: {name: for-app}"));
+    namespace
+        .kubectl
+        .must(&["apply", "--filename=-"], &app("app", "secret: {name: for-app}"));
     apply(&namespace, ISSUED, &format!("{ISSUED}, serverOnly: true"));
     eventually("the user has credentials", || secret(&namespace, "for-app").is_some());
     let data = secret(&namespace, "for-app").unwrap();
@@ -245,7 +253,9 @@ fn the_source_of_certificates_changes_without_plain_text() {
     let load = mount.load();
     wait_for_cas(&namespace, &mount, [own.certificate(), &manager.root()]);
     assert!(
-        secret(&namespace, "demo-peer-ca").or(secret(&namespace, "demo-client-ca")).is_none(),
+        secret(&namespace, "demo-peer-ca")
+            .or(secret(&namespace, "demo-client-ca"))
+            .is_none(),
         "the old keys are deleted"
     );
 

@@ -30,7 +30,9 @@ fn an_idle_cluster_skips_its_secrets_but_still_recreates_a_deleted_one() {
     until_all_gone();
     let namespace = TestNamespace::new("quorate-idle");
     namespace.apply_spec("demo", "size: 3\nauth: {mode: Enabled}");
-    namespace.kubectl.must(&["apply", "--filename", "-"], &user("app", "{prefix: /app/, may: ReadWrite}"));
+    namespace
+        .kubectl
+        .must(&["apply", "--filename", "-"], &user("app", "{prefix: /app/, may: ReadWrite}"));
     namespace.wait("demo", "the user has a Secret", |status| {
         status.is("Ready") && secret(&namespace, "app-etcd").is_some()
     });

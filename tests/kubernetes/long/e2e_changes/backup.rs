@@ -22,7 +22,8 @@ fn a_backup_in_s3_is_restored_in_another_namespace() {
     let backup = format!(
         "apiVersion: quorate.dev/v1alpha1\nkind: EtcdBackup\nmetadata: {{name: now}}\nspec: {{cluster: demo, {store}}}"
     );
-    home.kubectl.must(&["apply", "--filename", "-"], &format!("{secret}---\n{backup}"));
+    home.kubectl
+        .must(&["apply", "--filename", "-"], &format!("{secret}---\n{backup}"));
     home.wait("demo", "a verified backup", |status| status.backup.is_some());
     // Velero restores an object without its status, and the backup must not run again.
     let read = || home.wait_for(home.api::<EtcdBackup>().get("now")).unwrap();
@@ -31,8 +32,10 @@ fn a_backup_in_s3_is_restored_in_another_namespace() {
     home.kubectl.must(&["delete", "etcdbackup", "now"], "");
     let mut copy = EtcdBackup::new("now", finished.spec.clone());
     copy.annotations_mut().clone_from(finished.annotations());
-    home.kubectl.must(&["create", "--filename", "-"], &serde_json::to_string(&copy).unwrap());
-    home.kubectl.must(&["wait", "etcdbackup/now", "--for=condition=Ready", TIMEOUT_FLAG], "");
+    home.kubectl
+        .must(&["create", "--filename", "-"], &serde_json::to_string(&copy).unwrap());
+    home.kubectl
+        .must(&["wait", "etcdbackup/now", "--for=condition=Ready", TIMEOUT_FLAG], "");
     assert_eq!(read().status, finished.status);
     let from = format!("{{{store}, cluster: {}/demo}}", home.kubectl.name());
     drop(home);

@@ -80,7 +80,9 @@ fn cas_are_rotated_under_load() {
     for side in ["peer", "client"] {
         let stored = secret(&namespace, &format!("demo-{side}-ca")).unwrap();
         let certificates: Vec<_> = stored.iter().filter(|(name, _)| name.ends_with(".crt")).collect();
-        let [(_, authority)] = certificates.as_slice() else { panic!("{:?}", stored.keys()) };
+        let [(_, authority)] = certificates.as_slice() else {
+            panic!("{:?}", stored.keys())
+        };
         for member in &names {
             let trusted = &secret(&namespace, &format!("{member}-tls")).unwrap()[&format!("{side}-ca.crt")];
             assert_eq!(trusted, *authority, "{member} must trust only the new {side} CA");

@@ -24,7 +24,9 @@ fn an_encrypted_backup_restores_the_data_and_the_cas() {
     tree::output_text(&tree::run(&keygen, &["-o", key])).unwrap();
     let recipient = tree::output_text(&tree::run(&keygen, &["-y", key])).unwrap();
     let store_key = |namespace: &TestNamespace| {
-        namespace.kubectl.must(&["create", "secret", "generic", "key", "--from-file", key], "");
+        namespace
+            .kubectl
+            .must(&["create", "secret", "generic", "key", "--from-file", key], "");
     };
     home.apply_spec("demo", "size: 3");
     home.wait_ready("demo", 3);
@@ -33,8 +35,10 @@ fn an_encrypted_backup_restores_the_data_and_the_cas() {
     let store = "store: {url: s3://backups/etcd, secretName: s3}";
     let backup =
         |more: &str| format!("size: 3\nbackup: {{{store}, schedule: 0 0 29 2 *, continuous: true, {more}}}");
-    let recorders =
-        || home.kubectl.must(&["get", "pods", "--selector=quorate.dev/records", "--output=name"], "");
+    let recorders = || {
+        home.kubectl
+            .must(&["get", "pods", "--selector=quorate.dev/records", "--output=name"], "")
+    };
     home.apply_spec("demo", &backup(""));
     home.wait_up_to("demo", "changes are recorded", SECONDS(360), |status| {
         status.is("Recording") && status.is("BackedUp")
@@ -79,7 +83,9 @@ fn an_encrypted_backup_restores_the_data_and_the_cas() {
     assert_eq!(report.lines().filter(|line| line.ends_with("ok")).count(), 4, "{report}");
 
     let authority = |namespace: &TestNamespace| {
-        namespace.kubectl.must(&["get", "secret", "demo-client", "--output=jsonpath={.data.ca\\.crt}"], "")
+        namespace
+            .kubectl
+            .must(&["get", "secret", "demo-client", "--output=jsonpath={.data.ca\\.crt}"], "")
     };
     let (trusted, of) = (authority(&home), format!("{}/demo", home.kubectl.name()));
     drop(home);
@@ -87,7 +93,9 @@ fn an_encrypted_backup_restores_the_data_and_the_cas() {
         &["backup", "credentials", "--from", "s3://backups/etcd", "--of", &of, "--identity", key],
         &settings,
     );
-    other.kubectl.must(&["create", "--filename", "-"], &tree::output_text(&printed).unwrap());
+    other
+        .kubectl
+        .must(&["create", "--filename", "-"], &tree::output_text(&printed).unwrap());
     other.kubectl.must(&["apply", "--filename", "-"], &secret);
     store_key(&other);
     let from = format!("{{{store}, cluster: {of}, identity: {{secretName: key}}}}");

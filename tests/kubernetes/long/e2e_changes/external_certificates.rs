@@ -31,15 +31,18 @@ fn authentication_with_external_peer_certificates_keeps_all_members_in_service()
     let etcdctl = |expected: &str| {
         let member = namespace.follower();
         let exec = ["exec", &member, "--container=etcd", "--", "etcdctl"];
-        namespace.kubectl.must(&exec.into_iter().chain(expected.split(' ')).collect::<Vec<_>>(), "");
+        namespace
+            .kubectl
+            .must(&exec.into_iter().chain(expected.split(' ')).collect::<Vec<_>>(), "");
     };
     for expected in ["user add root:secret", "user grant-role root root", "auth enable"] {
         etcdctl(expected);
     }
     let lacks_role = || {
         let status = namespace.status("demo");
-        let degraded =
-            status.condition("Degraded").is_some_and(|condition| condition.reason == "RoleMissing");
+        let degraded = status
+            .condition("Degraded")
+            .is_some_and(|condition| condition.reason == "RoleMissing");
         degraded && status.ready == "3/3" && status.is("Available") && status.leader.is_some()
     };
     namespace.wait_up_to("demo", "the missing role is reported", ROLLOUT_TIMEOUT, |_| lacks_role());
@@ -122,7 +125,9 @@ fn a_backup_is_restored_after_a_change_of_the_source() {
     };
     let wait_recording = || {
         home.wait_up_to("demo", "the cluster is recorded", ROLLOUT_TIMEOUT, |status| {
-            ["Ready", "AuthReady", "BackedUp", "Recording"].iter().all(|condition| status.is(condition))
+            ["Ready", "AuthReady", "BackedUp", "Recording"]
+                .iter()
+                .all(|condition| status.is(condition))
         })
     };
     apply("mode: Managed");
@@ -146,7 +151,9 @@ fn a_backup_is_restored_after_a_change_of_the_source() {
     });
     home.wait_up_to("demo", "no member trusts the managed CA", ROLLOUT_TIMEOUT, |status| {
         status.is("Ready")
-            && member_files(&home, "client-ca.crt").iter().all(|ca| ca == authority.certificate())
+            && member_files(&home, "client-ca.crt")
+                .iter()
+                .all(|ca| ca == authority.certificate())
     });
     wait_recording();
     home.quorate(&["restore", "demo", "--yes"]);

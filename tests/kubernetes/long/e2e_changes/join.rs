@@ -28,7 +28,9 @@ fn a_plaintext_cluster_is_migrated_and_exported() {
     };
     let refused = |name, words| {
         namespace.wait_up_to(name, words, LIMIT, |status| {
-            status.condition("SpecApplied").is_some_and(|condition| condition.message.contains(words))
+            status
+                .condition("SpecApplied")
+                .is_some_and(|condition| condition.message.contains(words))
         })
     };
     namespace.apply("demo", &spec(1));
@@ -40,7 +42,10 @@ fn a_plaintext_cluster_is_migrated_and_exported() {
     let old = listed();
     namespace.apply("tried", &spec(2379));
     namespace.wait_up_to("tried", "a new member is ready", LIMIT, |status| {
-        status.members.iter().any(|member| member.ready && member.name.starts_with("tried"))
+        status
+            .members
+            .iter()
+            .any(|member| member.ready && member.name.starts_with("tried"))
     });
     namespace.quorate(&["join", "abandon", "tried", "--wait"]);
     namespace.kubectl.must(&["delete", "etcd", "tried"], "");
@@ -52,7 +57,9 @@ fn a_plaintext_cluster_is_migrated_and_exported() {
     namespace.kubectl.must(&["annotate", "etcd", "demo", "quorate.dev/join-"], "");
     namespace.apply("second", &spec(2379));
     refused("second", "is migrating these members");
-    let uid = namespace.kubectl.must(&["get", "etcd", "second", "--output=jsonpath={.metadata.uid}"], "");
+    let uid = namespace
+        .kubectl
+        .must(&["get", "etcd", "second", "--output=jsonpath={.metadata.uid}"], "");
     let join = namespace.status("demo").join.unwrap();
     let [formed, record] = [
         format!("quorate.dev/formed={uid}/{}", join.cluster_id),
@@ -124,7 +131,9 @@ podTemplate:
     containers: [{{name: etcd, volumeMounts: [{{name: old, mountPath: /old}}]}}]"
     );
     namespace.apply("demo", &spec);
-    namespace.kubectl.must(&APPLY, &user("billing", "{prefix: /billing/, may: Read}"));
+    namespace
+        .kubectl
+        .must(&APPLY, &user("billing", "{prefix: /billing/, may: Read}"));
     finish(&namespace);
     namespace.apply("demo", &format!("{spec}\nversion: 3.6.18"));
     namespace.wait_up_to("demo", "upgraded", LIMIT, |status| {
@@ -138,6 +147,8 @@ podTemplate:
     );
     assert_eq!(etcdctl(&namespace, &namespace.leader(), &get), "kept");
     let backup = "apiVersion: quorate.dev/v1alpha1\nkind: EtcdBackup\nmetadata: {name: now}\nspec: {cluster: demo, store: {claimName: backups}}";
-    namespace.kubectl.must(&APPLY, &format!("{}---\n{backup}", quorate_test::kubernetes::PVC));
+    namespace
+        .kubectl
+        .must(&APPLY, &format!("{}---\n{backup}", quorate_test::kubernetes::PVC));
     namespace.wait_up_to("demo", "a verified backup", LIMIT, |status| status.backup.is_some());
 }

@@ -52,17 +52,27 @@ fn write(namespace: &TestNamespace, changes: &[(&str, Option<&str>)]) -> i64 {
         lease: 0,
     };
     let client = admin(namespace);
-    namespace.wait_for(client.replay(0, changes.iter().map(change).collect())).unwrap()
+    namespace
+        .wait_for(client.replay(0, changes.iter().map(change).collect()))
+        .unwrap()
 }
 
 fn values(namespace: &TestNamespace) -> String {
     let client = admin(namespace);
     let (.., page) = namespace.wait_for(client.page(&KeyRange::of_prefix(b"/app/"), 0, 10)).unwrap();
-    page.entries.iter().map(|entry| String::from_utf8_lossy(&entry.value)).collect::<Vec<_>>().join("\n")
+    page.entries
+        .iter()
+        .map(|entry| String::from_utf8_lossy(&entry.value))
+        .collect::<Vec<_>>()
+        .join("\n")
 }
 
 fn readers(namespace: &TestNamespace) -> Vec<String> {
-    namespace.pods().into_iter().filter(|name| name.starts_with("demo-read-")).collect()
+    namespace
+        .pods()
+        .into_iter()
+        .filter(|name| name.starts_with("demo-read-"))
+        .collect()
 }
 
 /// Deletes a prefix, restores it from etcd's history, and undoes the restore. Returns the revision with the keys.
@@ -143,8 +153,12 @@ fn a_prefix_is_restored_from_the_history_and_from_an_encrypted_backup() {
         .remove(0);
     child.kill().unwrap();
     child.wait().unwrap();
-    let phase =
-        || namespace.kubectl.run(&["get", "pod", &first, "--output=jsonpath={.status.phase}"], "").out;
+    let phase = || {
+        namespace
+            .kubectl
+            .run(&["get", "pod", &first, "--output=jsonpath={.status.phase}"], "")
+            .out
+    };
     until("the Pod of a killed command exits", phase, |phase| phase != "Running");
 }
 

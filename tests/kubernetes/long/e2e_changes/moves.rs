@@ -18,7 +18,9 @@ fn a_member_is_removed_first_only_if_that_frees_the_quota() {
         );
         namespace.kubectl.must(&["apply", "--filename", "-"], &format!("---\n{quota}"));
         let enforced = format!("--for=jsonpath={{.status.hard.persistentvolumeclaims}}={count}");
-        namespace.kubectl.must(&["wait", "resourcequota/team", &enforced, TIMEOUT_FLAG], "");
+        namespace
+            .kubectl
+            .must(&["wait", "resourcequota/team", &enforced, TIMEOUT_FLAG], "");
     };
 
     // Without the old member, the quota would still be full.

@@ -19,8 +19,9 @@ fn a_client_that_has_not_logged_in_gets_no_access_not_even_during_an_upgrade() {
     let home = TestNamespace::new("quorate-passwords");
     let apply = |version: &str, tls: &str| {
         home.apply("demo", &format!("size: 3\nversion: {version}\ntls: {{{tls}}}\nauth: {{mode: Enabled}}"));
-        let generation =
-            home.kubectl.must(&["get", "etcd/demo", "--output=jsonpath={.metadata.generation}"], "");
+        let generation = home
+            .kubectl
+            .must(&["get", "etcd/demo", "--output=jsonpath={.metadata.generation}"], "");
         home.wait_up_to("demo", version, LIMIT, |status| {
             status.observed_generation == generation.parse().ok() && status.is("Ready")
         });
@@ -34,10 +35,12 @@ fn a_client_that_has_not_logged_in_gets_no_access_not_even_during_an_upgrade() {
         );
     };
     let form = "secret: {name: for-app, keys: {ca.crt: etcd-ca.crt, tls.crt: etcd.crt, tls.key: etcd.key}}";
-    home.kubectl.must(&APPLY, &app("app", &format!("password: {{secretName: mine, key: pw}}, {form}")));
+    home.kubectl
+        .must(&APPLY, &app("app", &format!("password: {{secretName: mine, key: pw}}, {form}")));
     apply("3.5.37", "");
     let reason = || {
-        home.kubectl.must(&["get", "etcduser/app", "--output=jsonpath={.status.conditions[*].reason}"], "")
+        home.kubectl
+            .must(&["get", "etcduser/app", "--output=jsonpath={.status.conditions[*].reason}"], "")
     };
     eventually("the missing Secret is reported", || reason() == "NoPassword");
     assert_eq!(home.status("demo").condition("AuthReady").unwrap().reason, "NoPassword");

@@ -12,7 +12,13 @@ const TERMS: u64 = 2;
 fn term(namespace: &TestNamespace) -> u64 {
     let url = format!("http://{}:2379", namespace.address(&namespace.leader()));
     namespace.wait_for(async {
-        connect(&url).await.unwrap().status().await.expect("the request succeeds").raft_term()
+        connect(&url)
+            .await
+            .unwrap()
+            .status()
+            .await
+            .expect("the request succeeds")
+            .raft_term()
     })
 }
 
@@ -60,7 +66,11 @@ impl Rolled<'_> {
 
 /// Returns how many members have the changed `snapshotCount`.
 fn flagged(namespace: &TestNamespace) -> usize {
-    namespace.members().iter().filter(|member| member.spec.options.snapshot_count == Some(5000)).count()
+    namespace
+        .members()
+        .iter()
+        .filter(|member| member.spec.options.snapshot_count == Some(5000))
+        .count()
 }
 
 /// Pauses a rolling update after it has reached a member, and then resumes it.
@@ -76,7 +86,11 @@ fn paused(namespace: &TestNamespace, spec: &str) {
     std::thread::sleep(SECONDS(8));
     assert_eq!(flagged(namespace), changed, "a member was updated during the pause");
     assert!(
-        namespace.pod_uids().iter().flatten().all(|uid| pods.contains(&Some(uid.clone()))),
+        namespace
+            .pod_uids()
+            .iter()
+            .flatten()
+            .all(|uid| pods.contains(&Some(uid.clone()))),
         "a Pod was created during the pause"
     );
     namespace.apply("demo", spec);
@@ -86,8 +100,9 @@ fn paused(namespace: &TestNamespace, spec: &str) {
 fn assert_version_kept_when_unset(namespace: &TestNamespace, flags: &str) {
     let before = (namespace.pod_uids(), namespace.status("demo").version);
     namespace.apply("demo", &format!("size: 3\n{flags}"));
-    let cluster =
-        namespace.wait_for(namespace.api::<EtcdCluster>().get("demo")).expect("the request succeeds");
+    let cluster = namespace
+        .wait_for(namespace.api::<EtcdCluster>().get("demo"))
+        .expect("the request succeeds");
     assert_eq!(cluster.spec.version, None);
     namespace.wait("demo", "a spec without a version", |status| {
         status.observed_generation == cluster.metadata.generation && status.is("Ready")

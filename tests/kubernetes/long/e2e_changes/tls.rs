@@ -22,7 +22,13 @@ fn a_cluster_moves_to_tls_and_back_under_load() {
     namespace.wait("demo", "a spec without tls", |status| {
         status.observed_generation == Some(2) && status.is("SpecApplied") && status.is("Ready")
     });
-    assert!(namespace.status("demo").members.iter().all(|member| member.client_url.starts_with("http://")));
+    assert!(
+        namespace
+            .status("demo")
+            .members
+            .iter()
+            .all(|member| member.client_url.starts_with("http://"))
+    );
     let dir = tempfile::tempdir().unwrap();
     for (description, to, spec, scheme, ports) in [
         ("to TLS", Direction::Tls, MANAGED, "https://", "client:2379:client-tls client-tls:2384:client-tls "),

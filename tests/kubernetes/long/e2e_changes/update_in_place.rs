@@ -8,7 +8,9 @@ use crate::update_in_place::{memory, pods};
 fn a_limit_removed_from_the_spec_is_removed_from_every_pod() {
     let namespace = TestNamespace::new("quorate-limit");
     // The ResourceQuota requires a CPU limit on every container, including the one that installs the guard.
-    namespace.kubectl.must(&["create", "quota", "limits", "--hard=limits.cpu=20"], "");
+    namespace
+        .kubectl
+        .must(&["create", "quota", "limits", "--hard=limits.cpu=20"], "");
     let limits = |limits: &str| {
         format!(
             "size: 3\npodTemplate: {{spec: {{containers: [{{name: etcd, resources: {{limits: {{{limits}}}}}}}]}}}}"

@@ -22,8 +22,14 @@ fn helm_waits_until_a_cluster_is_ready() {
     fs::write(chart.path().join("templates/cluster.yaml"), CLUSTER).unwrap();
     let install = |name: &str, os: &str, timeout: &str| {
         let mut command = Command::new(helm.trim());
-        command.args(["install", name]).arg(chart.path()).args(["--namespace", namespace.kubectl.name()]);
-        command.args(["--set", &format!("os={os}"), "--wait", "--timeout", timeout]).output().unwrap()
+        command
+            .args(["install", name])
+            .arg(chart.path())
+            .args(["--namespace", namespace.kubectl.name()]);
+        command
+            .args(["--set", &format!("os={os}"), "--wait", "--timeout", timeout])
+            .output()
+            .unwrap()
     };
 
     let unplaced = install("unplaced", "no-node-has-this", "10s");

@@ -76,7 +76,9 @@ fn follow_the_notes_and_the_guides(release: &Release) {
     let created =
         terminal.sh("kubectl get servicemonitors,podmonitors,prometheusrules -n quorate-system -o name");
     assert!(
-        ["servicemonitor.", "podmonitor.", "prometheusrule."].iter().all(|kind| created.contains(kind)),
+        ["servicemonitor.", "podmonitor.", "prometheusrule."]
+            .iter()
+            .all(|kind| created.contains(kind)),
         "{created}"
     );
     terminal.step(UNINSTALL, "helm uninstall");

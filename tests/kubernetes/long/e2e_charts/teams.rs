@@ -44,13 +44,18 @@ impl Team {
     }
 
     fn kubectl(&self, role: &str, line: &str, input: &str) -> CommandOutput {
-        self.home.kubectl.run(&Vec::from_iter(line.split(' ').chain([self.flag(role).as_str()])), input)
+        self.home
+            .kubectl
+            .run(&Vec::from_iter(line.split(' ').chain([self.flag(role).as_str()])), input)
     }
 
     /// Waits, because roles and policies take effect a moment after they are created.
     fn is_allowed(&self, role: &str, line: &str, input: &str) {
-        let attempt =
-            || Some(self.kubectl(role, line, input)).filter(|output| !output.ok).map(|output| output.err);
+        let attempt = || {
+            Some(self.kubectl(role, line, input))
+                .filter(|output| !output.ok)
+                .map(|output| output.err)
+        };
         until(&format!("{role} may {line}"), attempt, Option::is_none);
     }
 
@@ -83,9 +88,13 @@ fn a_namespace_administrator_manages_a_protected_cluster() {
         &[&["upgrade"], &chart[..], &["--set=rbac.aggregateEditTo={admin},deletionProtection=true"]].concat(),
     );
     // The team's quota is exactly what the manifest asks for.
-    team.home.kubectl.must(&["create", "quota", "team", "--hard=limits.cpu=1200m"], "");
+    team.home
+        .kubectl
+        .must(&["create", "quota", "team", "--hard=limits.cpu=1200m"], "");
     let enforced = r"--for=jsonpath={.status.hard.limits\.cpu}=1200m";
-    team.home.kubectl.must(&["wait", "resourcequota/team", enforced, TIMEOUT_FLAG], "");
+    team.home
+        .kubectl
+        .must(&["wait", "resourcequota/team", enforced, TIMEOUT_FLAG], "");
     let mut demo: Value = yaml::from_str(DEMO).unwrap();
     let etcd = json!({"name": "etcd", "resources": {"limits": {"cpu": "400m"}}});
     demo["spec"]["podTemplate"] = json!({"spec": {"containers": [etcd]}});
@@ -109,7 +118,9 @@ fn a_namespace_administrator_manages_a_protected_cluster() {
     team.is_forbidden("admin", &format!("delete --raw {collection}"), "");
     assert_eq!(team.home.pod_uids(), pods);
     let class = format!("priorityclass/{}", team.home.kubectl.name());
-    team.home.kubectl.must(&["create", "priorityclass", team.home.kubectl.name()], "");
+    team.home
+        .kubectl
+        .must(&["create", "priorityclass", team.home.kubectl.name()], "");
     team.home.kubectl.must(&["label", &class, "quorate.dev/protected=true"], "");
     team.is_protected("priorityclass", team.home.kubectl.name(), "first remove its label");
     team.home.kubectl.must(&["label", &class, "quorate.dev/protected-"], "");

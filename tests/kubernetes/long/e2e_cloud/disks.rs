@@ -23,7 +23,9 @@ fn progress(namespace: &TestNamespace, expected: &str) -> String {
     namespace.wait("demo", expected, |status| {
         let all = format!("{:?}", status.conditions);
         assert!(!all.contains("delete pvc") && !all.contains("revert"), "{all}");
-        status.condition("Progressing").is_some_and(|condition| condition.message.contains(expected))
+        status
+            .condition("Progressing")
+            .is_some_and(|condition| condition.message.contains(expected))
     });
     println!("{}", message());
     message()

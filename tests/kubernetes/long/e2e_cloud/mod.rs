@@ -99,5 +99,9 @@ fn the_store_follows_a_restore_that_cannot_run_beside_the_recorder() {
     kubectl.must(&["uncordon", &holder], "");
     kubectl.must(&["cordon", &used], "");
     site.apply(&SECURE);
-    assert!(site.namespace.quorate(&["backup", "demo", "--claim=backups"]).contains("verified  yes"));
+    assert!(
+        site.namespace
+            .quorate(&["backup", "demo", "--claim=backups"])
+            .contains("verified  yes")
+    );
 }

@@ -55,7 +55,9 @@ fn cached_for(namespace: &TestNamespace) -> u32 {
     socket.set_read_timeout(Some(HANG_TIMEOUT)).unwrap();
     socket.send_to(&query, "10.96.0.10:53").unwrap();
     let length = socket.recv(&mut answer).unwrap();
-    let [.., a, b, c, d, 0, 4, _, _, _, _] = answer[..length] else { panic!("the answer has no address") };
+    let [.., a, b, c, d, 0, 4, _, _, _, _] = answer[..length] else {
+        panic!("the answer has no address")
+    };
     u32::from_be_bytes([a, b, c, d])
 }
 

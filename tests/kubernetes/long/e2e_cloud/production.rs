@@ -48,8 +48,9 @@ fn the_production_example_serves_its_application_and_has_encrypted_backups() {
     assert!(!refused.ok && refused.err.contains("age-keygen -o"), "{}", refused.err);
     // These are the values that the example tells its reader to set.
     let key = Key::generate(&terminal.path("key.txt"), &[]);
-    let manifest =
-        example.replace("PUBLIC_KEY", &key.recipient).replace("ClassName: fast", "ClassName: disk");
+    let manifest = example
+        .replace("PUBLIC_KEY", &key.recipient)
+        .replace("ClassName: fast", "ClassName: disk");
     // Only the PriorityClass needs a cluster administrator.
     let (class, namespaced) = manifest.split_once("---\n").unwrap();
     home.kubectl.must(&APPLY, class);
@@ -89,12 +90,15 @@ fn connect(reader: &Reader) {
 fn back_up(Reader { home, terminal, .. }: &Reader) {
     home.quorate(&["backup", "production"]);
     home.wait_up_to("production", "the cluster is healthy", SECONDS(360), |status| {
-        ["Ready", "SpecApplied", "AuthReady", "BackedUp", "Recording"].iter().all(|kind| status.is(kind))
+        ["Ready", "SpecApplied", "AuthReady", "BackedUp", "Recording"]
+            .iter()
+            .all(|kind| status.is(kind))
     });
 
     let admitted = "--selector=app.kubernetes.io/name=etcd-backup,app.kubernetes.io/instance=production";
-    let priorities =
-        home.kubectl.must(&["get", "pods", admitted, "--output=jsonpath={.items[*].spec.priority}"], "");
+    let priorities = home
+        .kubectl
+        .must(&["get", "pods", admitted, "--output=jsonpath={.items[*].spec.priority}"], "");
     assert!(!priorities.is_empty(), "the NetworkPolicy must select the backup Pods");
     assert!(
         priorities.split_whitespace().all(|priority| priority == "0"),
@@ -110,16 +114,20 @@ fn back_up(Reader { home, terminal, .. }: &Reader) {
     let labels =
         json!({"app.kubernetes.io/name": "shop", "app.kubernetes.io/instance": "shop", "team": "shop"});
     let patch = json!({"spec": {"backup": {"podTemplate": {"metadata": {"labels": labels}}}}});
-    home.kubectl.must(&["patch", "etcdcluster/production", "--type=merge", &format!("--patch={patch}")], "");
-    let labeled =
-        || home.kubectl.must(&["get", "pods", &format!("{admitted},team=shop"), "--output=name"], "");
+    home.kubectl
+        .must(&["patch", "etcdcluster/production", "--type=merge", &format!("--patch={patch}")], "");
+    let labeled = || {
+        home.kubectl
+            .must(&["get", "pods", &format!("{admitted},team=shop"), "--output=name"], "")
+    };
     until("the NetworkPolicy selects the new recorder", labeled, |pods| {
         pods.contains("production-recorder-")
     });
     home.quorate(&["backup", "production"]);
     // The cluster is not ready while its spec has reserved labels.
     let revert = r#"--patch=[{"op": "remove", "path": "/spec/backup/podTemplate/metadata"}]"#;
-    home.kubectl.must(&["patch", "etcdcluster/production", "--type=json", revert], "");
+    home.kubectl
+        .must(&["patch", "etcdcluster/production", "--type=json", revert], "");
 }
 
 fn drain_and_lose_a_node(Reader { home, terminal, .. }: &Reader) {
@@ -139,6 +147,8 @@ fn drain_and_lose_a_node(Reader { home, terminal, .. }: &Reader) {
     wait_for_member_on(spare);
     terminal.step(DRAIN, "kubectl uncordon");
     nodes(&["off", spare]);
-    terminal.set("NODE", spare).run("guides/nodes#remove-a-node-that-is-permanently-lost");
+    terminal
+        .set("NODE", spare)
+        .run("guides/nodes#remove-a-node-that-is-permanently-lost");
     wait_for_member_on(neighbor);
 }

@@ -48,7 +48,13 @@ fn a_member_on_a_local_volume_keeps_serving_until_it_is_replaced() {
     wait_for_reason(&namespace, ConditionType::SpecApplied, Reason::RolloutStopped, "a node without room");
     assert_eq!(namespace.pod_uids(), pods);
     let status = namespace.status("demo");
-    let advice = status.get(ConditionType::SpecApplied).unwrap().message.split('`').nth(1).unwrap();
+    let advice = status
+        .get(ConditionType::SpecApplied)
+        .unwrap()
+        .message
+        .split('`')
+        .nth(1)
+        .unwrap();
     namespace.quorate(&Vec::from_iter(advice.split(' ').skip(1)));
     namespace.wait_applied();
 }

@@ -46,15 +46,20 @@ fn volumes_are_deleted_or_retained_according_to_the_last_deletion_policy() {
 #[test]
 fn a_service_of_another_owner_is_not_modified() {
     let namespace = TestNamespace::new("quorate-foreign");
-    namespace.kubectl.must(&["create", "service", "clusterip", "demo", "--tcp=80:80"], "");
+    namespace
+        .kubectl
+        .must(&["create", "service", "clusterip", "demo", "--tcp=80:80"], "");
     namespace.apply("demo", "size: 3");
     namespace.wait("demo", "a condition names the Service", |status| {
         status.conditions.iter().any(|condition| {
-            condition.message.contains("Service demo already exists and is not managed by the operator")
+            condition
+                .message
+                .contains("Service demo already exists and is not managed by the operator")
         })
     });
-    let ports =
-        namespace.kubectl.must(&["get", "service", "demo", "--output=jsonpath={.spec.ports[*].port}"], "");
+    let ports = namespace
+        .kubectl
+        .must(&["get", "service", "demo", "--output=jsonpath={.spec.ports[*].port}"], "");
     assert_eq!(ports, "80");
     namespace.kubectl.must(&["delete", "service", "demo"], "");
     namespace.wait_ready("demo", 3);
@@ -66,7 +71,9 @@ fn a_namespace_is_deleted_without_hanging_even_when_etcd_is_down() {
     namespace.delete_all_with_data(&namespace.names()[..2]);
     namespace.wait("demo", "QuorumLost", |status| status.is("QuorumLost"));
     // The namespace controller needs several rate-limited passes, and also deletes the namespaces of other tests.
-    namespace.kubectl.must(&["delete", "namespace", namespace.kubectl.name(), "--timeout=300s"], "");
+    namespace
+        .kubectl
+        .must(&["delete", "namespace", namespace.kubectl.name(), "--timeout=300s"], "");
 }
 
 #[test]

@@ -16,7 +16,9 @@ fn a_lost_or_corrupt_ca_is_reported_and_not_regenerated() {
     let before = restarts(&namespace);
     let ready = |expected: &str| {
         let status = namespace.status("demo");
-        status.condition("CertificatesReady").is_some_and(|item| item.status == expected)
+        status
+            .condition("CertificatesReady")
+            .is_some_and(|item| item.status == expected)
     };
     let mut stored = namespace.wait_for(namespace.api::<Secret>().get("demo-peer-ca")).unwrap();
     namespace.kubectl.must(&["delete", "secret", "demo-peer-ca"], "");
@@ -25,7 +27,9 @@ fn a_lost_or_corrupt_ca_is_reported_and_not_regenerated() {
     assert!(namespace.status("demo").is("Available"));
     (stored.metadata.uid, stored.metadata.resource_version, stored.metadata.managed_fields) =
         (None, None, None);
-    namespace.wait_for(namespace.api::<Secret>().create(&Default::default(), &stored)).unwrap();
+    namespace
+        .wait_for(namespace.api::<Secret>().create(&Default::default(), &stored))
+        .unwrap();
     eventually("the condition clears after the Secret is restored", || ready("True"));
 
     let stored = secret(&namespace, "demo-client-ca").unwrap();

@@ -40,7 +40,9 @@ fn a_command_says_why_its_pod_has_not_started_while_it_waits() {
         .unwrap();
 
     let lines = BufReader::new(command.stderr.take().unwrap()).lines().map(Result::unwrap);
-    let cause = lines.inspect(|line| println!("{line}")).find(|line| line.contains("cannot be scheduled"));
+    let cause = lines
+        .inspect(|line| println!("{line}"))
+        .find(|line| line.contains("cannot be scheduled"));
     command.kill().unwrap();
     command.wait().unwrap();
 

@@ -27,7 +27,9 @@ impl<'a> FreeNode<'a> {
         );
         let status =
             format!(r#"{{"status":{{"capacity":{room},"allocatable":{room},"conditions":[{ready}]}}}}"#);
-        namespace.kubectl.must(&["patch", "node", name, "--subresource=status", "--patch", &status], "");
+        namespace
+            .kubectl
+            .must(&["patch", "node", name, "--subresource=status", "--patch", &status], "");
         free
     }
 
@@ -38,7 +40,9 @@ impl<'a> FreeNode<'a> {
             "apiVersion: coordination.k8s.io/v1\nkind: Lease\nmetadata: {{name: {name}}}\n\
              spec: {{holderIdentity: {name}, leaseDurationSeconds: 40, renewTime: \"{now:.6}\"}}\n"
         );
-        self.0.kubectl.must(&["apply", "--namespace=kube-node-lease", "--filename", "-"], &lease);
+        self.0
+            .kubectl
+            .must(&["apply", "--namespace=kube-node-lease", "--filename", "-"], &lease);
     }
 }
 
@@ -65,7 +69,9 @@ fn a_member_that_is_replaced_goes_to_a_free_node() {
     let free = FreeNode::add(&namespace);
     let taints = || {
         free.renew();
-        namespace.kubectl.must(&["get", "node", node, "--output=jsonpath={.spec.taints[*].key}"], "")
+        namespace
+            .kubectl
+            .must(&["get", "node", node, "--output=jsonpath={.spec.taints[*].key}"], "")
     };
     until("the free node became schedulable", taints, |keys| keys == node);
     let (crowded, names) = (namespace.follower(), namespace.names());

@@ -72,7 +72,10 @@ fn clusters_that_are_stuck_do_not_block_other_clusters() {
     }
     let is_stuck = |status: &ClusterStatus| {
         status.ready_members == 0
-            && status.conditions.iter().any(|condition| condition.message.contains("scheduled"))
+            && status
+                .conditions
+                .iter()
+                .any(|condition| condition.message.contains("scheduled"))
     };
     for name in &stuck {
         namespace.wait(name, "the unschedulable Pod is reported", is_stuck);

@@ -23,12 +23,24 @@ fn the_leader_is_removed_without_a_gap() {
     let youngest = namespace.members().into_iter().max_by_key(|member| member.spec.serial).unwrap();
     let youngest = youngest.metadata.name.unwrap();
     let status = namespace.status("demo");
-    let id = status.members.iter().find(|member| member.name == youngest).unwrap().id.clone().unwrap();
+    let id = status
+        .members
+        .iter()
+        .find(|member| member.name == youngest)
+        .unwrap()
+        .id
+        .clone()
+        .unwrap();
     if namespace.leader() != youngest {
         let url = format!("http://{}:2379", namespace.address(&namespace.leader()));
         let id = u64::from_str_radix(&id, 16).unwrap();
         namespace.wait_for(async {
-            connect(&url).await.unwrap().move_leader(id).await.expect("leadership is transferred");
+            connect(&url)
+                .await
+                .unwrap()
+                .move_leader(id)
+                .await
+                .expect("leadership is transferred");
         });
     }
     namespace.wait("demo", "the youngest member is the leader", |status| {

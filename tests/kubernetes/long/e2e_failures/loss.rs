@@ -41,7 +41,10 @@ fn empty(dir: &PathBuf) {
 /// Kills a member's container, so that the kubelet restarts it in the same Pod.
 fn kill(member: &str) {
     let pattern = format!("--name={member} ");
-    let killed = std::process::Command::new("pkill").args(["-KILL", "-f", "--", &pattern]).status().unwrap();
+    let killed = std::process::Command::new("pkill")
+        .args(["-KILL", "-f", "--", &pattern])
+        .status()
+        .unwrap();
     assert!(killed.success(), "found no process for {member}");
 }
 
@@ -50,7 +53,11 @@ fn an_emptied_data_directory_never_loses_an_acknowledged_write() {
     let namespace = TestNamespace::with_cluster("quorate-emptied", 3);
     // The oldest member first, then the leader. Each is replaced before the next volume is emptied.
     for (n, running) in [true, false].into_iter().enumerate() {
-        let name = if n == 0 { oldest_member(&namespace) } else { namespace.leader() };
+        let name = if n == 0 {
+            oldest_member(&namespace)
+        } else {
+            namespace.leader()
+        };
         let load = namespace.load(RATE);
         std::thread::sleep(SECONDS(1));
         let dir = volume_dir(&namespace, &name);
@@ -58,8 +65,11 @@ fn an_emptied_data_directory_never_loses_an_acknowledged_write() {
         if !running {
             kill(&name);
         }
-        let description =
-            if running { "volume emptied while etcd is running" } else { "volume emptied, etcd killed" };
+        let description = if running {
+            "volume emptied while etcd is running"
+        } else {
+            "volume emptied, etcd killed"
+        };
         let elapsed = namespace.wait("demo", description, all_ready(&name, false));
         unplanned(description, elapsed, &load.finish());
         assert_one_state(&namespace, description);
@@ -68,6 +78,10 @@ fn an_emptied_data_directory_never_loses_an_acknowledged_write() {
 
 /// Returns the oldest founding member, which could bootstrap a separate cluster after losing its data.
 fn oldest_member(namespace: &TestNamespace) -> String {
-    let first = namespace.members().into_iter().min_by_key(|member| member.spec.serial).expect("members");
+    let first = namespace
+        .members()
+        .into_iter()
+        .min_by_key(|member| member.spec.serial)
+        .expect("members");
     first.metadata.name.expect("a name")
 }

@@ -12,8 +12,9 @@ fn a_full_volume_is_reported_and_its_member_kept() {
     let volumes = Volumes::new(&namespace);
     let dirs: Vec<_> = (0..3).map(|number| volumes.add(number, None)).collect();
     let small = dirs[0].to_str().unwrap();
-    let mounted =
-        Command::new("mount").args(["-t", "tmpfs", "-o", "size=192m,mode=777", "tmpfs", small]).status();
+    let mounted = Command::new("mount")
+        .args(["-t", "tmpfs", "-o", "size=192m,mode=777", "tmpfs", small])
+        .status();
     assert!(mounted.is_ok_and(|status| status.success()), "this test needs permission to mount a tmpfs");
     namespace.apply("demo", &volumes.spec());
     namespace.wait_ready("demo", 3);
@@ -130,8 +131,14 @@ fn a_member_whose_volume_was_deleted_is_replaced() {
     // Simulate a discarded disk: the PVC still refers to a volume that no longer exists.
     namespace.kubectl.must(&["delete", "pv", &volume, "--wait=false"], "");
     let unprotected = r#"--patch={"metadata":{"finalizers":null}}"#;
-    namespace.kubectl.must(&["patch", "pv", &volume, "--type=merge", unprotected], "");
-    let phase = || namespace.kubectl.must(&["get", "pvc", &lost, "--output=jsonpath={.status.phase}"], "");
+    namespace
+        .kubectl
+        .must(&["patch", "pv", &volume, "--type=merge", unprotected], "");
+    let phase = || {
+        namespace
+            .kubectl
+            .must(&["get", "pvc", &lost, "--output=jsonpath={.status.phase}"], "")
+    };
     let start = std::time::Instant::now();
     while phase() != "Lost" {
         assert!(start.elapsed() < SECONDS(30), "the PVC's phase is {}", phase());

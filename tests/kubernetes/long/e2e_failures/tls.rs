@@ -10,7 +10,9 @@ fn a_secret_of_another_owner_is_not_modified() {
     // The client Secret comes last, because only clients depend on it.
     let foreign = ["demo-peer-ca", "demo-client-ca", "demo-client"];
     for name in foreign {
-        namespace.kubectl.must(&["create", "secret", "generic", name, "--from-literal=a=b"], "");
+        namespace
+            .kubectl
+            .must(&["create", "secret", "generic", name, "--from-literal=a=b"], "");
     }
     namespace.apply_spec("demo", "size: 3");
     for name in foreign {

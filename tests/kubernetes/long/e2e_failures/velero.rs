@@ -21,14 +21,20 @@ fn back_up(namespace: &TestNamespace) -> Vec<Value> {
     let mut objects = std::mem::take(list["items"].as_array_mut().unwrap());
     for object in &mut objects {
         let retained = ["name", "namespace", "labels", "annotations"];
-        object["metadata"].as_object_mut().unwrap().retain(|name, _| retained.contains(&name.as_str()));
+        object["metadata"]
+            .as_object_mut()
+            .unwrap()
+            .retain(|name, _| retained.contains(&name.as_str()));
         object.as_object_mut().unwrap().remove("status");
         let dropped: &[&str] = match object["kind"].as_str().unwrap() {
             "Pod" => &["nodeName", "priority"],
             "Service" if object["spec"]["clusterIP"] != "None" => &["clusterIP", "clusterIPs"],
             _ => continue,
         };
-        object["spec"].as_object_mut().unwrap().retain(|name, _| !dropped.contains(&name.as_str()));
+        object["spec"]
+            .as_object_mut()
+            .unwrap()
+            .retain(|name, _| !dropped.contains(&name.as_str()));
     }
     objects
 }
@@ -54,7 +60,9 @@ fn restore(namespace: &TestNamespace, objects: &[Value]) {
 fn a_restored_namespace_returns_without_manual_steps() {
     let namespace = TestNamespace::new("quorate-velero");
     namespace.apply("demo", "size: 3\ntls: {}");
-    namespace.kubectl.must(&["apply", "--filename", "-"], &user("app", "{prefix: /app/, may: Read}"));
+    namespace
+        .kubectl
+        .must(&["apply", "--filename", "-"], &user("app", "{prefix: /app/, may: Read}"));
     let user_is_ready = ["wait", "etcduser/app", "--for=condition=Ready", TIMEOUT_FLAG];
     namespace.wait_ready("demo", 3);
     namespace.kubectl.must(&user_is_ready, "");
@@ -83,7 +91,9 @@ fn a_restored_namespace_returns_without_manual_steps() {
     lose(&namespace);
     namespace.kubectl.must(&["create", "--filename", "-"], &exported[0].to_string());
     namespace.wait("demo", "VolumesLeft", |status| {
-        status.condition("SpecApplied").is_some_and(|condition| condition.reason == "VolumesLeft")
+        status
+            .condition("SpecApplied")
+            .is_some_and(|condition| condition.reason == "VolumesLeft")
     });
 }
 

@@ -106,7 +106,11 @@ impl Connection {
         if call.watches() {
             let kind = call.path.split('?').next().unwrap_or_default().to_owned();
             state.resumed_watches += usize::from(!state.followed.insert(kind.clone()));
-            return if state.expired.remove(&kind) { Action::Expired } else { Action::Pass };
+            return if state.expired.remove(&kind) {
+                Action::Expired
+            } else {
+                Action::Pass
+            };
         }
         if call.lists()
             && let Some(old) = state.script.stale.remove(&call.path)
@@ -178,7 +182,9 @@ impl Connection {
         self.0.lock().unwrap().in_flight += usize::from(call.writes());
         let response = response.await;
         self.0.lock().unwrap().in_flight -= usize::from(call.writes());
-        let Ok(response) = response else { cut() };
+        let Ok(response) = response else {
+            cut()
+        };
         let (mut parts, body) = response.into_parts();
         parts.headers.remove(header::CONTENT_LENGTH);
         parts.headers.remove(header::TRANSFER_ENCODING);
@@ -189,7 +195,9 @@ impl Connection {
             };
             return Response::from_parts(parts, watches::follow(body, watches, rng));
         }
-        let Ok(body) = body.collect().await else { cut() };
+        let Ok(body) = body.collect().await else {
+            cut()
+        };
         let body = body.to_bytes();
         let mut state = self.0.lock().unwrap();
         if call.writes() && parts.status.is_success() {
@@ -224,7 +232,9 @@ fn status(code: u16) -> Response {
 }
 
 fn json(code: u16, body: Vec<u8>) -> Response {
-    let mut response = Response::builder().status(code).header(header::CONTENT_TYPE, "application/json");
+    let mut response = Response::builder()
+        .status(code)
+        .header(header::CONTENT_TYPE, "application/json");
     if code == 429 {
         response = response.header(header::RETRY_AFTER, "1");
     }

@@ -61,7 +61,9 @@ impl<'w> CrashLoop<'w> {
 
     fn keep_running(&mut self) {
         if let Some(operator) = &mut self.current {
-            let Some(exited) = operator.exit_status() else { return };
+            let Some(exited) = operator.exit_status() else {
+                return;
+            };
             // The operator must never exit on its own.
             assert_eq!(
                 exited.signal(),

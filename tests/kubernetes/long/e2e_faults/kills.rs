@@ -44,7 +44,9 @@ fn through(
 fn the_operator_is_killed_after_each_write_under_tls() {
     let scenario = Scenario::under_tls("quorate-kill-after");
     let roll = |scenario: &Scenario, crash_loop: &mut CrashLoop<'_>| {
-        scenario.namespace.apply("demo", &format!("{TLS}\netcd: {{snapshotCount: 5000}}"));
+        scenario
+            .namespace
+            .apply("demo", &format!("{TLS}\netcd: {{snapshotCount: 5000}}"));
         crash_loop.until("a flag", |observed| observed.ready(3) && observed.updated() == 3);
     };
     // Three remaining members, and two that were added and removed.
@@ -80,7 +82,10 @@ fn the_operator_is_killed_after_each_write_of_a_recovery() {
     // A recovery is refused while a quorum has its data.
     for lost in scenario.namespace.names().iter().filter(|name| **name != survivor) {
         scenario.namespace.kubectl.must(&["delete", "pvc", lost, "--wait=false"], "");
-        scenario.namespace.kubectl.must(&["delete", "pod", lost, "--grace-period=1"], "");
+        scenario
+            .namespace
+            .kubectl
+            .must(&["delete", "pod", lost, "--grace-period=1"], "");
     }
     // The same request that `quorate restore` and `quorate recover` make. The operator then writes the
     // intent, the seed member, the cluster record and the learners.

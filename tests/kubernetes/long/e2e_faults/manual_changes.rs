@@ -12,7 +12,11 @@ use super::{
 
 /// Returns the reason and message of the `SpecApplied` condition.
 fn spec_applied(observed: &Observation) -> String {
-    let status = observed.cluster.as_ref().and_then(|cluster| cluster.status.clone()).unwrap_or_default();
+    let status = observed
+        .cluster
+        .as_ref()
+        .and_then(|cluster| cluster.status.clone())
+        .unwrap_or_default();
     status
         .condition("SpecApplied")
         .map(|condition| format!("{}: {}", condition.reason, condition.message))
@@ -51,17 +55,28 @@ fn members_stay_managed_after_manual_changes_to_their_objects() {
     scenario.report("recovered from an invalid Service");
 
     for kind in ["pod", "pvc", "etcdmember"] {
-        scenario.namespace.kubectl.must(&["label", kind, &name, "quorate.dev/cluster-"], "");
+        scenario
+            .namespace
+            .kubectl
+            .must(&["label", kind, &name, "quorate.dev/cluster-"], "");
         let label = [r"--output=jsonpath={.metadata.labels.quorate\.dev/cluster}"];
         scenario.until("the label is restored", SECONDS(60), |_| {
-            scenario.namespace.kubectl.run(&[&["get", kind, &name], &label[..]].concat(), "").out == "demo"
+            scenario
+                .namespace
+                .kubectl
+                .run(&[&["get", kind, &name], &label[..]].concat(), "")
+                .out
+                == "demo"
         });
         scenario.report(&format!("restored the label of the {kind}"));
     }
     recreate_pod(&scenario, &name);
     let before = scenario.settled(3, SECONDS(60));
 
-    scenario.namespace.kubectl.must(&["delete", "etcd", "demo", "--cascade=orphan"], "");
+    scenario
+        .namespace
+        .kubectl
+        .must(&["delete", "etcd", "demo", "--cascade=orphan"], "");
     scenario.namespace.apply("demo", TLS);
     scenario.until("VolumesLeft is reported", SECONDS(30), |observed| {
         spec_applied(observed).starts_with("VolumesLeft")
@@ -95,13 +110,19 @@ fn an_exported_manifest_restores_its_cluster_despite_interruptions() {
 
     // Adopt the volumes with an image that does not exist, and kill the operator after each write.
     manifest["spec"]["image"] = json!("localhost:1/none:v1");
-    scenario.namespace.kubectl.must(&["apply", "--filename", "-"], &manifest.to_string());
+    scenario
+        .namespace
+        .kubectl
+        .must(&["apply", "--filename", "-"], &manifest.to_string());
     let mut crash_loop = CrashLoop::new(&scenario, |_| Script::kill_at(1, true));
     crash_loop.until("the Pods exist", |observed| observed.pods.len() == 3);
     drop(crash_loop);
     let _operator = scenario.operator(Script::default());
     manifest["spec"].as_object_mut().unwrap().remove("image");
-    scenario.namespace.kubectl.must(&["apply", "--filename", "-"], &manifest.to_string());
+    scenario
+        .namespace
+        .kubectl
+        .must(&["apply", "--filename", "-"], &manifest.to_string());
     scenario.settled(3, SECONDS(120));
     scenario.report("recovered with the corrected image");
     scenario.assert_nothing_lost();

@@ -51,7 +51,9 @@ where
 }
 
 fn objects<K: ResourceExt>(all: &[K]) -> Objects {
-    all.iter().map(|object| (object.name_any(), object.uid().unwrap_or_default())).collect()
+    all.iter()
+        .map(|object| (object.name_any(), object.uid().unwrap_or_default()))
+        .collect()
 }
 
 fn names(objects: &Objects) -> Vec<&str> {
@@ -66,7 +68,11 @@ impl Observation {
             let ips = pods.iter().filter_map(|pod| pod.status.as_ref()?.pod_ip.clone());
             let addresses: Vec<_> = ips.map(|ip| format!("http://{ip}:2379")).collect();
             Self {
-                cluster: namespace.api::<EtcdCluster>().get_opt("demo").await.expect("the request succeeds"),
+                cluster: namespace
+                    .api::<EtcdCluster>()
+                    .get_opt("demo")
+                    .await
+                    .expect("the request succeeds"),
                 members: objects(&all::<EtcdMember>(namespace).await),
                 pvcs: objects(&all::<PersistentVolumeClaim>(namespace).await),
                 services: objects(&all::<Service>(namespace).await),
@@ -87,8 +93,12 @@ impl Observation {
 
     /// Returns whether the status is up to date with the spec and reports `size` ready members.
     pub fn ready(&self, size: i64) -> bool {
-        let Some(cluster) = &self.cluster else { return false };
-        let Some(status) = &cluster.status else { return false };
+        let Some(cluster) = &self.cluster else {
+            return false;
+        };
+        let Some(status) = &cluster.status else {
+            return false;
+        };
         status.is("Ready")
             && status.observed_generation == cluster.metadata.generation
             && (status.size, status.ready_members) == (size, size)
@@ -103,7 +113,11 @@ impl Observation {
     /// Describes each difference from a settled cluster of `size` members.
     pub fn deviations(&self, size: i64) -> Vec<String> {
         let mut wrong = Vec::new();
-        let status = self.cluster.as_ref().and_then(|cluster| cluster.status.clone()).unwrap_or_default();
+        let status = self
+            .cluster
+            .as_ref()
+            .and_then(|cluster| cluster.status.clone())
+            .unwrap_or_default();
         let expected: Vec<_> = status.members.iter().map(|member| member.name.as_str()).collect();
         if !self.ready(size) {
             wrong.push(format!("the status is {}", serde_json::to_string(&status).unwrap()));
@@ -172,7 +186,10 @@ async fn listed(addresses: &[String]) -> Option<Listed> {
         if let Ok(Some(response)) = tokio::time::timeout(ETCD_TIMEOUT, response).await {
             let members = response.members().iter();
             return Some(Listed {
-                cluster: response.header().map(etcd_client::ResponseHeader::cluster_id).unwrap_or_default(),
+                cluster: response
+                    .header()
+                    .map(etcd_client::ResponseHeader::cluster_id)
+                    .unwrap_or_default(),
                 members: members
                     .map(|member| (member.id(), member.name().to_owned(), member.is_learner()))
                     .collect(),

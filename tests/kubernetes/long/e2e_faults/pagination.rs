@@ -51,8 +51,12 @@ fn clusters_on_later_pages_are_reconciled() {
         );
         std::thread::sleep(SECONDS(1) / 5);
     }
-    let lists: Vec<_> =
-        operator.connection.recorded().into_keys().filter(|path| path.contains("/etcdclusters?")).collect();
+    let lists: Vec<_> = operator
+        .connection
+        .recorded()
+        .into_keys()
+        .filter(|path| path.contains("/etcdclusters?"))
+        .collect();
     println!(
         "{CLUSTERS} clusters had a status after {:.1} s, from {lists:#?}",
         start.elapsed().as_secs_f64()

@@ -32,13 +32,18 @@ type Connections = Arc<Mutex<Vec<Arc<Connection>>>>;
 
 impl Proxy {
     pub fn start() -> Self {
-        let runtime =
-            tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(1)
+            .enable_all()
+            .build()
+            .unwrap();
         let connections = Connections::default();
         let listener = runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).unwrap();
         let address = listener.local_addr().unwrap();
         let client = runtime.block_on(client());
-        let app = Router::new().fallback(any(forward)).with_state((client, Arc::clone(&connections)));
+        let app = Router::new()
+            .fallback(any(forward))
+            .with_state((client, Arc::clone(&connections)));
         runtime.spawn(async move { axum::serve(listener, app).await });
         Self { address, connections, _runtime: runtime }
     }
@@ -55,8 +60,9 @@ impl Proxy {
 
 /// Returns a client that does not retry, so that the operator also sees the real server's errors.
 async fn client() -> Client {
-    let mut config =
-        Config::from_kubeconfig(&KubeConfigOptions::default()).await.expect("KUBECONFIG selects a cluster");
+    let mut config = Config::from_kubeconfig(&KubeConfigOptions::default())
+        .await
+        .expect("KUBECONFIG selects a cluster");
     config.default_retry = false;
     config.read_timeout = None;
     Client::try_from(config).unwrap()

@@ -84,7 +84,9 @@ impl Scenario {
         let observed = Observation::of(&self.namespace);
         let mut seen = self.seen.lock().unwrap();
         let etcd = observed.etcd.as_ref().map(|etcd| etcd.cluster);
-        for id in [observed.recorded(), etcd.filter(|_| observed.recorded().is_some())].into_iter().flatten()
+        for id in [observed.recorded(), etcd.filter(|_| observed.recorded().is_some())]
+            .into_iter()
+            .flatten()
         {
             if seen.former == Some(id) {
                 continue;
@@ -117,7 +119,11 @@ impl Scenario {
         mut done: impl FnMut(&Observation) -> bool,
     ) -> Observation {
         self.wait_until_consistent(limit, |observed| {
-            if done(observed) { Vec::new() } else { vec![description.to_owned()] }
+            if done(observed) {
+                Vec::new()
+            } else {
+                vec![description.to_owned()]
+            }
         })
     }
 
@@ -158,7 +164,9 @@ impl Scenario {
         let observed = self.observe();
         let find = async {
             for address in &observed.addresses {
-                let Some(mut client) = connect(address).await else { continue };
+                let Some(mut client) = connect(address).await else {
+                    continue;
+                };
                 if client.get("reach", None).await.is_ok() {
                     return Some(client);
                 }
@@ -186,15 +194,20 @@ impl Scenario {
     /// Asserts that all keys from `write` still exist.
     pub fn assert_nothing_lost(&self) {
         let options = GetOptions::new().with_prefix();
-        let found =
-            self.namespace.wait_for(self.client().get("kept/", Some(options))).expect("a linearizable read");
+        let found = self
+            .namespace
+            .wait_for(self.client().get("kept/", Some(options)))
+            .expect("a linearizable read");
         let written = self.seen.lock().unwrap().keys;
         assert_eq!(found.kvs().len(), written, "written keys were lost");
     }
 
     fn diagnostics(&self, observed: &Observation) -> String {
         let output = |args: &[&str]| self.namespace.kubectl.run(args, "").out;
-        let cluster = observed.cluster.as_ref().map(|cluster| (cluster.annotations(), &cluster.status));
+        let cluster = observed
+            .cluster
+            .as_ref()
+            .map(|cluster| (cluster.annotations(), &cluster.status));
         format!(
             "{cluster:#?}\n{:x?}\n{}\n{}",
             observed.etcd,

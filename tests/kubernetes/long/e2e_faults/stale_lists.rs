@@ -13,8 +13,9 @@ use super::{
 /// Returns one line for each EtcdMember, Pod, PVC and etcd member.
 fn in_use(observed: &Observation) -> BTreeSet<String> {
     let kinds = [("EtcdMember", &observed.members), ("Pod", &observed.pods), ("PVC", &observed.pvcs)];
-    let objects =
-        kinds.into_iter().flat_map(|(kind, all)| all.iter().map(move |item| format!("{kind} {item:?}")));
+    let objects = kinds
+        .into_iter()
+        .flat_map(|(kind, all)| all.iter().map(move |item| format!("{kind} {item:?}")));
     let listed = observed.etcd.iter().flat_map(|etcd| &etcd.members);
     objects.chain(listed.map(|item| format!("etcd {item:x?}"))).collect()
 }

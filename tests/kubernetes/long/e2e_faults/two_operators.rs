@@ -52,7 +52,9 @@ fn only_the_leader_writes_and_an_unreadable_member_blocks_only_its_own_cluster()
     let affected = other.names().remove(0);
     let version = |version: &str| {
         let change = format!(r#"{{"spec":{{"version":"{version}"}}}}"#);
-        other.kubectl.must(&["patch", "etcdmember", &affected, "--type=merge", "--patch", &change], "");
+        other
+            .kubectl
+            .must(&["patch", "etcdmember", &affected, "--type=merge", "--patch", &change], "");
     };
     let named = |status: &ClusterStatus| {
         !status.is("Ready") && status.conditions.iter().any(|condition| condition.message.contains(&affected))

@@ -20,7 +20,11 @@ pub fn follow(body: kube::client::Body, watches: Watches, mut rng: Rng) -> Body 
     let (sender, lines) = mpsc::unbounded();
     tokio::spawn(async move {
         sleep(watches.initial_delay).await;
-        let complete = if watches.cut { Duration::from_millis(rng.u64(2000..5000)) } else { FOREVER };
+        let complete = if watches.cut {
+            Duration::from_millis(rng.u64(2000..5000))
+        } else {
+            FOREVER
+        };
         // The client resumes from the last event that it received, so the withheld events are only delayed.
         let silent = Instant::now() + complete - Duration::from_millis(rng.u64(0..1000)).min(complete);
         let end = Instant::now() + complete;

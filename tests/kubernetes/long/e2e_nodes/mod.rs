@@ -38,8 +38,12 @@ pub fn reported(namespace: &TestNamespace, kind: &str, verdict: &str, expected: 
 
 /// Runs the last command in a message.
 pub fn follow(namespace: &TestNamespace, message: &str) {
-    let command: Vec<_> =
-        message.rsplit('`').nth(1).expect("the message names a command").split(' ').collect();
+    let command: Vec<_> = message
+        .rsplit('`')
+        .nth(1)
+        .expect("the message names a command")
+        .split(' ')
+        .collect();
     match command.split_first() {
         Some((&"kubectl", args)) => namespace.kubectl.must(args, ""),
         Some((&"quorate", args)) => namespace.quorate(args),
@@ -54,7 +58,9 @@ fn wait_until_replaced(namespace: &TestNamespace, member: &str) -> Duration {
 }
 
 fn wait_until_not_ready(namespace: &TestNamespace, node: &str) {
-    namespace.kubectl.must(&["wait", "node", node, "--for=condition=Ready=Unknown", TIMEOUT_FLAG], "");
+    namespace
+        .kubectl
+        .must(&["wait", "node", node, "--for=condition=Ready=Unknown", TIMEOUT_FLAG], "");
 }
 
 #[test]
@@ -83,7 +89,10 @@ fn a_dead_node_is_named_and_its_member_is_replaced_once_the_node_is_out_of_servi
         "no other member restarts"
     );
     assert!(
-        namespace.events().iter().any(|event| event.contains(&format!("is on node {node}"))),
+        namespace
+            .events()
+            .iter()
+            .any(|event| event.contains(&format!("is on node {node}"))),
         "the cause is given"
     );
 
@@ -108,7 +117,9 @@ fn a_member_leaves_the_service_if_its_node_shuts_down_without_reporting_its_pods
 
     // After a graceful shutdown, Kubernetes leaves the Pod as the kubelet last reported it.
     let ready = r#"--patch={"status": {"conditions": [{"type": "Ready", "status": "True"}]}}"#;
-    namespace.kubectl.must(&["patch", "pod", &member, "--subresource=status", ready], "");
+    namespace
+        .kubectl
+        .must(&["patch", "pod", &member, "--subresource=status", ready], "");
     until("the operator has marked the Pod", || namespace.pod_ready(&member), |is_ready| !is_ready);
     until("the member has left the Service", || endpoints().len(), |count| *count == 2);
 
@@ -154,7 +165,9 @@ fn members_that_cannot_move_outlast_the_loss_of_the_api_server() {
             .filter(|toleration| toleration.effect.is_some())
             .for_each(|toleration| toleration.toleration_seconds = Some(1));
         let patch = serde_json::json!({ "spec": { "tolerations": tolerations } }).to_string();
-        namespace.kubectl.must(&["patch", "pod", &name, "--type=merge", "--patch", &patch], "");
+        namespace
+            .kubectl
+            .must(&["patch", "pod", &name, "--type=merge", "--patch", &patch], "");
     }
     let operator =
         |args: &[&str]| namespace.kubectl.must(&[args, &["--namespace=quorate-system"]].concat(), "");
@@ -166,8 +179,11 @@ fn members_that_cannot_move_outlast_the_loss_of_the_api_server() {
     let limits = ["get", "pods", "--output=jsonpath={.items[*].spec.tolerations[*].tolerationSeconds}"];
     wait_until("the limits are removed", || namespace.kubectl.must(&limits, "").is_empty());
 
-    let urls: Vec<_> =
-        namespace.names().iter().map(|name| format!("http://{}:2379", namespace.address(name))).collect();
+    let urls: Vec<_> = namespace
+        .names()
+        .iter()
+        .map(|name| format!("http://{}:2379", namespace.address(name)))
+        .collect();
     let load = namespace.load_at(std::sync::Arc::new(move || urls.clone()), Default::default(), RATE);
     for node in &NODES[..2] {
         nodes(&["disconnect", node, "api"]);

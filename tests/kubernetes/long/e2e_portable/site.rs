@@ -64,9 +64,10 @@ impl Site {
     }
 
     pub fn wait_for_backups(&self) {
-        self.namespace.wait_up_to("demo", "backups and the change log work", SECONDS(360), |status| {
-            status.is("Ready") && status.is("Recording") && status.is("BackedUp")
-        });
+        self.namespace
+            .wait_up_to("demo", "backups and the change log work", SECONDS(360), |status| {
+                status.is("Ready") && status.is("Recording") && status.is("BackedUp")
+            });
     }
 
     /// Writes a key as the administrator.
@@ -98,12 +99,19 @@ impl Site {
             "--address=127.0.0.1",
             pod,
         ]);
-        let mut forward =
-            command.arg(format!(":{port}")).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+        let mut forward = command
+            .arg(format!(":{port}"))
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap();
         let mut line = String::new();
         BufReader::new(forward.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
         self.forwards.borrow_mut().push(forward);
-        line.split(' ').nth(2).map(str::to_owned).ok_or_else(|| format!("cannot forward a port to {pod}"))
+        line.split(' ')
+            .nth(2)
+            .map(str::to_owned)
+            .ok_or_else(|| format!("cannot forward a port to {pod}"))
     }
 
     fn client_endpoint(&self, member: &str) -> Result<Endpoint, String> {

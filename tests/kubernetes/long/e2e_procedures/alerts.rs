@@ -48,9 +48,18 @@ fn repair_a_member(site: &Site) {
     // Otherwise, the member returns to the known-good configuration after the kubelet's first backoff.
     site.patch("paused: true");
     site.wait("the crash loop is reported", |status| {
-        status.condition("Degraded").is_some_and(|found| found.message.contains("times in a row"))
+        status
+            .condition("Degraded")
+            .is_some_and(|found| found.message.contains("times in a row"))
     });
-    let member = site.home.status("demo").members.into_iter().find(|member| !member.ready).unwrap().name;
+    let member = site
+        .home
+        .status("demo")
+        .members
+        .into_iter()
+        .find(|member| !member.ready)
+        .unwrap()
+        .name;
     let terminal = site.terminal.set("MEMBER", &member);
     terminal.run(DOWN);
     // This diagnosis also prints the spec, so the flag's name alone would prove nothing.
@@ -63,7 +72,11 @@ fn repair_a_member(site: &Site) {
 
     site.patch("paused: null");
     site.wait("the member has returned", |status| status.members_are_ready());
-    assert!(terminal.step("troubleshooting/README#a-change-is-stuck", "explain").contains(&member));
+    assert!(
+        terminal
+            .step("troubleshooting/README#a-change-is-stuck", "explain")
+            .contains(&member)
+    );
     site.patch("etcd: {extraArgs: null}\nimagePullPolicy: null");
     site.wait_healthy();
     terminal.step(DOWN, "kubectl annotate");
@@ -76,7 +89,9 @@ fn clear_a_corrupt_alarm(site: &Site) {
     let (member, mut options) = (site.home.follower(), AlarmOptions::new());
     options.with_member(u64::from_str_radix(&site.member_id(&member), 16).unwrap());
     let mut client = leader_client(&site.home).unwrap();
-    site.home.wait_for(client.alarm(AlarmAction::Activate, AlarmType::Corrupt, Some(options))).unwrap();
+    site.home
+        .wait_for(client.alarm(AlarmAction::Activate, AlarmType::Corrupt, Some(options)))
+        .unwrap();
     drop(client);
     site.wait_for_reason("Available", "AlarmActive");
     let status = site.terminal.set("MEMBER", &member).step(CORRUPT, "quorate status");
@@ -118,8 +133,13 @@ fn delete_the_snapshot_of_an_upgrade(site: &Site) {
     site.patch("version: 3.7.5");
     site.wait_healthy();
     let path = |member: &String| site.data_dir(member).with_file_name("snapshots/before-3.7.db");
-    let snapshot =
-        site.home.names().iter().map(path).find(|path| path.exists()).expect("a new snapshot is kept");
+    let snapshot = site
+        .home
+        .names()
+        .iter()
+        .map(path)
+        .find(|path| path.exists())
+        .expect("a new snapshot is kept");
     site.terminal.sh(&format!("touch -d '8 days ago' {}", snapshot.display()));
     crate::adoption::until("the old snapshot is deleted", || snapshot.exists(), |exists| !*exists);
 }

@@ -11,7 +11,9 @@ const MAKE_ROOM: &str = "troubleshooting/database-full#make-room";
 fn fill(site: &Site, keys: usize) {
     let mut client = site.client();
     let is_full = (0..1000).any(|n| {
-        let put = site.home.wait_for(client.put(format!("/app/big/{}", n % keys), vec![7; 50_000], None));
+        let put = site
+            .home
+            .wait_for(client.put(format!("/app/big/{}", n % keys), vec![7; 50_000], None));
         put.is_err_and(|error| error.to_string().contains("space exceeded"))
     });
     assert!(is_full, "the database never reached its quota");
@@ -36,7 +38,11 @@ fn each_method_makes_a_full_database_writable() {
     fill(&site, 1000);
     terminal.diagnose("EtcdDatabaseNearQuota", "in use");
     terminal.diagnose("EtcdDatabaseWillBeFull", "/app/big/");
-    assert!(terminal.run("troubleshooting/database-full#find-out-what-uses-the-space").contains("/app/big/"));
+    assert!(
+        terminal
+            .run("troubleshooting/database-full#find-out-what-uses-the-space")
+            .contains("/app/big/")
+    );
     delete_keys();
     let leader = site.home.leader();
     for follower in site.home.names().iter().filter(|name| **name != leader) {
@@ -105,5 +111,10 @@ fn the_data_of_the_only_correct_member_is_kept() {
     site.home.wait_applied();
     terminal.step(KEEP, "quorate backup");
     site.wait_healthy();
-    assert!(site.home.names().iter().all(|member| on(member, "snapshot save").contains(WRITTEN)));
+    assert!(
+        site.home
+            .names()
+            .iter()
+            .all(|member| on(member, "snapshot save").contains(WRITTEN))
+    );
 }

@@ -61,7 +61,9 @@ fn a_cluster_survives_the_loss_of_its_quorum_a_bad_write_and_the_loss_of_all_mem
     assert_eq!(site.get(), "good");
 
     site.put_and_record("last");
-    terminal.set("MEMBER", &site.home.names().join(" ")).step(RECOVER, "delete pvc,pod");
+    terminal
+        .set("MEMBER", &site.home.names().join(" "))
+        .step(RECOVER, "delete pvc,pod");
     site.wait_for_reason("Available", "MajorityDataLost");
     terminal.run(IN_PLACE);
     assert_recovered(&site, "last");
@@ -70,7 +72,8 @@ fn a_cluster_survives_the_loss_of_its_quorum_a_bad_write_and_the_loss_of_all_mem
 /// Writes `value`, deletes the cluster and all objects of these `kinds`, and recreates the store's Secret.
 fn lose(site: &Site, value: &str, kinds: &str) {
     site.put_and_record(value);
-    site.terminal.sh("kubectl delete -n prod etcd,etcdusers,etcdbackups --all --cascade=foreground");
+    site.terminal
+        .sh("kubectl delete -n prod etcd,etcdusers,etcdbackups --all --cascade=foreground");
     site.terminal.sh(&format!("kubectl delete -n prod {kinds} --all"));
     site.create_store_secret();
 }
@@ -102,7 +105,10 @@ fn a_cluster_returns_after_each_kind_of_total_loss() {
     let terminal = &site.terminal;
     recreate(&site, Some(GITOPS));
     site.wait("the missing key is reported", |status| {
-        status.operation.as_ref().is_some_and(|operation| operation.reason.contains("no private key"))
+        status
+            .operation
+            .as_ref()
+            .is_some_and(|operation| operation.reason.contains("no private key"))
     });
     terminal.step(GITOPS, "kubectl create secret");
     assert_recovered(&site, "gitops");

@@ -60,7 +60,9 @@ fn a_namespace_administrator_follows_the_guides_for_a_month() {
     reader.page("export", |reader| reader.sees("guides/export#migrate-away-from-quorate", "steps.sh"));
     reader.page("teams", |reader| {
         reader.sees("guides/teams#protect-clusters-from-deletion", "labeled");
-        reader.terminal.sh("kubectl label -n prod etcdcluster demo quorate.dev/protected-");
+        reader
+            .terminal
+            .sh("kubectl label -n prod etcdcluster demo quorate.dev/protected-");
     });
     reader.page("tls", |reader| reader.sees("guides/tls#rotate-the-cas", "requested a CA rotation"));
     reader.page("delete", delete);
@@ -163,7 +165,10 @@ fn undo(reader: &Reader) {
     let good = put(reader, "good");
     put(reader, "mistake");
     // tests/hosts/long/hosts/procedures.rs runs the watch.
-    reader.terminal.set("GOOD_REVISION", &good.to_string()).code(UNDO, "etcdctl watch");
+    reader
+        .terminal
+        .set("GOOD_REVISION", &good.to_string())
+        .code(UNDO, "etcdctl watch");
     reader.terminal.step(UNDO, "$ quorate diff");
     reader.terminal.step(UNDO, "$ quorate restore");
     assert_eq!(get(reader), "good");
@@ -184,7 +189,9 @@ fn restore_in_place(reader: &Reader) {
 fn restore_a_copy(reader: &Reader) {
     reader.save(COPY, "copy.yaml");
     reader.sees(COPY, "condition met");
-    reader.terminal.sh("kubectl delete -n prod etcdcluster copy --cascade=foreground");
+    reader
+        .terminal
+        .sh("kubectl delete -n prod etcdcluster copy --cascade=foreground");
     reader.terminal.sh("kubectl delete -n prod pvc -l quorate.dev/cluster=copy");
 }
 
@@ -203,7 +210,10 @@ fn encrypt(reader: &Reader) {
 
     let add =
         format!(r#"[{{"op": "add", "path": "/spec/backup/encryption/recipients/-", "value": "{SAMPLE}"}}]"#);
-    reader.home.kubectl.must(&["patch", "etcdcluster/demo", "--type=json", "--patch", &add], "");
+    reader
+        .home
+        .kubectl
+        .must(&["patch", "etcdcluster/demo", "--type=json", "--patch", &add], "");
     reader.home.wait("demo", "the sample key is reported", |status| {
         status
             .condition("SpecApplied")
@@ -212,7 +222,9 @@ fn encrypt(reader: &Reader) {
 }
 
 fn delete(reader: &Reader) {
-    let former = reader.terminal.sh("kubectl get -n prod pvc -l quorate.dev/former-data-of=demo -o name");
+    let former = reader
+        .terminal
+        .sh("kubectl get -n prod pvc -l quorate.dev/former-data-of=demo -o name");
     assert_eq!(former.lines().count(), 3, "{former}");
     reader.terminal.run("guides/delete#delete-a-cluster");
     assert_eq!(reader.home.pvcs(), [""; 0]);
@@ -222,7 +234,9 @@ fn delete(reader: &Reader) {
 
 fn wait_for_backups(reader: &Reader) {
     reader.home.wait_applied();
-    reader.home.wait("demo", "backups work", |status| status.is("BackedUp") && status.is("Recording"));
+    reader
+        .home
+        .wait("demo", "backups work", |status| status.is("BackedUp") && status.is("Recording"));
 }
 
 fn client(Reader { home, terminal, .. }: &Reader) -> Client {
@@ -235,13 +249,21 @@ fn client(Reader { home, terminal, .. }: &Reader) -> Client {
 }
 
 fn put(reader: &Reader, value: &str) -> i64 {
-    reader.home.wait_for(client(reader).put("/app/key", value, None)).unwrap().header().unwrap().revision()
+    reader
+        .home
+        .wait_for(client(reader).put("/app/key", value, None))
+        .unwrap()
+        .header()
+        .unwrap()
+        .revision()
 }
 
 fn put_and_record(reader: &Reader, value: &str) {
     let revision = put(reader, value);
     let list = "env $(grep ^AWS_ s3.env) quorate backup list --store s3://my-bucket/etcd";
-    reader.terminal.sh(&format!("until [[ $({list}) = *'-{revision} '* ]]; do sleep 2; done"));
+    reader
+        .terminal
+        .sh(&format!("until [[ $({list}) = *'-{revision} '* ]]; do sleep 2; done"));
 }
 
 fn get(reader: &Reader) -> String {
@@ -282,8 +304,13 @@ fn a_namespace_administrator_follows_the_migration_guide() {
     const MIGRATE: &str = "guides/migrate#migrate-a-running-cluster";
     let reader = Reader::new("quorate-migrate");
     reader.home.kubectl.must(&["apply", "--filename", "-"], SOURCE);
-    reader.home.kubectl.must(&["wait", "pod/old", "--for=condition=Ready", TIMEOUT_FLAG], "");
-    reader.terminal.set("SOURCE_URL", &format!("http://{}:2379", reader.home.address("old")));
+    reader
+        .home
+        .kubectl
+        .must(&["wait", "pod/old", "--for=condition=Ready", TIMEOUT_FLAG], "");
+    reader
+        .terminal
+        .set("SOURCE_URL", &format!("http://{}:2379", reader.home.address("old")));
     reader.save(MIGRATE, "demo.yaml");
     reader.sees(MIGRATE, "3 of 3");
 }

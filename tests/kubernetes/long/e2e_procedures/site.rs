@@ -53,7 +53,10 @@ impl Site {
         let keygen = tree::tool("age").with_file_name("age-keygen");
         let terminal = Terminal::open(&[("kubectl", &kubectl_path()), ("age-keygen", &keygen)]);
         let namespace = home.kubectl.name();
-        terminal.set("prod", namespace).set("NAMESPACE", namespace).set("CLUSTER", "demo");
+        terminal
+            .set("prod", namespace)
+            .set("NAMESPACE", namespace)
+            .set("CLUSTER", "demo");
         terminal.set("my-bucket", "backups").set("PREFIX", "/app/");
         home.kubectl.must(&APPLY, &app("app", "secret: {}"));
         home.apply("demo", &format!("size: 3\nauth: {{mode: Enabled}}\n{more}"));
@@ -89,7 +92,9 @@ impl Site {
     /// Merges YAML into the cluster's spec.
     pub fn patch(&self, spec: &str) {
         let patch = json!({"spec": yaml::from_str::<Value>(spec).unwrap()}).to_string();
-        self.home.kubectl.must(&["patch", "etcd/demo", "--type=merge", "--patch", &patch], "");
+        self.home
+            .kubectl
+            .must(&["patch", "etcd/demo", "--type=merge", "--patch", &patch], "");
     }
 
     pub fn wait(&self, description: &str, done: impl Fn(&ClusterStatus) -> bool) {
@@ -103,7 +108,9 @@ impl Site {
     pub fn wait_healthy(&self) {
         self.home.wait_applied();
         self.wait("the cluster is healthy", |status| {
-            ["Ready", "SpecApplied", "AuthReady", "BackedUp", "Recording"].iter().all(|kind| status.is(kind))
+            ["Ready", "SpecApplied", "AuthReady", "BackedUp", "Recording"]
+                .iter()
+                .all(|kind| status.is(kind))
         });
     }
 
@@ -125,7 +132,12 @@ impl Site {
 
     /// Writes the application's key, and returns the revision.
     pub fn put(&self, value: &str) -> i64 {
-        self.home.wait_for(self.client().put("/app/key", value, None)).unwrap().header().unwrap().revision()
+        self.home
+            .wait_for(self.client().put("/app/key", value, None))
+            .unwrap()
+            .header()
+            .unwrap()
+            .revision()
     }
 
     /// Reads the application's key.
@@ -138,7 +150,8 @@ impl Site {
     pub fn put_and_record(&self, value: &str) {
         let revision = format!("-{} ", self.put(value));
         let list = "quorate backup list --store s3://my-bucket/etcd";
-        self.terminal.sh(&format!("until [[ $({list}) = *'{revision}'* ]]; do sleep 2; done"));
+        self.terminal
+            .sh(&format!("until [[ $({list}) = *'{revision}'* ]]; do sleep 2; done"));
     }
 
     /// Connects the terminal's etcdctl to a member.
@@ -146,7 +159,9 @@ impl Site {
         let terminal = self.terminal.set("MEMBER", member).set("23790", &free_port().to_string());
         let (code, log) = (terminal.code(ETCDCTL, "port-forward"), terminal.path("forward.log"));
         let mut command = Command::new(kubectl_path());
-        command.args(code.split_whitespace().skip(1)).stdout(fs::File::create(&log).unwrap());
+        command
+            .args(code.split_whitespace().skip(1))
+            .stdout(fs::File::create(&log).unwrap());
         let forward = Forward(command.spawn().unwrap());
         until("the port is forwarded", || fs::read_to_string(&log).unwrap(), |log| !log.is_empty());
         terminal.export("TMPDIR", terminal.path("").to_str().unwrap());
@@ -155,7 +170,14 @@ impl Site {
     }
 
     pub fn member_id(&self, name: &str) -> String {
-        self.home.status("demo").members.into_iter().find(|member| member.name == name).unwrap().id.unwrap()
+        self.home
+            .status("demo")
+            .members
+            .into_iter()
+            .find(|member| member.name == name)
+            .unwrap()
+            .id
+            .unwrap()
     }
 
     /// Returns a member's data directory on this machine.

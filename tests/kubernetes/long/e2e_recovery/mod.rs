@@ -20,7 +20,11 @@ use crate::{
 /// Runs `quorate`, and returns its exit code and its standard error.
 pub fn run(namespace: &TestNamespace, args: &[&str]) -> (Option<i32>, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
-    let output = command.args(args).args(["--namespace", namespace.kubectl.name()]).output().unwrap();
+    let output = command
+        .args(args)
+        .args(["--namespace", namespace.kubectl.name()])
+        .output()
+        .unwrap();
     (output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned())
 }
 
@@ -37,13 +41,23 @@ pub fn wait_for_prompt(namespace: &TestNamespace, expected: &[&str]) -> String {
 }
 
 fn limit(namespace: &TestNamespace, resource: &str, count: u32) {
-    namespace.kubectl.must(&["create", "quota", "team", &format!("--hard={resource}={count}")], "");
+    namespace
+        .kubectl
+        .must(&["create", "quota", "team", &format!("--hard={resource}={count}")], "");
     let enforced = format!("--for=jsonpath={{.status.hard.{resource}}}={count}");
-    namespace.kubectl.must(&["wait", "resourcequota/team", &enforced, TIMEOUT_FLAG], "");
+    namespace
+        .kubectl
+        .must(&["wait", "resourcequota/team", &enforced, TIMEOUT_FLAG], "");
 }
 
 fn wait_for_reason(namespace: &TestNamespace, expected: &str) -> String {
-    let reason = || namespace.status("demo").operation.map(|operation| operation.reason).unwrap_or_default();
+    let reason = || {
+        namespace
+            .status("demo")
+            .operation
+            .map(|operation| operation.reason)
+            .unwrap_or_default()
+    };
     until(&format!("the status says {expected:?}"), reason, |reason| reason.contains(expected))
 }
 

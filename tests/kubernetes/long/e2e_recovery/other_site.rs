@@ -42,25 +42,35 @@ fn a_cluster_waits_for_the_replica_and_starts_from_an_extra_backup() {
     };
     // An idle cluster is reconciled only once a minute.
     home.wait_up_to("demo", "the backlog is published", SECONDS(480), is_published);
-    let extra =
-        home.kubectl.must(&["get", "etcdbackups", "--selector=quorate.dev/extra", "--output=name"], "");
+    let extra = home
+        .kubectl
+        .must(&["get", "etcdbackups", "--selector=quorate.dev/extra", "--output=name"], "");
     assert_eq!(extra.lines().count(), 2, "{extra}");
     let listed: serde_json::Value =
         serde_json::from_str(&home.quorate(&["backup", "list", "-o", "json"])).unwrap();
-    let revisions: Vec<_> =
-        listed["backups"].as_array().unwrap().iter().map(|backup| backup["revision"].clone()).collect();
+    let revisions: Vec<_> = listed["backups"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|backup| backup["revision"].clone())
+        .collect();
     assert_eq!(revisions, [1, 3], "the first extra backup has expired");
     home.kubectl.must(&["delete", "etcd", "demo", "--cascade=foreground"], "");
 
     let refused = |cause: &str| {
         other.wait("demo", cause, |status| {
             assert_eq!(status.cluster_id, None, "the cluster must not start");
-            status.operation.as_ref().is_some_and(|operation| operation.reason.contains(cause))
+            status
+                .operation
+                .as_ref()
+                .is_some_and(|operation| operation.reason.contains(cause))
         })
     };
     let replicate = |script: &str| {
-        let status =
-            Command::new("sh").args(["-ec", script]).current_dir(buckets.path().join("backups")).status();
+        let status = Command::new("sh")
+            .args(["-ec", script])
+            .current_dir(buckets.path().join("backups"))
+            .status();
         assert!(status.unwrap().success());
     };
     refused("no backup");

@@ -27,7 +27,9 @@ fn without_any_secret_no_pod_is_deleted_and_the_advice_works() {
     let (member, pods) = (namespace.follower(), namespace.pod_uids());
     let secret = format!("{member}-tls");
     // The CAs go first, so that no member's Secret is recreated in between.
-    namespace.kubectl.must(&["delete", "secret", "demo-peer-ca", "demo-client-ca"], "");
+    namespace
+        .kubectl
+        .must(&["delete", "secret", "demo-peer-ca", "demo-client-ca"], "");
     namespace.kubectl.must(&["delete", "secret", "--all"], "");
     wake(&namespace);
     let lost = ["False AuthorityLost", &secret, "spec.bootstrap.adopt"];
@@ -49,7 +51,9 @@ fn without_any_secret_no_pod_is_deleted_and_the_advice_works() {
 #[test]
 fn lost_cas_are_replaced_by_disabling_and_enabling_tls() {
     let namespace = cluster("quorate-no-cas", MANAGED);
-    namespace.kubectl.must(&["delete", "secret", "demo-peer-ca", "demo-client-ca"], "");
+    namespace
+        .kubectl
+        .must(&["delete", "secret", "demo-peer-ca", "demo-client-ca"], "");
     wake(&namespace);
     wait_for(&namespace, "CertificatesReady", &["False AuthorityLost", "mode to Disabled"]);
     for spec in [DISABLED, MANAGED] {
@@ -95,14 +99,19 @@ fn a_certificate_is_verified_and_must_work_on_one_member_first() {
         wake(&namespace);
     };
     let holders = |issued: &Issued| {
-        member_files(&namespace, "peer.crt").iter().filter(|file| **file == issued.certificate).count()
+        member_files(&namespace, "peer.crt")
+            .iter()
+            .filter(|file| **file == issued.certificate)
+            .count()
     };
     let first = leaf(&namespace, &ca, "peer");
     apply_secret(&namespace, "my-peer", ca.certificate(), &first);
     let tls = "tls: {peer: {mode: Secret, secretName: my-peer}, client: {mode: Disabled}}";
     namespace.apply("demo", &format!("size: 3\n{tls}"));
     namespace.wait_ready("demo", 3);
-    namespace.kubectl.must(&["wait", "pods", "--all", "--for=condition=Ready", TIMEOUT_FLAG], "");
+    namespace
+        .kubectl
+        .must(&["wait", "pods", "--all", "--for=condition=Ready", TIMEOUT_FLAG], "");
     let pods = namespace.pod_uids();
 
     let constrained = constrained_ca();

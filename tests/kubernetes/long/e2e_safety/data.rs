@@ -10,9 +10,13 @@ use super::{assert_key_is_kept, cluster, linger, wait_for};
 use crate::{adoption::until, load_report::planned, moves::wait_until_replaced, storage::volume_dir};
 
 fn limit_pvcs(namespace: &TestNamespace) {
-    namespace.kubectl.must(&["create", "quota", "team", "--hard=persistentvolumeclaims=0"], "");
+    namespace
+        .kubectl
+        .must(&["create", "quota", "team", "--hard=persistentvolumeclaims=0"], "");
     let enforced = "--for=jsonpath={.status.hard.persistentvolumeclaims}=0";
-    namespace.kubectl.must(&["wait", "resourcequota/team", enforced, TIMEOUT_FLAG], "");
+    namespace
+        .kubectl
+        .must(&["wait", "resourcequota/team", enforced, TIMEOUT_FLAG], "");
 }
 
 #[test]
@@ -107,7 +111,9 @@ fn a_damaged_database_is_named_and_replaced() {
 fn pods_that_lost_their_owners_are_replaced_one_at_a_time() {
     let namespace = cluster("quorate-ownerless", "size: 3");
     let (names, pods) = (namespace.names(), namespace.pod_uids());
-    namespace.kubectl.must(&["delete", "etcdmembers", "--all", "--cascade=orphan", "--wait=false"], "");
+    namespace
+        .kubectl
+        .must(&["delete", "etcdmembers", "--all", "--cascade=orphan", "--wait=false"], "");
     namespace.wait_up_to("demo", "all Pods are new", SECONDS(360), |status| {
         let left = namespace.pods();
         assert!(left.len() >= 2, "only {left:?} are left");

@@ -24,9 +24,15 @@ fn assert_key_is_kept(namespace: &TestNamespace) {
 /// Waits until the reason and the message of a condition contain all of `expected`.
 fn wait_for(namespace: &TestNamespace, condition: &str, expected: &[&str]) {
     namespace.wait("demo", &format!("{condition} has {expected:?}"), |status| {
-        let Some(found) = status.condition(condition) else { return false };
+        let Some(found) = status.condition(condition) else {
+            return false;
+        };
         let text = format!("{} {}: {}", found.status, found.reason, found.message);
-        expected.iter().all(|part| text.contains(part)).then(|| println!("{condition}={text}")).is_some()
+        expected
+            .iter()
+            .all(|part| text.contains(part))
+            .then(|| println!("{condition}={text}"))
+            .is_some()
     });
 }
 

@@ -57,8 +57,12 @@ fn an_update_waits_for_its_secrets_its_configmaps_admission_and_quota() {
 fn a_member_is_not_removed_for_a_successor_whose_pod_would_be_refused() {
     let namespace = cluster("quorate-successor", "size: 3");
     let (member, policy) = (namespace.follower(), Policy::refusing(&namespace, "true"));
-    namespace.kubectl.must(&["create", "quota", "team", "--hard=persistentvolumeclaims=3"], "");
-    namespace.kubectl.must(&["annotate", "etcdmember", &member, "quorate.dev/replace-requested=true"], "");
+    namespace
+        .kubectl
+        .must(&["create", "quota", "team", "--hard=persistentvolumeclaims=3"], "");
+    namespace
+        .kubectl
+        .must(&["annotate", "etcdmember", &member, "quorate.dev/replace-requested=true"], "");
     wait_for(&namespace, "Progressing", &["its successor could not start", REFUSAL]);
     assert!(namespace.pod_ready(&member));
     policy.delete(&namespace);
@@ -70,7 +74,9 @@ fn altered_pvcs_and_etcdmembers_are_reported_instead_of_being_replaced_forever()
     let namespace = cluster("quorate-mutated", &storage::spec("standard", "1Gi"));
     let (member, pvcs) = (namespace.follower(), namespace.pvcs());
     let policy = Policy::mutating(&namespace, "etcdmembers", "/spec/imagePullPolicy", "'Never'");
-    namespace.kubectl.must(&["annotate", "etcdmember", &member, "quorate.dev/replace-requested=true"], "");
+    namespace
+        .kubectl
+        .must(&["annotate", "etcdmember", &member, "quorate.dev/replace-requested=true"], "");
     wait_for(&namespace, "Progressing", &["the API server alters its spec (imagePullPolicy"]);
     assert_eq!(namespace.pvcs(), pvcs);
 
@@ -100,7 +106,10 @@ fn a_member_that_is_removed_first_gets_a_successor_without_the_rejected_edit() {
 
     let pods = namespace.pod_uids();
     assert!(
-        namespace.members().iter().all(|member| !format!("{:?}", member.spec.pod_template).contains("TOKEN"))
+        namespace
+            .members()
+            .iter()
+            .all(|member| !format!("{:?}", member.spec.pod_template).contains("TOKEN"))
     );
     namespace.apply("demo", "size: 3");
     namespace.wait_applied();

@@ -36,11 +36,10 @@ impl Processes {
             let stat = fs::read_to_string(entry.path().join("stat")).ok()?;
             let mut fields = stat.split_once(" (etcd) ")?.1.split(' ');
             let (is_frozen, guard) = (fields.next()? == "T", Pid::from_raw(fields.next()?.parse().ok()?)?);
-            fs::read_to_string(entry.path().join("cmdline")).ok()?.contains(&flag).then_some(Self {
-                etcd,
-                guard,
-                is_frozen,
-            })
+            fs::read_to_string(entry.path().join("cmdline"))
+                .ok()?
+                .contains(&flag)
+                .then_some(Self { etcd, guard, is_frozen })
         })
     }
 
@@ -81,7 +80,11 @@ pub fn inject(fault: Fault, volume: &Path, crash: impl Fn()) {
             sh(volume, &probes::denied(USER, "."));
         }
         Fault::IoError => {
-            let name = if volume.join(DATABASE).exists() { DATABASE } else { "quorate.json" };
+            let name = if volume.join(DATABASE).exists() {
+                DATABASE
+            } else {
+                "quorate.json"
+            };
             let file = volume.join(name);
             if file.exists() {
                 fs::hard_link(&file, volume.join("intact")).unwrap();

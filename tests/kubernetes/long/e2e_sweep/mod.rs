@@ -100,7 +100,10 @@ impl Cluster {
     }
 
     fn thaw(&self) {
-        self.before.members.iter().for_each(|member| self.signal(&member.name, Signal::CONT));
+        self.before
+            .members
+            .iter()
+            .for_each(|member| self.signal(&member.name, Signal::CONT));
     }
 
     fn cas(&self) -> Vec<String> {
@@ -115,7 +118,9 @@ impl Cluster {
     fn voters(&self, pod: &Pod) -> Option<Vec<String>> {
         let url = format!("http://{}:2379", pod.status.as_ref()?.pod_ip.as_ref()?);
         let ask = async { connect(&url).await?.member_list().await.ok() };
-        let list = self.namespace.wait_for(async { tokio::time::timeout(SECONDS(2), ask).await.ok()? })?;
+        let list = self
+            .namespace
+            .wait_for(async { tokio::time::timeout(SECONDS(2), ask).await.ok()? })?;
         Some(
             list.members()
                 .iter()
@@ -126,7 +131,9 @@ impl Cluster {
     }
 
     fn update_state(&mut self, name: &str, pod: Option<&Pod>) -> State {
-        let uid = pod.filter(|pod| pod.metadata.deletion_timestamp.is_none()).and_then(ResourceExt::uid);
+        let uid = pod
+            .filter(|pod| pod.metadata.deletion_timestamp.is_none())
+            .and_then(ResourceExt::uid);
         let processes = self.processes(name).filter(|processes| !processes.is_frozen);
         let is_ready = pod
             .and_then(|pod| pod.status.as_ref()?.container_statuses.as_ref()?.first())
@@ -143,11 +150,16 @@ impl Cluster {
     }
 
     fn is_done(&self, cluster: &EtcdCluster) -> bool {
-        let Some(status) = &cluster.status else { return false };
+        let Some(status) = &cluster.status else {
+            return false;
+        };
         let is_whole = status.observed_generation == cluster.metadata.generation
             && status.is("Ready")
             && self.voters.len() == cluster.spec.size as usize
-            && self.voters.iter().all(|name| matches!(self.seen.get(name), Some((State::Up, ..))));
+            && self
+                .voters
+                .iter()
+                .all(|name| matches!(self.seen.get(name), Some((State::Up, ..))));
         is_whole
             && match self.cell.operation {
                 Operation::CertificateChange => {
@@ -228,8 +240,13 @@ impl Subject for Cluster {
     fn inject(&mut self) -> Vec<String> {
         let Cell { fault, scope, .. } = self.cell;
         let count = if scope == Scope::One { 1 } else { usize::MAX };
-        let members: Vec<_> =
-            self.before.members.iter().take(count).map(|member| member.name.clone()).collect();
+        let members: Vec<_> = self
+            .before
+            .members
+            .iter()
+            .take(count)
+            .map(|member| member.name.clone())
+            .collect();
         if self.cell.operation != Operation::Adoption {
             assert!(
                 members.iter().all(|member| self.processes(member).is_some()),
@@ -302,11 +319,15 @@ impl Subject for Cluster {
 
     fn observe(&mut self) -> Observation {
         let (namespace, all) = (&self.namespace, Default::default());
-        let pvcs = namespace.wait_for(namespace.api::<PersistentVolumeClaim>().list_metadata(&all)).unwrap();
+        let pvcs = namespace
+            .wait_for(namespace.api::<PersistentVolumeClaim>().list_metadata(&all))
+            .unwrap();
         let pods = namespace.wait_for(namespace.api::<Pod>().list(&all)).unwrap().items;
         let cluster = namespace.wait_for(namespace.api::<EtcdCluster>().get_opt("demo")).unwrap();
-        let kept =
-            pvcs.iter().filter(|pvc| pvc.metadata.deletion_timestamp.is_none()).map(ResourceExt::name_any);
+        let kept = pvcs
+            .iter()
+            .filter(|pvc| pvc.metadata.deletion_timestamp.is_none())
+            .map(ResourceExt::name_any);
         let kept: BTreeSet<_> = kept.filter(|name| name.starts_with("demo-")).collect();
         let mut states = BTreeMap::new();
         for name in &kept | &self.voters.iter().cloned().collect() {
@@ -363,7 +384,11 @@ impl Subject for Cluster {
     }
 
     fn check_keys(&mut self) {
-        let expected = if self.cell.operation == Operation::Create { "" } else { "kept" };
+        let expected = if self.cell.operation == Operation::Create {
+            ""
+        } else {
+            "kept"
+        };
         assert_eq!(etcdctl(&self.namespace, &["get", "key", "--print-value-only"]), expected);
     }
 
@@ -375,6 +400,8 @@ impl Subject for Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         self.thaw();
-        self.namespace.kubectl.run(&["delete", "etcd", "demo", "--cascade=foreground", "--timeout=60s"], "");
+        self.namespace
+            .kubectl
+            .run(&["delete", "etcd", "demo", "--cascade=foreground", "--timeout=60s"], "");
     }
 }

@@ -18,7 +18,11 @@ pub const ROOMY: &str = "size=2g";
 impl Administrator {
     pub fn jump_clock(&mut self, hours: i64) -> Checked {
         // etcd keeps the real time, and certificates tolerate only two hours of difference.
-        let hours = if self.production.manifest.tls == Tls::Off { hours } else { hours.clamp(-1, 2) };
+        let hours = if self.production.manifest.tls == Tls::Off {
+            hours
+        } else {
+            hours.clamp(-1, 2)
+        };
         self.set_clock(hours * 3600);
         (0..3).try_for_each(|_| self.write())?;
         self.model.action_ended();
@@ -40,13 +44,19 @@ impl Administrator {
 
     /// Counts the backups, without the expired ones of [`Self::fill_store`].
     fn count_backups(&self) -> usize {
-        let files = files_below(&self.safe("store")).into_iter().map(|file| file.display().to_string());
-        files.filter(|file| file.ends_with("/manifest.json") && !file.contains("/2020-")).count()
+        let files = files_below(&self.safe("store"))
+            .into_iter()
+            .map(|file| file.display().to_string());
+        files
+            .filter(|file| file.ends_with("/manifest.json") && !file.contains("/2020-"))
+            .count()
     }
 
     pub fn damage(&mut self, segment: bool) -> Checked {
         self.catch_up()?;
-        let Some((newest, revision)) = self.newest_backup()? else { return Ok(()) };
+        let Some((newest, revision)) = self.newest_backup()? else {
+            return Ok(());
+        };
         let last = log(newest.timeline_dir().as_ref()).into_iter().max_by_key(|name| name.last);
         let (file, first) = match last.filter(|name| segment && name.last > revision) {
             Some(name) => (name.key().into(), name.first),
@@ -54,7 +64,10 @@ impl Administrator {
                 let is_snapshot =
                     |file: &Path| file.file_name().unwrap().to_str().unwrap().starts_with("snapshot");
                 (
-                    files_below(newest.folder.as_ref()).into_iter().find(|file| is_snapshot(file)).unwrap(),
+                    files_below(newest.folder.as_ref())
+                        .into_iter()
+                        .find(|file| is_snapshot(file))
+                        .unwrap(),
                     revision,
                 )
             }
@@ -65,8 +78,9 @@ impl Administrator {
         self.model.lost_from(first);
         self.has_damage = true;
         let keys = self.keys.iter().flat_map(|(file, _)| ["--identity", file]);
-        let outcome =
-            self.production.run(&Vec::from_iter(["backup", "verify", "--latest"].into_iter().chain(keys)));
+        let outcome = self
+            .production
+            .run(&Vec::from_iter(["backup", "verify", "--latest"].into_iter().chain(keys)));
         if outcome.code != Some(1) {
             return Kind::FalselyBackedUp.fail(outcome);
         }
@@ -74,11 +88,14 @@ impl Administrator {
     }
 
     pub fn fill_store(&mut self) -> Checked {
-        let Some((newest, _)) = self.newest_backup()?.filter(|_| !self.has_damage) else { return Ok(()) };
+        let Some((newest, _)) = self.newest_backup()?.filter(|_| !self.has_damage) else {
+            return Ok(());
+        };
         let own = manifests(newest.timeline_dir().as_ref()).into_iter();
         let verified = own.filter(|(_, manifest)| manifest.verified.is_some());
-        let (oldest, _) =
-            verified.min_by_key(|(location, manifest)| (manifest.revision, location.time)).unwrap();
+        let (oldest, _) = verified
+            .min_by_key(|(location, manifest)| (manifest.revision, location.time))
+            .unwrap();
         if oldest.time.as_second() < 1_600_000_000 {
             return Ok(());
         }
@@ -86,7 +103,9 @@ impl Administrator {
         fs::write(format!("{}.zst", expired[0].snapshot()), vec![1; 64 << 20]).unwrap();
         let usage = rustix::fs::statvfs(self.safe("store")).unwrap();
         self.remount(&format!("size={}", (usage.f_blocks - usage.f_bfree + 2) * usage.f_frsize));
-        let result = self.write().and_then(|()| self.production.succeed(&["backup", "--keep", "14d"]));
+        let result = self
+            .write()
+            .and_then(|()| self.production.succeed(&["backup", "--keep", "14d"]));
         self.remount(ROOMY);
         result?;
         self.model.stored(false);
@@ -96,16 +115,24 @@ impl Administrator {
     fn remount(&self, size: &str) {
         let mut mount = Command::new("mount");
         assert!(
-            mount.args(["-o", &format!("remount,{size}")]).arg(self.safe("")).status().unwrap().success()
+            mount
+                .args(["-o", &format!("remount,{size}")])
+                .arg(self.safe(""))
+                .status()
+                .unwrap()
+                .success()
         );
     }
 
     pub fn downgrade(&mut self) -> Checked {
-        let Some(version) = self.production.manifest.version.checked_sub(1) else { return Ok(()) };
+        let Some(version) = self.production.manifest.version.checked_sub(1) else {
+            return Ok(());
+        };
         let (newest, generation) = (self.newest_backup()?, self.production.status().observed_generation);
         (self.production.manifest.version, self.disk) = (version, None);
         self.production.write_manifest();
-        self.production.wait("the edit is accepted", |status| status.observed_generation > generation)?;
+        self.production
+            .wait("the edit is accepted", |status| status.observed_generation > generation)?;
         self.production.settle()?;
         self.model.lost_from(0);
         let is_readable = |location: &BackupLocation| {

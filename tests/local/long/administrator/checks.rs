@@ -52,7 +52,11 @@ impl Administrator {
                         etcd.get(&*key, None).await.map(drop)
                     })
                 };
-                endpoints.trim().split(',').try_for_each(at).map_err(|error| format!("user {user}: {error}"))
+                endpoints
+                    .trim()
+                    .split(',')
+                    .try_for_each(at)
+                    .map_err(|error| format!("user {user}: {error}"))
             };
             let (running, mut new) = (self.running.entry(user).or_default(), Caller::default());
             Kind::RunningClient.unless_within(SECONDS(45), || work(running))?;
@@ -88,17 +92,25 @@ impl Administrator {
         let restored = Kind::FalselyBackedUp.unless_within(HANG_TIMEOUT, || {
             match self.restore_from_store(&site, &meant, None, false) {
                 Err(failure) if self.model.has_rival && failure.kind == Kind::Refused => {
-                    if self.production.status().is("BackedUp") { Err(failure.details) } else { Ok(Ok(None)) }
+                    if self.production.status().is("BackedUp") {
+                        Err(failure.details)
+                    } else {
+                        Ok(Ok(None))
+                    }
                 }
                 result => Ok(result),
             }
         })??;
-        let Some(outcome) = restored else { return Ok(()) };
+        let Some(outcome) = restored else {
+            return Ok(());
+        };
         self.identify(&meant, &read_stopped(&site), &outcome).map(drop)
     }
 
     pub fn listing(&self) -> String {
-        self.production.run(&["backup", "list", "--from", self.safe("store").to_str().unwrap()]).stdout
+        self.production
+            .run(&["backup", "list", "--from", self.safe("store").to_str().unwrap()])
+            .stdout
     }
 
     /// With a change log, waits until `quorate backup list` shows the current revision as restorable.
@@ -110,13 +122,16 @@ impl Administrator {
         Kind::NotRecorded.unless_within(SECONDS(150), || {
             let listing = self.listing();
             let timeline = newest_timeline(&self.cluster_ids, &listing);
-            let mut own =
-                listing.lines().filter(|line| line.split_whitespace().nth(1) == timeline.as_deref());
+            let mut own = listing
+                .lines()
+                .filter(|line| line.split_whitespace().nth(1) == timeline.as_deref());
             let reaches = |line: &str| {
                 let range = line.split_whitespace().skip_while(|word| *word != "restorable").nth(1);
                 range.and_then(|range| range.rsplit('-').next()) == Some(&revision)
             };
-            own.any(reaches).then_some(()).ok_or_else(|| format!("revision {revision} is not restorable"))
+            own.any(reaches)
+                .then_some(())
+                .ok_or_else(|| format!("revision {revision} is not restorable"))
         })?;
         self.model.stored(true);
         Ok(())
@@ -131,8 +146,15 @@ fn read_stopped(site: &Site) -> Data {
     RUNTIME.block_on(async {
         let flags = ["--heartbeat-interval=20", "--election-timeout=100"];
         let etcd = TemporaryEtcd::start(&binaries, &name, &member.path(), &flags).await.unwrap();
-        let (.., page) = etcd.client().page(&KeyRange::of_prefix(PREFIX.as_bytes()), 0, 1000).await.unwrap();
+        let (.., page) = etcd
+            .client()
+            .page(&KeyRange::of_prefix(PREFIX.as_bytes()), 0, 1000)
+            .await
+            .unwrap();
         let text = |bytes| String::from_utf8(bytes).unwrap();
-        page.entries.into_iter().map(|entry| (text(entry.key), (text(entry.value), entry.lease))).collect()
+        page.entries
+            .into_iter()
+            .map(|entry| (text(entry.key), (text(entry.value), entry.lease)))
+            .collect()
     })
 }

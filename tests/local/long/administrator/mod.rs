@@ -55,7 +55,10 @@ fn passes(name: &str, actions: &[Action]) -> bool {
             return None;
         }
         println!("{name}: trying {}", json!(candidate));
-        play::run(candidate).err().filter(|(_, other)| other.kind == failure.kind).map(|(played, _)| played)
+        play::run(candidate)
+            .err()
+            .filter(|(_, other)| other.kind == failure.kind)
+            .map(|(played, _)| played)
     });
     println!("{name}: shortest sequence for {:?}: QUORATE_ADMIN_ACTIONS='{}'", failure.kind, json!(shortest));
     false

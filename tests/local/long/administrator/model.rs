@@ -77,7 +77,11 @@ impl Model {
     /// Notes that the store has the current state, and with a change log all since that began.
     pub fn stored(&mut self, by_log: bool) {
         let index = self.index();
-        let first = if by_log { *self.logged.get_or_insert(index) } else { index };
+        let first = if by_log {
+            *self.logged.get_or_insert(index)
+        } else {
+            index
+        };
         self.states[first..].iter_mut().for_each(|state| state.stored = true);
         self.states[index].time.get_or_insert_with(Timestamp::now);
         (self.floor, self.protected) = (index, true);
@@ -118,14 +122,20 @@ impl Model {
 
     /// Notes that the store may not be able to return the states from this revision on.
     pub fn lost_from(&mut self, revision: i64) {
-        self.states.iter_mut().for_each(|state| state.stored &= state.revision < revision);
+        self.states
+            .iter_mut()
+            .for_each(|state| state.stored &= state.revision < revision);
         self.logged = None;
     }
 
     pub fn meant(&self, target: Target) -> Meant {
         let all = || self.states.iter().enumerate();
         let choose = |back: usize, fits: fn(&State) -> bool| {
-            all().rev().filter(|(_, state)| state.named && fits(state)).take(back + 1).last()
+            all()
+                .rev()
+                .filter(|(_, state)| state.named && fits(state))
+                .take(back + 1)
+                .last()
         };
         let chosen = match target {
             Target::Latest => None,

@@ -76,7 +76,10 @@ impl Administrator {
     fn new(actions: &[Action]) -> Self {
         let (safe, keygen) = (tempfile::tempdir().unwrap(), tree::tool("age").with_file_name("age-keygen"));
         let _mounted = actions.contains(&Action::FillStore).then(|| Mounted::new(safe.path(), ROOMY));
-        let clock = actions.iter().any(|action| matches!(action, Action::JumpClock(_))).then(Clock::find);
+        let clock = actions
+            .iter()
+            .any(|action| matches!(action, Action::JumpClock(_)))
+            .then(Clock::find);
         let keys = ["first.key", "second.key"].map(|name| {
             let file = safe.path().join(name).display().to_string();
             assert!(tree::run(&keygen, &["-o", &file]).status.success());
@@ -153,7 +156,9 @@ impl Administrator {
             Action::Backup => self.back_up(),
             Action::BackupElsewhere => {
                 let other = tempfile::tempdir().unwrap();
-                self.production.succeed(&["backup", "--to", other.path().to_str().unwrap()]).map(drop)
+                self.production
+                    .succeed(&["backup", "--to", other.path().to_str().unwrap()])
+                    .map(drop)
             }
             Action::LoseStore => {
                 let name = self.unique();
@@ -239,8 +244,11 @@ impl Administrator {
     fn put(&mut self, key: String, lease: i64) -> Checked {
         let value = self.unique();
         let options = Some(PutOptions::new().with_lease(lease));
-        let response = self.production.call(async |etcd| etcd.put(&*key, &*value, options.clone()).await)?;
-        self.model.wrote(response.header().unwrap().revision(), |data| _ = data.insert(key, (value, lease)));
+        let response = self
+            .production
+            .call(async |etcd| etcd.put(&*key, &*value, options.clone()).await)?;
+        self.model
+            .wrote(response.header().unwrap().revision(), |data| _ = data.insert(key, (value, lease)));
         Ok(())
     }
 
@@ -264,8 +272,9 @@ impl Administrator {
 
     fn delete_many(&mut self, count: usize) -> Checked {
         let prefix = format!("{PREFIX}many/");
-        let puts: Vec<_> =
-            (0..count).map(|number| TxnOp::put(format!("{prefix}{number:020}"), "", None)).collect();
+        let puts: Vec<_> = (0..count)
+            .map(|number| TxnOp::put(format!("{prefix}{number:020}"), "", None))
+            .collect();
         for batch in puts.chunks(128) {
             self.production.call(async |etcd| etcd.txn(Txn::new().and_then(batch)).await)?;
         }
@@ -274,12 +283,20 @@ impl Administrator {
     }
 
     fn revoke_lease(&mut self) -> Checked {
-        let Some(lease) = self.model.now().data.values().map(|(_, lease)| *lease).find(|lease| *lease != 0)
+        let Some(lease) = self
+            .model
+            .now()
+            .data
+            .values()
+            .map(|(_, lease)| *lease)
+            .find(|lease| *lease != 0)
         else {
             return Ok(());
         };
-        self.production.call(async |etcd| done_if(Code::NotFound, etcd.lease_revoke(lease).await))?;
-        self.model.wrote(self.production.settle()?.0, |data| data.retain(|_, (_, other)| *other != lease));
+        self.production
+            .call(async |etcd| done_if(Code::NotFound, etcd.lease_revoke(lease).await))?;
+        self.model
+            .wrote(self.production.settle()?.0, |data| data.retain(|_, (_, other)| *other != lease));
         Ok(())
     }
 
@@ -304,7 +321,11 @@ impl Administrator {
 
     /// Stores the current state, so that `latest` cannot mean a state within an action, which the model lacks.
     fn store_now(&mut self) -> Checked {
-        if self.production.manifest.change_log { self.catch_up() } else { self.back_up() }
+        if self.production.manifest.change_log {
+            self.catch_up()
+        } else {
+            self.back_up()
+        }
     }
 
     pub fn back_up(&mut self) -> Checked {
@@ -321,7 +342,8 @@ impl Administrator {
 
     fn change_admin_password(&mut self) -> Checked {
         let password = self.unique();
-        self.production.call(async |etcd| etcd.user_change_password("quorate-admin", &*password).await)?;
+        self.production
+            .call(async |etcd| etcd.user_change_password("quorate-admin", &*password).await)?;
         files::write_private(&self.production.up.dir().join("login/password"), &password).unwrap();
         Ok(())
     }
@@ -335,7 +357,9 @@ impl Administrator {
     }
 
     fn roll_back(&mut self) -> Checked {
-        let Some((manifest, index, cluster_id)) = self.disk.clone() else { return Ok(()) };
+        let Some((manifest, index, cluster_id)) = self.disk.clone() else {
+            return Ok(());
+        };
         self.production.cut_power();
         copy(&self.safe("disk"), &self.production.up.dir());
         self.production.manifest = manifest;
@@ -367,7 +391,11 @@ impl Administrator {
             }
             Victim::Backup(milliseconds) => _ = site.run_for(milliseconds as f64 / 1e3, &["backup"]),
         }
-        if matches!(victim, Victim::Quorate | Victim::Everything) { site.start() } else { Ok(()) }
+        if matches!(victim, Victim::Quorate | Victim::Everything) {
+            site.start()
+        } else {
+            Ok(())
+        }
     }
 }
 

@@ -38,14 +38,21 @@ fn insist(
         }
         println!("          refused: {:.200}", outcome.transcript.lines().nth(1).unwrap_or_default());
     }
-    if meant.in_store { Kind::Refused.fail(refusals) } else { Ok(None) }
+    if meant.in_store {
+        Kind::Refused.fail(refusals)
+    } else {
+        Ok(None)
+    }
 }
 
 /// Returns the newest timeline of these clusters that the output of a command names.
 pub fn newest_timeline(cluster_ids: &[String], output: &str) -> Option<String> {
     cluster_ids.iter().rev().find_map(|id| {
         let words = output.split(|letter: char| !letter.is_alphanumeric() && letter != '-');
-        words.filter(|word| word.starts_with(id)).max_by_key(|word| (word.len(), *word)).map(str::to_owned)
+        words
+            .filter(|word| word.starts_with(id))
+            .max_by_key(|word| (word.len(), *word))
+            .map(str::to_owned)
     })
 }
 
@@ -129,7 +136,9 @@ impl Administrator {
             site.write_manifest();
             Ok(site.run(&["restore", "--port", &port]))
         })?;
-        let Some(outcome) = outcome else { return Ok(()) };
+        let Some(outcome) = outcome else {
+            return Ok(());
+        };
         site.start()?;
         self.identify(&meant, &site.settle()?.1, &outcome)?;
         write_and_back_up(&mut site, "drill")?;
@@ -154,7 +163,9 @@ impl Administrator {
         if stopped {
             self.production.start()?;
         }
-        let Some(outcome) = outcome else { return Ok(()) };
+        let Some(outcome) = outcome else {
+            return Ok(());
+        };
         let (revision, data) = self.production.settle()?;
         self.identify(&meant, &data, &outcome)?;
         self.replaced(revision, data)
@@ -183,7 +194,12 @@ impl Administrator {
         for (_, state) in &mut meant.states {
             state.data.retain(|key, _| key.starts_with(&prefix));
             state.data.extend(
-                self.model.now().data.clone().into_iter().filter(|(key, _)| !key.starts_with(&prefix)),
+                self.model
+                    .now()
+                    .data
+                    .clone()
+                    .into_iter()
+                    .filter(|(key, _)| !key.starts_with(&prefix)),
             );
         }
         let flags = ["--prefix", &prefix, "--delete-newer"];
@@ -200,7 +216,9 @@ impl Administrator {
     pub fn recover(&mut self) -> Checked {
         self.stop()?;
         let site = &mut self.production;
-        site.ready.members[1..].iter().for_each(|member| site.up.delete_data(&member.name));
+        site.ready.members[1..]
+            .iter()
+            .for_each(|member| site.up.delete_data(&member.name));
         site.succeed(&["recover", "--yes"])?;
         site.start()?;
         self.model.began(site.settle()?.0, self.model.now().data.clone());

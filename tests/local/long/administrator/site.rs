@@ -152,7 +152,11 @@ impl Site {
 
     pub fn succeed(&self, arguments: &[&str]) -> Checked<String> {
         let outcome = self.run(arguments);
-        if outcome.code == Some(0) { Ok(outcome.stdout) } else { Kind::Command.fail(outcome) }
+        if outcome.code == Some(0) {
+            Ok(outcome.stdout)
+        } else {
+            Kind::Command.fail(outcome)
+        }
     }
 
     pub fn status(&self) -> ClusterStatus {
@@ -166,10 +170,15 @@ impl Site {
         let (before, logged) = (written(), self.up.log().len());
         self.up.run();
         let code = Kind::NotReady.unless_within(SECONDS(300), || {
-            if fs::read_to_string(format!("/proc/{}/stat", self.up.pid())).unwrap().contains(") Z ") {
+            if fs::read_to_string(format!("/proc/{}/stat", self.up.pid()))
+                .unwrap()
+                .contains(") Z ")
+            {
                 return Ok(self.up.join());
             }
-            (written() > before).then_some(Some(0)).ok_or("`quorate up` wrote no status".to_owned())
+            (written() > before)
+                .then_some(Some(0))
+                .ok_or("`quorate up` wrote no status".to_owned())
         })?;
         Ok(Outcome {
             code,
@@ -180,7 +189,11 @@ impl Site {
 
     pub fn start(&mut self) -> Checked {
         let outcome = self.try_start()?;
-        if outcome.code == Some(0) { Ok(()) } else { Kind::Command.fail(outcome) }
+        if outcome.code == Some(0) {
+            Ok(())
+        } else {
+            Kind::Command.fail(outcome)
+        }
     }
 
     pub fn stop(&mut self) -> Checked {
@@ -194,7 +207,8 @@ impl Site {
         self.up.kill();
         wait_until("the members have exited", || {
             let all = self.up.processes();
-            all.iter().for_each(|pid| _ = kill_process(Pid::from_raw(*pid).unwrap(), Signal::KILL));
+            all.iter()
+                .for_each(|pid| _ = kill_process(Pid::from_raw(*pid).unwrap(), Signal::KILL));
             all.is_empty()
         });
     }
@@ -259,7 +273,12 @@ pub fn copy(from: &Path, to: &Path) {
     files::remove_dir(to).unwrap();
     if from.exists() {
         assert!(
-            Command::new("cp").args(["-a", "--sparse=always"]).args([from, to]).status().unwrap().success()
+            Command::new("cp")
+                .args(["-a", "--sparse=always"])
+                .args([from, to])
+                .status()
+                .unwrap()
+                .success()
         );
     }
 }

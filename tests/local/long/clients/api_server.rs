@@ -44,7 +44,13 @@ fn kube_apiserver_needs_one_restart_for_a_ca_rotation() {
         );
         poll(expected, || {
             let mut command = Command::new(binary.with_file_name("kubectl"));
-            command.current_dir(&dir).args(flags.split(' ')).output().unwrap().status.success()
+            command
+                .current_dir(&dir)
+                .args(flags.split(' '))
+                .output()
+                .unwrap()
+                .status
+                .success()
         });
     };
     let server = serve();

@@ -21,7 +21,9 @@ fn signed_tokens_survive_a_restart_with_server_only_tls() {
     let key = up.dir().with_file_name("key.pem");
     fs::write(&key, rcgen::KeyPair::generate().unwrap().serialize_pem()).unwrap();
     let settings: Value = yaml::from_str(&guide.block("auth-token")).unwrap();
-    let etcd = settings["spec"]["etcd"].to_string().replace("/token/key.pem", key.to_str().unwrap());
+    let etcd = settings["spec"]["etcd"]
+        .to_string()
+        .replace("/token/key.pem", key.to_str().unwrap());
     start(&mut up, &format!("{SERVER_ONLY}, etcd: {etcd}"), &guide.users());
     assert_eq!(use_and_restart(&up).succeed("/v3/kv/range", &full_config())["count"], "1");
 }

@@ -36,14 +36,19 @@ const TICK: Duration = Duration::from_millis(100);
 
 /// Returns the user and group that run Patroni. PostgreSQL does not run as root, so root uses `nobody`.
 fn account() -> (u32, u32) {
-    if geteuid().is_root() { (65_534, 65_534) } else { (geteuid().as_raw(), getegid().as_raw()) }
+    if geteuid().is_root() {
+        (65_534, 65_534)
+    } else {
+        (geteuid().as_raw(), getegid().as_raw())
+    }
 }
 
 /// Returns the directory of PostgreSQL's binaries, as Debian and Ubuntu install them.
 fn postgresql() -> PathBuf {
     let versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
-    let installed =
-        versions.map(|version| version.path().join("bin")).filter(|bin| bin.join("postgres").exists());
+    let installed = versions
+        .map(|version| version.path().join("bin"))
+        .filter(|bin| bin.join("postgres").exists());
     installed.max().expect("this test needs the package postgresql")
 }
 
@@ -118,7 +123,10 @@ impl Node {
         fs::write(&file, config.to_string()).unwrap();
         let mut command = Command::new(dir.join("tool/bin/patroni"));
         command.arg(file).current_dir(dir).uid(account().0).gid(account().1);
-        command.env_clear().env("PATH", std::env::var_os("PATH").unwrap()).env("HOME", dir);
+        command
+            .env_clear()
+            .env("PATH", std::env::var_os("PATH").unwrap())
+            .env("HOME", dir);
         Self { process: Process::start(&mut command, dir.join(format!("{name}.log"))), port, api }
     }
 
@@ -143,7 +151,12 @@ impl Node {
         poll(&format!("{method} {path}"), || {
             let mut command = curl();
             command.args(["--fail", "--request", method, "--data-binary", &body.to_string()]);
-            command.arg(format!("http://{}{path}", self.api)).output().unwrap().status.success()
+            command
+                .arg(format!("http://{}{path}", self.api))
+                .output()
+                .unwrap()
+                .status
+                .success()
         });
     }
 }
@@ -191,15 +204,25 @@ fn keeps_its_primary(fields: &str) {
             .success()
     );
     assert!(
-        Command::new("chown").arg("-R").arg(account().0.to_string()).arg(dir).status().unwrap().success()
+        Command::new("chown")
+            .arg("-R")
+            .arg(account().0.to_string())
+            .arg(dir)
+            .status()
+            .unwrap()
+            .success()
     );
     let (files, copy) = (credentials(&up, "patroni"), dir.join("credentials"));
-    let settings =
-        guide.settings("etcd3:", &up, "patroni").replace(files.to_str().unwrap(), copy.to_str().unwrap());
+    let settings = guide
+        .settings("etcd3:", &up, "patroni")
+        .replace(files.to_str().unwrap(), copy.to_str().unwrap());
     let mut config: Value = yaml::from_str(&settings).unwrap();
     config["etcd3"]["password"] = json!(read(&files, "password"));
     if fields == SERVER_ONLY {
-        config["etcd3"].as_object_mut().unwrap().retain(|name, _| name != "cert" && name != "key");
+        config["etcd3"]
+            .as_object_mut()
+            .unwrap()
+            .retain(|name, _| name != "cert" && name != "key");
     }
     let publisher = publish(files, copy);
 
@@ -224,7 +247,9 @@ fn keeps_its_primary(fields: &str) {
         megabytes += 1;
         let size = format!("{megabytes}MB");
         primary.call("PATCH", "/config", &json!({ "postgresql": { "parameters": { "work_mem": size } } }));
-        [&primary, &replica].iter().for_each(|node| node.wait_for("show work_mem", &size));
+        [&primary, &replica]
+            .iter()
+            .for_each(|node| node.wait_for("show work_mem", &size));
         // The same revisions and the same lease show that the lock was never released.
         let (now, gateway) = leader_lock(up);
         assert_eq!(now, lock, "after {description}");

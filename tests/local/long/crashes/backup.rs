@@ -34,7 +34,13 @@ fn kill_at(up: &Up, arguments: &[&str], call: &str, path: Option<&str>) {
         &format!("--inject=/^{call}:signal=KILL"),
     ]);
     strace.args(path.map(|path| format!("--trace-path={path}")));
-    let output = strace.arg(&up.quorate).args(arguments).arg("--dir").arg(up.dir()).output().unwrap();
+    let output = strace
+        .arg(&up.quorate)
+        .args(arguments)
+        .arg("--dir")
+        .arg(up.dir())
+        .output()
+        .unwrap();
     assert_eq!(output.status.signal(), Some(9), "{call} {path:?}: {output:?}");
 }
 

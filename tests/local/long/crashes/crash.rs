@@ -56,7 +56,11 @@ impl Scenario {
         let phase = self.phases.last_mut().unwrap();
         phase.push(format!("{} {}", step.kind(), step.member()));
         let effect = phase.len();
-        if self.crashes_after(effect) { AfterStep::Crash } else { AfterStep::Continue }
+        if self.crashes_after(effect) {
+            AfterStep::Crash
+        } else {
+            AfterStep::Continue
+        }
     }
 }
 
@@ -137,7 +141,9 @@ fn resize(binary: &Binary, scenario: &mut Scenario) -> FinalState<Resized> {
             world = Some(after);
         }
         let world = world.unwrap();
-        let Membership::Known(list) = &world.membership else { panic!("no member list") };
+        let Membership::Known(list) = &world.membership else {
+            panic!("no member list")
+        };
         let reserved = || scenario.phases.iter().flatten().filter(|effect| effect.starts_with("Reserve"));
         let names: BTreeSet<_> = reserved().collect();
         assert_eq!(names.len(), reserved().count(), "{:?}", scenario.phases);
@@ -297,10 +303,17 @@ fn crash_after_every_step<T: std::fmt::Debug + PartialEq + Sync>(
                     let has =
                         |effects: &[String], kind| effects.iter().any(|effect| effect.starts_with(kind));
                     // The peer and client CA rotations may share a member's restart, or need one each.
-                    let shared = if has(phase, "UseAuthority") { LEADER_UPDATE_STEPS } else { 0 };
+                    let shared = if has(phase, "UseAuthority") {
+                        LEADER_UPDATE_STEPS
+                    } else {
+                        0
+                    };
                     // The downgrade is not enabled and canceled if the members already took raft snapshots.
-                    let skipped =
-                        if has(usual, "CancelDowngrade") && !has(phase, "CancelDowngrade") { 2 } else { 0 };
+                    let skipped = if has(usual, "CancelDowngrade") && !has(phase, "CancelDowngrade") {
+                        2
+                    } else {
+                        0
+                    };
                     let last =
                         (1..=usual.len() - shared - skipped).rfind(|effect| scenario.crashes_after(*effect));
                     assert!(last <= Some(phase.len()), "no crash after step {last:?} of {phase:?}");

@@ -68,11 +68,19 @@ fn with_kills(of_old: bool, abandoned: bool) {
             }
             let again = steps.last() == Some(&step.kind());
             steps.push(step.kind());
-            if again && *step == Step::ReleaseClaim { AfterStep::Continue } else { AfterStep::Crash }
+            if again && *step == Step::ReleaseClaim {
+                AfterStep::Continue
+            } else {
+                AfterStep::Crash
+            }
         },
         |world, decision| (abandoned || *decision == Decision::Settled) && world.record.open_join().is_none(),
     ));
-    let end = if abandoned { (JoinPhase::Abandoned, 0) } else { (JoinPhase::Finished, 3) };
+    let end = if abandoned {
+        (JoinPhase::Abandoned, 0)
+    } else {
+        (JoinPhase::Finished, 3)
+    };
     assert_eq!((world.record.join().unwrap().phase, world.incarnations.len()), end, "{steps:?}");
     let outcome = load.finish();
     assert!(outcome.lost == 0 && outcome.acknowledged() > if abandoned { 10 } else { 100 }, "{outcome}");

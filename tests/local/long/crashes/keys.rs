@@ -31,7 +31,12 @@ fn a_restore_survives_writers_compactions_and_kills() {
 
 fn spawn(up: &Up, prefix: &str, revision: i64, flags: &[&str]) -> Child {
     let arguments = ["restore", "--prefix", prefix, "--at", &revision.to_string(), "--yes"];
-    up.prepared(&arguments).args(flags).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
+    up.prepared(&arguments)
+        .args(flags)
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap()
 }
 
 fn wait_until_it_writes(child: &mut Child) {

@@ -45,12 +45,17 @@ fn a_member_is_replaced_while_another_one_has_different_data() {
     up.run();
     up.wait_ready(3);
     write_value(&up);
-    up.names().iter().for_each(|name| corrupt(&up.member_dir(name).join("data"), name));
+    up.names()
+        .iter()
+        .for_each(|name| corrupt(&up.member_dir(name).join("data"), name));
     let (load, replaced) = (Load::start(&up.dir(), 200), up.follower());
     up.succeed(&["replace", &replaced]);
     up.wait("the new member to vote", HANG_TIMEOUT, |status| {
         status.ready_members == 3
-            && status.members.iter().all(|member| member.name != replaced && member.role != "learner")
+            && status
+                .members
+                .iter()
+                .all(|member| member.name != replaced && member.role != "learner")
     });
     assert_eq!(load.finish().lost, 0);
 }

@@ -13,7 +13,9 @@ fn a_failed_trial_is_explained() {
     let version = up.binary.version;
     up.write_manifest(&format!("{{size: 3, version: {version}, etcd: {{extraArgs: {{max-wals: many}}}}}}"));
     up.wait("the update to stop", CHANGE_TIMEOUT, |status| {
-        status.condition("SpecApplied").is_some_and(|condition| condition.reason == "RolloutStopped")
+        status
+            .condition("SpecApplied")
+            .is_some_and(|condition| condition.reason == "RolloutStopped")
     });
     let explained: Value = serde_json::from_str(&up.succeed(&["explain", "-o", "json"])).unwrap();
     assert_eq!(explained["decision"], "Wait", "{explained:#}");

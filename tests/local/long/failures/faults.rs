@@ -44,13 +44,19 @@ fn an_add_with_a_lost_response_is_not_repeated() {
             let lost = |_: &World, step: &Step, result: &Result<(), _>| match step {
                 Step::AddLearner { .. } if result.is_ok() => {
                     adds += 1;
-                    if adds == 1 { AfterStep::Crash } else { AfterStep::Continue }
+                    if adds == 1 {
+                        AfterStep::Crash
+                    } else {
+                        AfterStep::Continue
+                    }
                 }
                 _ => AfterStep::Continue,
             };
             let world = drive(&up, fast_policy(), CHANGE_TIMEOUT, lost, settled(5)).await;
             assert_eq!(adds, 2, "{minor}: each new member is added exactly once");
-            let Membership::Known(list) = world.membership else { panic!("no member list") };
+            let Membership::Known(list) = world.membership else {
+                panic!("no member list")
+            };
             assert_eq!(list.len(), 5);
         });
     }
@@ -81,7 +87,9 @@ fn adding_the_same_learner_twice_is_idempotent() {
             .expect("etcd reports that the peer URL already exists, which counts as success");
         operator.ensure().await.unwrap();
         let (world, _) = operator.observe().await.unwrap();
-        let Membership::Known(list) = world.membership else { panic!("no member list") };
+        let Membership::Known(list) = world.membership else {
+            panic!("no member list")
+        };
         assert_eq!(list.iter().filter(|member| member.learner).count(), 1);
         drive(&up, fast_policy(), CHANGE_TIMEOUT, |_, _, _| AfterStep::Continue, settled(5)).await;
     });
@@ -113,7 +121,11 @@ fn the_cluster_recovers_from_a_removal_that_may_commit_late() {
         let stayed = world.incarnations.iter().any(|member| member.name == gone.name);
         println!(
             "the removal {}",
-            if stayed { "was dropped" } else { "committed late, and the member was replaced" }
+            if stayed {
+                "was dropped"
+            } else {
+                "committed late, and the member was replaced"
+            }
         );
         let names: Vec<_> = world.incarnations.iter().map(|member| member.name.0.clone()).collect();
         assert_eq!(member_dirs(&up.dir()), names);
@@ -169,7 +181,9 @@ fn a_learner_whose_directory_is_deleted_before_it_starts_is_replaced() {
             AfterStep::Continue
         };
         let world = drive(&up, fast_policy(), CHANGE_TIMEOUT, delete, settled(5)).await;
-        let Membership::Known(list) = world.membership else { panic!("no member list") };
+        let Membership::Known(list) = world.membership else {
+            panic!("no member list")
+        };
         assert_eq!(list.len(), 5, "{list:?}");
         assert!(world.incarnations.iter().all(|member| Some(&member.name) != deleted.as_ref()));
     });
@@ -239,7 +253,9 @@ fn enable_authentication(up: &Up) {
 }
 
 fn lacks_role(status: &ClusterStatus) -> bool {
-    status.condition("Degraded").is_some_and(|condition| condition.reason == "RoleMissing")
+    status
+        .condition("Degraded")
+        .is_some_and(|condition| condition.reason == "RoleMissing")
 }
 
 #[test]

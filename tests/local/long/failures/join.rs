@@ -74,10 +74,15 @@ fn a_manually_replaced_source_member_is_found_and_users_are_kept() {
     wait_until("there is a leader", || root.command("get none").output().unwrap().status.success());
     let mut next = old.prepare("m3");
     let added = root.run(&format!("member add m3 --peer-urls={}", next.peer_url));
-    let list =
-        added.lines().find_map(|line| line.strip_prefix("ETCD_INITIAL_CLUSTER=")).unwrap().trim_matches('"');
-    let peers =
-        list.split(',').filter_map(|peer| peer.split_once('=')).map(|(name, url)| (name.into(), url.into()));
+    let list = added
+        .lines()
+        .find_map(|line| line.strip_prefix("ETCD_INITIAL_CLUSTER="))
+        .unwrap()
+        .trim_matches('"');
+    let peers = list
+        .split(',')
+        .filter_map(|peer| peer.split_once('='))
+        .map(|(name, url)| (name.into(), url.into()));
     next.start("existing", &Vec::from_iter(peers), &[]);
     up.wait("the member is serving", SECONDS(60), |status| {
         status.members.iter().any(|member| member.name == "m3" && member.ready)

@@ -69,7 +69,10 @@ fn a_stalled_snapshot_does_not_keep_the_database_full(minor: Minor) {
     // On a busy machine, the other members take so long that the wait is over when they are done.
     let restarting = format!("restarting {} to end a snapshot", sender.name);
     up.wait("the other members to be defragmented", LIMIT, |status| {
-        let waits = status.operation.as_ref().is_some_and(|condition| condition.reason.contains(&waiting));
+        let waits = status
+            .operation
+            .as_ref()
+            .is_some_and(|condition| condition.reason.contains(&waiting));
         status.ready_members == 3 && (waits || up.log().contains(&restarting))
     });
     wait_for_writes(&up);
@@ -89,7 +92,10 @@ fn a_fragmented_database_shrinks_under_load() {
         up.wait("the databases to grow", LIMIT, |status| {
             status.members.iter().all(|member| member.db_size > Some(100_000_000))
         });
-        client.compact(revision, Some(CompactionOptions::new().with_physical())).await.unwrap();
+        client
+            .compact(revision, Some(CompactionOptions::new().with_physical()))
+            .await
+            .unwrap();
         let endpoint = Endpoint {
             client_url: endpoints(&up.dir()).remove(0),
             peer_url: String::new(),
@@ -126,7 +132,11 @@ fn a_cluster_wakes_when_all_its_certificates_have_expired() {
     let read = |path: &PathBuf| fs::read_to_string(path).unwrap();
     let (now, year) = (jiff::Timestamp::now(), Duration::from_secs(365 * 24 * 3600));
     for path in &files {
-        let side = if path.ends_with("peer/tls.crt") { "peer" } else { "client" };
+        let side = if path.ends_with("peer/tls.crt") {
+            "peer"
+        } else {
+            "client"
+        };
         let authority = |name: String| read(&up.dir().join("tls/authorities").join(side).join(name));
         let [certificate, key] =
             ["crt", "key"].map(|kind| authority(format!("{}.{kind}", authority("issuer".into()))));

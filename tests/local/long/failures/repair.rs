@@ -31,7 +31,9 @@ fn a_crash_looping_member_is_reported_and_not_replaced() {
     let names = up.names();
     up.signal_member(&victim, Signal::STOP);
     // With a directory as its newest WAL file, etcd exits on every start although its data is intact.
-    let obstacle = up.member_dir(&victim).join("data/member/wal/ffffffffffffffff-ffffffffffffffff.wal");
+    let obstacle = up
+        .member_dir(&victim)
+        .join("data/member/wal/ffffffffffffffff-ffffffffffffffff.wal");
     std::fs::create_dir(&obstacle).unwrap();
     up.signal_member(&victim, Signal::KILL);
     up.wait("the crash loop to be reported", Duration::from_secs(60), |status| {

@@ -87,7 +87,9 @@ fn four_hours_ahead_is_reported_and_restarts_no_member(mut up: Up, clock: &Clock
     clock.set(4 * HOUR);
     up.run();
     up.wait("Available to be False", SECONDS(30), |status| {
-        status.condition("Available").is_some_and(|available| available.status == "False")
+        status
+            .condition("Available")
+            .is_some_and(|available| available.status == "False")
     });
     assert_eq!(pids(&up), before, "clock skew restarts no member");
     clock.set(0);
@@ -115,7 +117,10 @@ fn issued_at(up: &Up) -> Timestamp {
 
 /// Returns the PID of each member.
 fn pids(up: &Up) -> BTreeMap<String, i32> {
-    up.names().into_iter().map(|name| (name.clone(), up.member_pid(&name).unwrap())).collect()
+    up.names()
+        .into_iter()
+        .map(|name| (name.clone(), up.member_pid(&name).unwrap()))
+        .collect()
 }
 
 /// Returns how many times each member was started.

@@ -17,7 +17,9 @@ fn a_corrupt_member_is_passed_over() {
     let mut up = start(Minor::V3_5);
     let victim = tamper(&mut up);
     up.wait("the divergence is reported", HANG_TIMEOUT, |status| {
-        status.condition("Degraded").is_some_and(|condition| condition.reason == "DataDiverged")
+        status
+            .condition("Degraded")
+            .is_some_and(|condition| condition.reason == "DataDiverged")
     });
     let [store, scratch] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let url = store.path().to_str().unwrap();
@@ -35,7 +37,9 @@ fn a_corrupt_member_is_passed_over() {
                 Job { store, owner: Owner::named("demo"), programs, scratch: scratch.path(), keep: None };
             let cluster =
                 LiveCluster { member: &members[0], others: &members[1..], provenance: Provenance::default() };
-            job.run_on(cluster, &|_, _, _| {}).await.map(|outcome| outcome.proven().unwrap())
+            job.run_on(cluster, &|_, _, _| {})
+                .await
+                .map(|outcome| outcome.proven().unwrap())
         };
         back_up(&members[2..]).await.unwrap();
         assert_contains_all(

@@ -46,7 +46,10 @@ fn gaps_in_the_change_log_are_reported() {
     up.kill();
     let (lost, compacted) = (put(&up, "lost"), put(&up, "compacted"));
     with_client(&up, async |client| {
-        client.compact(compacted, Some(CompactionOptions::new().with_physical())).await.unwrap()
+        client
+            .compact(compacted, Some(CompactionOptions::new().with_physical()))
+            .await
+            .unwrap()
     });
     up.run();
     let revision = format!(" revision={late}");

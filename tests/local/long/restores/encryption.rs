@@ -111,8 +111,17 @@ fn encryption_is_turned_on_and_off_for_a_running_cluster() {
     let snapshot = format!("{}.zst.age", location.snapshot());
     let script = r#""$1" -d -i "$2" "$3" | zstd -d > by-hand.db && "$4" snapshot restore by-hand.db --data-dir by-hand"#;
     let mut manual = Command::new("sh");
-    manual.args(["-c", script, "sh"]).arg(tree::tool("age")).args([&first.file, &snapshot]);
-    succeeds(&manual.arg(up.binary.path.with_file_name("etcdutl")).current_dir(&dir).output().unwrap());
+    manual
+        .args(["-c", script, "sh"])
+        .arg(tree::tool("age"))
+        .args([&first.file, &snapshot]);
+    succeeds(
+        &manual
+            .arg(up.binary.path.with_file_name("etcdutl"))
+            .current_dir(&dir)
+            .output()
+            .unwrap(),
+    );
     assert!(!containing(&dir.path().join("by-hand/member/snap"), SECRET).is_empty());
     assert!(manifest.size < fs::metadata(dir.path().join("by-hand.db")).unwrap().len() / 2);
     assert_contains_all(&assert_exit_code(&restore(&up, &snapshot, &[]), 3), &["no private key was given"]);

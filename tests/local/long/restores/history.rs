@@ -25,7 +25,10 @@ const WRITES: usize = 400;
 
 async fn write(client: &mut Client, count: usize) {
     for number in 0..count {
-        client.put(format!("large-{}", number % 5), vec![number as u8; VALUE_BYTES], None).await.unwrap();
+        client
+            .put(format!("large-{}", number % 5), vec![number as u8; VALUE_BYTES], None)
+            .await
+            .unwrap();
     }
 }
 
@@ -41,7 +44,9 @@ async fn write_transactions(client: &mut Client) {
 fn watched_events(urls: &[String]) -> usize {
     let sent = |url: &String| {
         let (_, text) = get(url.trim_start_matches("http://"), "/metrics");
-        let count = text.lines().find_map(|line| line.strip_prefix("etcd_debugging_mvcc_events_total "));
+        let count = text
+            .lines()
+            .find_map(|line| line.strip_prefix("etcd_debugging_mvcc_events_total "));
         count.unwrap().parse::<usize>().unwrap()
     };
     urls.iter().map(sent).sum()
@@ -111,7 +116,9 @@ fn a_large_response_to_a_watch_arrives_in_small_parts() {
 
             let mut revisions = Vec::new();
             while revisions.len() < 50 {
-                let WatchEvent::Changes(changes) = history.next().await.unwrap() else { panic!("{minor}") };
+                let WatchEvent::Changes(changes) = history.next().await.unwrap() else {
+                    panic!("{minor}")
+                };
                 assert!(changes.len() <= 10, "{minor}: {}", changes.len());
                 revisions.extend(changes.iter().map(|(revision, _)| *revision));
             }

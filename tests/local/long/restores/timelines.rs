@@ -43,7 +43,12 @@ fn a_restore_drill_does_not_supersede_the_production_timeline() {
     guard.assignment.restores = serde_json::from_value(json!({ "own": "_/demo", "url": url })).unwrap();
     guard.start();
     assert_eq!(guard.request("GET /lineage", &[], "").unwrap().0, 404);
-    assert_eq!(guard.request_start(&admission(ClusterState::New, std::slice::from_ref(&guard))).0, 200);
+    assert_eq!(
+        guard
+            .request_start(&admission(ClusterState::New, std::slice::from_ref(&guard)))
+            .0,
+        200
+    );
     guard.wait_ready();
     let lineage: Lineage = serde_json::from_str(&guard.request("GET /lineage", &[], "").unwrap().1).unwrap();
     assert_eq!(lineage.flags(), [format!("--parent={}@{branch}", id(&production))]);
@@ -130,7 +135,11 @@ fn a_recreated_empty_cluster_does_not_hide_the_backups_of_the_lost_one() {
     up.join();
 
     serve(&mut up);
-    let range = wait_for(&up, "BackedUp", "False", &["needs a choice"]).backup.unwrap().restorable.unwrap();
+    let range = wait_for(&up, "BackedUp", "False", &["needs a choice"])
+        .backup
+        .unwrap()
+        .restorable
+        .unwrap();
     assert_eq!(range.other_timelines, [&*lost]);
     wait_for(&up, "Recording", "True", &[]);
     wait_recorded(&store.path().join("_/demo").join(id(&up)), write(&up, "heartbeat-", 30));

@@ -24,7 +24,9 @@ fn a_cluster_with_server_side_tls_is_never_open() {
     let password = &user_files(&up.dir().join("users/app"))["password"];
     let can_put = || {
         Vec::from_iter(
-            addresses(up.dir())().iter().map(|at| gateway.can_put(at, ("app", password), "/app/a")),
+            addresses(up.dir())()
+                .iter()
+                .map(|at| gateway.can_put(at, ("app", password), "/app/a")),
         )
     };
     assert_eq!(can_put(), [true; 3]);

@@ -176,7 +176,9 @@ fn a_packed_snapshot_is_named_and_a_member_directory_works() {
         fs::write(&file, [start, &[0; 100]].concat()).unwrap();
         assert_contains_all(&assert_exit_code(&restore(&new, file.to_str().unwrap(), &[]), 1), &[form]);
     }
-    let database = files_below(history.dir.path()).into_iter().find(|file| file.ends_with("member/snap/db"));
+    let database = files_below(history.dir.path())
+        .into_iter()
+        .find(|file| file.ends_with("member/snap/db"));
     let member = database.unwrap().ancestors().nth(2).unwrap().to_owned();
     succeeds(&restore(&new, member.to_str().unwrap(), &[]));
 }

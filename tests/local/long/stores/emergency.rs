@@ -23,7 +23,8 @@ fn a_scheduled_backup_that_hangs_blocks_no_other_store() {
         ("AWS_ACCESS_KEY_ID", "test"),
         ("AWS_SECRET_ACCESS_KEY", "test"),
     ];
-    up.environment.extend(settings.map(|(name, value)| (name.to_owned(), value.to_owned())));
+    up.environment
+        .extend(settings.map(|(name, value)| (name.to_owned(), value.to_owned())));
     up.run();
     up.wait_ready(3);
     fs::write(up.dir().join("backups.yaml"), "scheduled: 2020-01-01T00:00:00Z").unwrap();

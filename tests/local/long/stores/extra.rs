@@ -35,7 +35,9 @@ fn write(up: &Up, count: usize) -> i64 {
 fn backups(store: &Path) -> Vec<(i64, bool)> {
     let verified = manifests(store).into_iter().filter(|(_, manifest)| manifest.verified.is_some());
     let is_extra = |file| fs::read_to_string(file).unwrap().contains("expires");
-    verified.map(|(location, manifest)| (manifest.revision, is_extra(location.manifest()))).collect()
+    verified
+        .map(|(location, manifest)| (manifest.revision, is_extra(location.manifest())))
+        .collect()
 }
 
 /// Waits until a backup has finished, including its retention. The status may show it earlier.

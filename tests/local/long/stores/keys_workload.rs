@@ -25,8 +25,9 @@ fn backups_match_the_recorded_states_also_after_a_full_restore() {
     // The recorder dates a change when it receives it, so the last ones may be later than `time`.
     wait_until("the time is recorded", || by_time().status.success());
     let found = String::from_utf8(by_time().stdout).unwrap();
-    let at =
-        recorded.iter().find(|(revision, _)| found.contains(&format!("from      revision {revision} in")));
+    let at = recorded
+        .iter()
+        .find(|(revision, _)| found.contains(&format!("from      revision {revision} in")));
     let (_, then) = at.expect(&found);
     let found = check_diff(&up, &["--from", &time], "", (then, last_state));
     assert_eq!(found["from"]["source"], "etcd's history");

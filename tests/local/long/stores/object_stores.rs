@@ -44,7 +44,13 @@ fn a_trial_needs_the_bucket_and_leaves_no_object() {
     };
 
     try_store("s3://backups/etcd").unwrap();
-    assert_eq!(fs::read_dir(buckets.path().join("backups/etcd/_/demo")).into_iter().flatten().count(), 0);
+    assert_eq!(
+        fs::read_dir(buckets.path().join("backups/etcd/_/demo"))
+            .into_iter()
+            .flatten()
+            .count(),
+        0
+    );
 
     assert_contains_all(&try_store("s3://nowhere/etcd").unwrap_err().to_string(), &["does not exist"]);
 }
@@ -156,8 +162,11 @@ fn a_store_under_tls_is_used_with_the_identity_of_the_platform() {
     let (_, agent) = endpoint(|mut client| {
         let mut request = [0; 8192];
         let _ = client.read(&mut request);
-        let status =
-            if String::from_utf8_lossy(&request).contains("of-the-pod") { "200 OK" } else { "403 Forbidden" };
+        let status = if String::from_utf8_lossy(&request).contains("of-the-pod") {
+            "200 OK"
+        } else {
+            "403 Forbidden"
+        };
         let body = r#"{"AccessKeyId":"test","SecretAccessKey":"testtest","Token":"","Expiration":"2999-01-01T00:00:00Z"}"#;
         let _ = write!(client, "HTTP/1.1 {status}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
     });
@@ -219,7 +228,9 @@ fn a_full_bucket_is_listed_completely() {
     let cloud = Cloud::versitygw(LOOPBACK, buckets.path());
     let clusters = ["a/demo", "b/demo"];
     for (number, cluster) in (0..5_000).zip(clusters.iter().cycle()) {
-        let time = Timestamp::from_second(1_766_000_000 + number).unwrap().strftime("%Y-%m-%dT%H-%M-%S.000Z");
+        let time = Timestamp::from_second(1_766_000_000 + number)
+            .unwrap()
+            .strftime("%Y-%m-%dT%H-%M-%S.000Z");
         let dir = buckets.path().join(format!("backups/{cluster}/cdf8/{time}"));
         fs::create_dir_all(&dir).unwrap();
         for name in ["snapshot.db", "manifest.json"] {

@@ -21,7 +21,8 @@ use crate::{
 fn use_store(cloud: &Cloud, url: &str, settings: &[(&str, &str)]) -> Up {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
     up.environment = cloud.settings();
-    up.environment.extend(settings.iter().map(|&(name, value)| (name.into(), value.into())));
+    up.environment
+        .extend(settings.iter().map(|&(name, value)| (name.into(), value.into())));
     with(&up, &format!("backup: {{store: {{url: '{url}'}}, schedule: 0 0 29 2 *, continuous: true}}"));
     serve(&mut up);
     wait_for(&up, "Recording", "True", &[]);

@@ -28,7 +28,9 @@ fn requests_that_time_out_in_a_stalled_etcd_are_applied_once() {
     let (history, once) = (mixed_history(Minor::V3_6, 40), Once::new());
     thread::scope(|scope| {
         let stall = || {
-            let [etcd] = processes_below(history.dir.path())[..] else { panic!("one etcd must run") };
+            let [etcd] = processes_below(history.dir.path())[..] else {
+                panic!("one etcd must run")
+            };
             let pid = Pid::from_raw(etcd).unwrap();
             // Only a pause between a proposal and its response makes a request time out.
             let counters = || fs::read_to_string(format!("/proc/{etcd}/io")).ok();
@@ -60,8 +62,11 @@ fn a_hundred_thousand_short_leases_are_forgotten() {
     for segment in 0..100 {
         let ids: Vec<i64> = (1..=1_070).map(|number| segment * 10_000 + number).collect();
         let (short, long) = ids.split_at(1_000);
-        let ttls: Vec<_> =
-            short.iter().map(|&id| (id, 2)).chain(long.iter().map(|&id| (id, 4_000))).collect();
+        let ttls: Vec<_> = short
+            .iter()
+            .map(|&id| (id, 2))
+            .chain(long.iter().map(|&id| (id, 4_000)))
+            .collect();
         open.extend(&short[..900]);
         history.record(&ttls, ids.chunks(50).map(puts).chain(open.chunks(50).map(deletes)));
         open = short[900..].to_vec();
@@ -76,7 +81,9 @@ fn a_hundred_thousand_short_leases_are_forgotten() {
     runtime().block_on(async {
         let member = client(&etcd);
         for ids in retained.chunks(50) {
-            futures::future::try_join_all(ids.iter().map(|&id| member.forget_lease(id))).await.unwrap();
+            futures::future::try_join_all(ids.iter().map(|&id| member.forget_lease(id)))
+                .await
+                .unwrap();
         }
         member.read_database().await.unwrap();
     });

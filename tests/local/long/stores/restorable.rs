@@ -36,7 +36,10 @@ fn a_store_that_loses_data_is_noticed() {
     fs::rename(&store, dir.path().join("unmounted")).unwrap();
     put(&up, "third");
     wait_until("a new base backup is verified", || {
-        store.exists() && manifests(&store).first().is_some_and(|(_, manifest)| manifest.verified.is_some())
+        store.exists()
+            && manifests(&store)
+                .first()
+                .is_some_and(|(_, manifest)| manifest.verified.is_some())
     });
     assert_eq!(restored(&up, &url, "latest").0, with_client(&up, contents::all));
 
@@ -75,7 +78,14 @@ fn recover_advises_a_restore_when_the_change_log_is_ahead_of_the_survivor() {
     let (survivor, names) = (up.status().members.pop().unwrap().name, up.names());
     assert_eq!(up.interrupt(), Some(0));
     let (data, old) = (up.member_dir(&survivor).join("data"), store.path().join("old"));
-    assert!(std::process::Command::new("cp").arg("-a").args([&data, &old]).status().unwrap().success());
+    assert!(
+        std::process::Command::new("cp")
+            .arg("-a")
+            .args([&data, &old])
+            .status()
+            .unwrap()
+            .success()
+    );
     serve(&mut up);
     wait_for(&up, "Recording", "True", &[]);
     let last = (0..5).map(|number| put(&up, &format!("key-{number}"))).max().unwrap();

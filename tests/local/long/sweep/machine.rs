@@ -59,7 +59,13 @@ impl Machine {
     }
 
     pub fn sh(&self, script: &str) {
-        succeeds(&Command::new("sh").args(["-ec", script]).current_dir(self.path("")).output().unwrap());
+        succeeds(
+            &Command::new("sh")
+                .args(["-ec", script])
+                .current_dir(self.path(""))
+                .output()
+                .unwrap(),
+        );
     }
 
     pub fn write_spec(&self, fields: &str) {
@@ -73,9 +79,15 @@ impl Machine {
     pub fn run(&self, arguments: &str, as_root: bool) -> Result<(), String> {
         let program = if as_root { "quorate" } else { "as-user" };
         let mut command = Command::new("sh");
-        command.args(["-c", &format!("umask 077; exec ./{program} {arguments}")]).current_dir(self.path(""));
+        command
+            .args(["-c", &format!("umask 077; exec ./{program} {arguments}")])
+            .current_dir(self.path(""));
         let output = command.env("QUORATE_DIR", self.up.dir()).output().unwrap();
-        if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into()) }
+        if output.status.success() {
+            Ok(())
+        } else {
+            Err(String::from_utf8_lossy(&output.stderr).into())
+        }
     }
 
     pub fn signal_up(&self, with: Signal) {
@@ -85,13 +97,21 @@ impl Machine {
     /// Starts a fault on these members, asserts that it is in effect, and returns the phrases that name the fault.
     pub fn inject(&mut self, fault: Fault, scope: Scope, members: &[String]) -> &'static [&'static str] {
         let each = |script: &str| {
-            members.iter().map(|name| format!("m=cluster/members/{name}; {script}\n")).collect::<String>()
+            members
+                .iter()
+                .map(|name| format!("m=cluster/members/{name}; {script}\n"))
+                .collect::<String>()
         };
         // The remount fails if a starting member has allocated more space since `df`.
         let shrink = "mount -o remount,size=$(($(df -k --output=used cluster | tail -1) + 1024))k cluster";
         let (start, remedy, phrases): (String, String, &[&str]) = match (fault, scope) {
             (Fault::PermissionDenied, _) => (
-                each("chown 0 $m/data") + if scope == Scope::All { "chown 0 cluster/members" } else { "" },
+                each("chown 0 $m/data")
+                    + if scope == Scope::All {
+                        "chown 0 cluster/members"
+                    } else {
+                        ""
+                    },
                 format!("find cluster -ignore_readdir_race -user 0 -exec chown {USER} {{}} +"),
                 &["permission denied"],
             ),

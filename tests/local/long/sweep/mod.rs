@@ -68,7 +68,11 @@ impl Local {
     }
 
     fn first_size(&self) -> i64 {
-        if self.cell.operation == Operation::ScaleIn { 5 } else { 3 }
+        if self.cell.operation == Operation::ScaleIn {
+            5
+        } else {
+            3
+        }
     }
 
     fn names(&self) -> Vec<String> {
@@ -96,7 +100,9 @@ impl Local {
         if read("stat")?.contains(") T ") {
             return None;
         }
-        read("cmdline")?.split('\0').find_map(|flag| Some(flag.strip_prefix("--listen-peer-urls=")?.into()))
+        read("cmdline")?
+            .split('\0')
+            .find_map(|flag| Some(flag.strip_prefix("--listen-peer-urls=")?.into()))
     }
 
     fn is_done(&self, status: &ClusterStatus) -> bool {
@@ -130,8 +136,11 @@ fn voters_at(peer_url: &str) -> Option<Vec<String>> {
     stream.set_read_timeout(Some(SECONDS(5))).ok()?;
     stream.write_all(b"GET /members HTTP/1.0\r\nHost: localhost\r\n\r\n").ok()?;
     // etcd closes the connection only after its read timeout.
-    let body =
-        BufReader::new(stream).lines().map_while(Result::ok).skip_while(|line| !line.is_empty()).nth(1)?;
+    let body = BufReader::new(stream)
+        .lines()
+        .map_while(Result::ok)
+        .skip_while(|line| !line.is_empty())
+        .nth(1)?;
     let members: Vec<Value> = serde_json::from_str(&body).ok()?;
     Some(
         members
@@ -179,7 +188,10 @@ impl Subject for Local {
             is_off: false,
             has_fault: true,
         };
-        local.source.iter().for_each(|source| local.write_key(&source.members[0].client_url));
+        local
+            .source
+            .iter()
+            .for_each(|source| local.write_key(&source.members[0].client_url));
         local.write_spec("");
         local.machine.up.run();
         let (machine, up) = (&local.machine, &local.machine.up);
@@ -223,9 +235,14 @@ impl Subject for Local {
                 && self.machine.up.member_dir(name).join("data").exists()
         });
         assert!(!members.is_empty(), "the fault affects no member");
-        self.released.extend((fault == Fault::TruncatedDatabase).then(|| self.victim.clone()));
+        self.released
+            .extend((fault == Fault::TruncatedDatabase).then(|| self.victim.clone()));
         self.is_off = (fault, scope) == (Fault::MachineDown, Scope::All);
-        self.machine.inject(fault, scope, &members).iter().map(ToString::to_string).collect()
+        self.machine
+            .inject(fault, scope, &members)
+            .iter()
+            .map(ToString::to_string)
+            .collect()
     }
 
     fn begin(&mut self) -> Result<(), String> {
@@ -250,7 +267,9 @@ impl Subject for Local {
             Operation::Uninstall => "down --wipe".into(),
         };
         self.released.extend(command.strip_prefix("replace ").map(str::to_owned));
-        let result = self.machine.run(&command, self.has_fault && self.cell.fault == Fault::OtherUser);
+        let result = self
+            .machine
+            .run(&command, self.has_fault && self.cell.fault == Fault::OtherUser);
         if let (Operation::Restore, Err(output)) = (self.cell.operation, &result) {
             assert!(
                 self.names().contains(self.before.leader.as_ref().unwrap()),
@@ -271,8 +290,12 @@ impl Subject for Local {
         );
         let mut members = Vec::new();
         for (url, name) in urls {
-            let count =
-                || self.machine.read(&name, "etcd.log").matches("received signal; shutting down").count();
+            let count = || {
+                self.machine
+                    .read(&name, "etcd.log")
+                    .matches("received signal; shutting down")
+                    .count()
+            };
             // A member that has been told to stop may still answer, but its start is then the older entry.
             let starts_last = || {
                 self.machine
@@ -300,7 +323,10 @@ impl Subject for Local {
         }
         // The list is read last, so that it never has a member that has exited because of its removal.
         let source = self.source.iter().map(|source| source.members[0].peer_url.clone());
-        let up = members.iter().filter(|member| member.state == State::Up).map(|member| &member.name);
+        let up = members
+            .iter()
+            .filter(|member| member.state == State::Up)
+            .map(|member| &member.name);
         let mut urls = source.chain(status.leader.iter().chain(up).filter_map(|name| self.peer_url(name)));
         // A bootstrap may start over until the cluster has formed, because no client has been admitted.
         if status.cluster_id.is_some()
@@ -308,7 +334,9 @@ impl Subject for Local {
         {
             self.voters = voters;
         }
-        members.iter_mut().for_each(|member| member.is_voter = self.voters.contains(&member.name));
+        members
+            .iter_mut()
+            .for_each(|member| member.is_voter = self.voters.contains(&member.name));
         let report = match (self.is_off, status.conditions.is_empty()) {
             (true, _) => String::from_utf8_lossy(&self.machine.up.command(&["status"]).stderr).into(),
             // Without room for the status, `quorate status` refers to the log.

@@ -13,7 +13,9 @@ fn a_survivor_whose_database_is_ahead_of_its_wal_is_recovered_with_every_key() {
         let mut up = Up::start(&binary(minor), 3);
         up.wait_ready(3);
         let (survivor, lost) = (up.leader(), up.followers());
-        let wal = up.member_dir(&survivor).join("data/member/wal/0000000000000000-0000000000000000.wal");
+        let wal = up
+            .member_dir(&survivor)
+            .join("data/member/wal/0000000000000000-0000000000000000.wal");
         let earlier = fs::read(&wal).unwrap();
         with_client(&up, fill);
         let written = with_client(&up, contents::all);

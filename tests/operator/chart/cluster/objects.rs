@@ -50,7 +50,10 @@ fn the_resources_are_valid_for_the_crds() {
 fn the_values_in_the_manual_are_valid() {
     let mut count = 0;
     for page in ["docs/guides/helm.md", "docs/guides/migrate.md"] {
-        for block in Page::read(page).blocks().iter().filter(|block| block.text.starts_with("# values.yaml"))
+        for block in Page::read(page)
+            .blocks()
+            .iter()
+            .filter(|block| block.text.starts_with("# values.yaml"))
         {
             let values: Value = yaml::from_str(&block.text).unwrap();
             // The values of a parent chart are below the alias.
@@ -97,7 +100,11 @@ fn string_values_are_not_converted() {
         "1e3",
         "",
     ];
-    let map: Value = texts.iter().enumerate().map(|(index, text)| (format!("k{index}"), *text)).collect();
+    let map: Value = texts
+        .iter()
+        .enumerate()
+        .map(|(index, text)| (format!("k{index}"), *text))
+        .collect();
     let access: Value = texts.iter().map(|text| json!({"prefix": text, "may": "Read"})).collect();
     let relabelings: Value = texts.iter().map(|text| json!({"replacement": text})).collect();
     let values = json!({

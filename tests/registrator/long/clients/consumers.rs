@@ -91,7 +91,9 @@ async fn coredns_answers_with_addresses_and_ports() {
     fs::write(&file, text).unwrap();
     let _coredns = Process::start(Command::new(coredns).arg("-conf").arg(&file), file.with_extension("log"));
     let lookup = async |name: &'static str, kind: u16| {
-        tokio::task::spawn_blocking(move || query(port, name, kind).unwrap_or_default()).await.unwrap()
+        tokio::task::spawn_blocking(move || query(port, name, kind).unwrap_or_default())
+            .await
+            .unwrap()
     };
     let resolves = async || lookup("web.cluster.local", A).await == [(A, vec![10, 9, 17, 201])];
     eventually("the A record exists", resolves).await;
@@ -113,9 +115,11 @@ async fn coredns_answers_with_addresses_and_ports() {
         ("my_app", "a", ["a.my_app.cluster.local", "a.my-app.cluster.local"]),
         ("xn--caf-dma", "", ["xn--caf-dma.cluster.local", "xn-caf-dma.cluster.local"]),
     ]) {
-        stage
-            .engine
-            .run(&Run::new(&format!("c{port}"), port).label("SERVICE_NAME", name).label("SERVICE_ID", id));
+        stage.engine.run(
+            &Run::new(&format!("c{port}"), port)
+                .label("SERVICE_NAME", name)
+                .label("SERVICE_ID", id),
+        );
         for domain in domains {
             let resolves = async || {
                 let records = lookup(domain, SRV).await;
@@ -158,8 +162,9 @@ async fn coredns_and_traefik_follow_the_containers_as_users() {
     let engine = Engine::start(dir);
     let (first, second, third) = (backend("first").await, backend("second").await, backend("third").await);
     engine.put(&first);
-    let docker_run =
-        guide.settings("docker run", &up, "registrator").replace("-ip=10.9.17.201", "-ip=127.0.0.1");
+    let docker_run = guide
+        .settings("docker run", &up, "registrator")
+        .replace("-ip=10.9.17.201", "-ip=127.0.0.1");
     let (options, arguments) = docker_run.split_once("quorate-registrator:0.1.0").unwrap();
     let variables = options.split_whitespace().filter(|word| word.starts_with("ETCD_"));
     let variables: Vec<_> = variables.filter_map(|word| word.split_once('=')).collect();
@@ -174,8 +179,9 @@ async fn coredns_and_traefik_follow_the_containers_as_users() {
     )
     .unwrap();
     let coredns = Process::start(Command::new(coredns).current_dir(dir), dir.join("coredns.log"));
-    let providers =
-        guide.settings("providers:", &up, "traefik").replace("/etc/traefik", dir.to_str().unwrap());
+    let providers = guide
+        .settings("providers:", &up, "traefik")
+        .replace("/etc/traefik", dir.to_str().unwrap());
     let local = format!(
         "global: {{checkNewVersion: false, sendAnonymousUsage: false}}\n\
          entryPoints: {{web: {{address: '127.0.0.1:{http_port}'}}}}\n"

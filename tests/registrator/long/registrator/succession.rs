@@ -47,6 +47,9 @@ async fn two_engines_that_both_hold_a_name_do_not_delete_each_others_keys() {
     let watcher = stage.registry.watch(PREFIX).await;
     stage.registrator().signal(Signal::CONT);
     stage.expect(&["db", "web"]).await;
-    stage.registrator().wait_for_log("another registrator is running for this host", 3).await;
+    stage
+        .registrator()
+        .wait_for_log("another registrator is running for this host", 3)
+        .await;
     assert_eq!(watcher.deleted(), [""; 0]);
 }

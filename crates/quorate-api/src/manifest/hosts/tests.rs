@@ -1,7 +1,10 @@
 use super::*;
 
 fn host(fields: &str) -> HostSpec {
-    read(&format!("kind: EtcdHosts\nhosts: [{{{fields}}}]")).unwrap().unwrap().remove(0)
+    read(&format!("kind: EtcdHosts\nhosts: [{{{fields}}}]"))
+        .unwrap()
+        .unwrap()
+        .remove(0)
 }
 
 #[test]
@@ -12,7 +15,12 @@ fn hosts_are_read_or_refused_with_the_cause() {
         assert_eq!(hosts, Some(vec!["a=10.0.0.1".parse().unwrap()]));
     }
     assert_eq!(read("kind: EtcdCluster"), Ok(None));
-    assert!(read("kind: etcdHost").unwrap_err().to_string().contains("etcdHost: use EtcdHosts"));
+    assert!(
+        read("kind: etcdHost")
+            .unwrap_err()
+            .to_string()
+            .contains("etcdHost: use EtcdHosts")
+    );
     for (host, cause) in [
         ("name: b, address: 10.0.0.1", "unique name and address"),
         ("name: a, address: 10.0.0.2", "unique name and address"),
@@ -28,7 +36,9 @@ fn hosts_are_read_or_refused_with_the_cause() {
         ("name: b, address: 10.0.0.2, listen: [127.0.0.1]", "add the local address"),
         ("name: b, address: 10.0.0.2, listen: [10.0.0.2], listenPeer: [10.1.0.2]", "add the local address"),
     ] {
-        let message = read(&format!("kind: EtcdHosts\nhosts: [{one}, {{{host}}}]")).unwrap_err().to_string();
+        let message = read(&format!("kind: EtcdHosts\nhosts: [{one}, {{{host}}}]"))
+            .unwrap_err()
+            .to_string();
         assert!(message.contains(cause), "{host}: {message}");
     }
     for (field, cause) in [
@@ -68,5 +78,10 @@ fn an_omitted_listen_address_never_widens_a_cluster() {
             assert_eq!(addresses.join(" "), expected, "{fields}");
         }
     }
-    assert!(host("name: b, address: b.example").completed(&private).unwrap_err().contains("set listen"));
+    assert!(
+        host("name: b, address: b.example")
+            .completed(&private)
+            .unwrap_err()
+            .contains("set listen")
+    );
 }

@@ -29,8 +29,10 @@ pub(super) const LOGINS: &str = "spec.password or spec.secret in an EtcdUser";
 
 /// Returns a feature of the spec that an agent of the first release would ignore, if there is one.
 pub(super) fn newer_feature(spec: &EtcdClusterSpec) -> Option<&'static str> {
-    let encodes =
-        spec.backup.as_ref().is_some_and(|policy| policy.encryption.is_some() || policy.compresses());
+    let encodes = spec
+        .backup
+        .as_ref()
+        .is_some_and(|policy| policy.encryption.is_some() || policy.compresses());
     let server_only = Tls::server_only(spec.tls.as_ref()).then_some("spec.tls.client.serverOnly");
     encodes.then_some("compressed or encrypted backups").or(server_only)
 }
@@ -115,7 +117,10 @@ impl Admin {
                 return Ok(());
             }
             let known = added_fields(&self.agents.request(&host.spec, &request).await.unwrap_or_default());
-            match added_fields(added).into_iter().find(|(path, value)| known.get(path) != Some(value)) {
+            match added_fields(added)
+                .into_iter()
+                .find(|(path, value)| known.get(path) != Some(value))
+            {
                 Some((path, _)) => Err(too_old(host, &path)),
                 None => Ok(()),
             }
@@ -129,8 +134,10 @@ impl Admin {
     /// Returns an error that lists the unreachable ports, and the ports that are already in use on a new host
     /// without a member.
     pub async fn check_ports(&self, state: &StoredState, new: &[HostEntry]) -> Result<()> {
-        let others =
-            state.hosts.iter().filter(|host| new.iter().all(|other| other.spec.name != host.spec.name));
+        let others = state
+            .hosts
+            .iter()
+            .filter(|host| new.iter().all(|other| other.spec.name != host.spec.name));
         let hosts: Vec<_> = new.iter().chain(others).collect();
         let has_settings = |host: &&HostEntry| state.site(&host.spec).network != Network::default();
         let network = (hosts.iter().any(has_settings) || !state.extras.own_cas.is_empty())
@@ -226,7 +233,11 @@ impl Admin {
             closed.join(", "),
             to.name,
             to.host(),
-            if to.dns_name.is_some() { ", and check that the name resolves on that host" } else { "" }
+            if to.dns_name.is_some() {
+                ", and check that the name resolves on that host"
+            } else {
+                ""
+            }
         )))
     }
 }
@@ -239,7 +250,9 @@ pub(super) fn too_old(host: &HostEntry, feature: &str) -> HostsError {
 }
 
 fn reject_used_ports(name: &str, taken: &[u16]) -> Result<()> {
-    let Some(port) = taken.first() else { return Ok(()) };
+    let Some(port) = taken.first() else {
+        return Ok(());
+    };
     Err(HostsError::Failed(format!(
         "port {port} on {name} is already in use: stop the process that uses it (run \
          `ss -ltnp 'sport = :{port}'` on the host), choose another port in the EtcdHosts document, or set \

@@ -52,7 +52,9 @@ impl Installation {
             Err(error) => error,
         };
         let read = async |host: &HostSpec| {
-            let text = shell(host, r#"echo; cat "$1""#, &[&format!("{AGENT}/register.json")]).await.ok()?;
+            let text = shell(host, r#"echo; cat "$1""#, &[&format!("{AGENT}/register.json")])
+                .await
+                .ok()?;
             // The login shell may have printed something first.
             serde_json::from_str::<Replica>(text.get(text.rfind("\n{")?..)?).ok()
         };
@@ -98,9 +100,17 @@ impl Installation {
         };
         let restricted =
             |host: &&HostSpec| Side::ALL.into_iter().any(|side| !host.listens_on(side).is_empty());
-        let checked = hosts.iter().filter(restricted).filter(|host| self.reaches(&host.name)).map(check);
+        let checked = hosts
+            .iter()
+            .filter(restricted)
+            .filter(|host| self.reaches(&host.name))
+            .map(check);
         let problems: Vec<_> = all(join_all(checked).await)?.into_iter().flatten().collect();
-        if problems.is_empty() { Ok(()) } else { Err(HostsError::Refused(problems.join("\n"))) }
+        if problems.is_empty() {
+            Ok(())
+        } else {
+            Err(HostsError::Refused(problems.join("\n")))
+        }
     }
 
     /// Tells each installed agent where to listen, and creates a directory for each user in `groups`.

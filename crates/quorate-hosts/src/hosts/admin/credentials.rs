@@ -29,5 +29,9 @@ pub async fn write_on_hosts(admin: &Admin, mut replica: Replica, status: &Cluste
         let error = admin.agents.request::<Report>(&host.spec, &order).await.err()?;
         Some(format!("{} may not have the users' credentials yet: {error}", host.spec.name))
     };
-    join_all(replica.register.hosts.iter().map(write)).await.into_iter().flatten().collect()
+    join_all(replica.register.hosts.iter().map(write))
+        .await
+        .into_iter()
+        .flatten()
+        .collect()
 }

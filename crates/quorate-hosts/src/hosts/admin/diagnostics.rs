@@ -66,8 +66,12 @@ impl Admin {
             return ssh::run(&host.spec, &[&["sh"], &arguments[..]].concat(), tokio::io::empty()).await;
         }
         let failed = |reason: String| HostsError::Failed(format!("{}: {}", host.spec.name, reason.trim()));
-        let output =
-            Command::new("sh").args(arguments).stdin(Stdio::null()).kill_on_drop(true).output().await;
+        let output = Command::new("sh")
+            .args(arguments)
+            .stdin(Stdio::null())
+            .kill_on_drop(true)
+            .output()
+            .await;
         let output = output.map_err(|error| failed(format!("cannot run sh: {error}")))?;
         match output.status.success() {
             true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),

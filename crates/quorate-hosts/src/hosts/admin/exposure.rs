@@ -57,7 +57,8 @@ fn listening(tables: &str, port: u16) -> BTreeSet<IpAddr> {
 
 fn ip_address(bytes: &[u8]) -> Option<IpAddr> {
     let v4 = <[u8; 4]>::try_from(bytes).map(|bytes| Ipv4Addr::from(bytes).into());
-    v4.or(<[u8; 16]>::try_from(bytes).map(|bytes| Ipv6Addr::from(bytes).to_canonical())).ok()
+    v4.or(<[u8; 16]>::try_from(bytes).map(|bytes| Ipv6Addr::from(bytes).to_canonical()))
+        .ok()
 }
 
 /// Returns the DNS names and IP addresses in the certificate that a member presents to clients.

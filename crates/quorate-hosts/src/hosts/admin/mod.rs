@@ -92,8 +92,11 @@ impl Admin {
     }
 
     fn with(dir: HostDir, pem: SecretKey, named: &[HostSpec]) -> Result<Self> {
-        let known =
-            dir.read_replica()?.into_iter().flat_map(|replica| replica.register.hosts).map(|host| host.spec);
+        let known = dir
+            .read_replica()?
+            .into_iter()
+            .flat_map(|replica| replica.register.hosts)
+            .map(|host| host.spec);
         let others = known.filter(|host| !named.iter().any(|other| is_same_agent(other, host)));
         let hosts = others.chain(named.iter().cloned()).collect();
         Ok(Self { agents: Agents::new(&pem)?, folder: dir, pem, hosts })
@@ -114,8 +117,12 @@ impl Admin {
         while engine.is_none()
             && let Some((response, host)) = requests.next().await
         {
-            let Ok(known) = response.map_err(|error| silent.push(error.to_string())) else { continue };
-            let Some(replica) = known.replica else { continue };
+            let Ok(known) = response.map_err(|error| silent.push(error.to_string())) else {
+                continue;
+            };
+            let Some(replica) = known.replica else {
+                continue;
+            };
             // The local list of hosts may be out of date.
             for HostEntry { spec, .. } in &replica.register.hosts {
                 if !hosts.iter().any(|other| is_same_agent(other, spec)) {
@@ -135,10 +142,18 @@ impl Admin {
         })?;
         self.remember(&replica)?;
         // A silent agent may be leading.
-        let scope = if silent.is_empty() { "" } else { " among those that respond" };
+        let scope = if silent.is_empty() {
+            ""
+        } else {
+            " among those that respond"
+        };
         silent.sort();
         let details = Vec::from_iter(silent.into_iter().chain(unelected)).join("; ");
-        let details = if details.is_empty() { details } else { format!(" ({details})") };
+        let details = if details.is_empty() {
+            details
+        } else {
+            format!(" ({details})")
+        };
         Ok(Survey { replica, engine: engine.ok_or(format!("there is no leading agent{scope}{details}")) })
     }
 
@@ -189,13 +204,20 @@ impl Admin {
         let _locked = locked
             .and_then(|root| root.lock().map(|()| root))
             .map_err(|error| FileError::io("opening", root, error))?;
-        if self.folder.read_replica()?.is_none_or(|known| known.register.hosts != replica.register.hosts) {
+        if self
+            .folder
+            .read_replica()?
+            .is_none_or(|known| known.register.hosts != replica.register.hosts)
+        {
             self.folder.write_replica(&replica.register.clone().into())?;
         }
         if !files::exists(&self.folder.authority())? {
             files::write_private(&self.folder.authority(), self.pem.reveal())?;
         }
-        replica.password.iter().try_for_each(|password| import_password(&self.folder, password))?;
+        replica
+            .password
+            .iter()
+            .try_for_each(|password| import_password(&self.folder, password))?;
         let (authorities, name) = (replica.authorities(Side::Client), replica.register.admin_name());
         Ok(renew_client_leaf(&self.folder, &authorities, name, Policy::default().leaf_life)?)
     }
@@ -212,9 +234,21 @@ impl Admin {
         // The cluster state lags one reconcile pass behind the status.
         let state = |name| match status.holds(ConditionType::AuthReady) {
             true => UserState::Ready,
-            false => replica.register.user_files.users.get(name).copied().unwrap_or(UserState::Pending),
+            false => replica
+                .register
+                .user_files
+                .users
+                .get(name)
+                .copied()
+                .unwrap_or(UserState::Pending),
         };
-        let users = replica.register.cluster.users.keys().map(|name| (name.clone(), state(name))).collect();
+        let users = replica
+            .register
+            .cluster
+            .users
+            .keys()
+            .map(|name| (name.clone(), state(name)))
+            .collect();
         let files = UserFiles {
             users,
             logins: replica.register.logins().clone(),
@@ -324,7 +358,9 @@ pub async fn observe(admin: &Admin, replica: &Replica) -> Result<World> {
 /// # Errors
 /// Returns an error if that agent no longer responds.
 pub async fn published_status(admin: &Admin, survey: &Survey) -> Result<Option<Status>> {
-    let Ok((host, _)) = &survey.engine else { return Ok(None) };
+    let Ok((host, _)) = &survey.engine else {
+        return Ok(None);
+    };
     Ok(admin.agents.request::<AgentView>(host, &Request::Known).await?.status)
 }
 
@@ -360,5 +396,9 @@ fn all<T>(responses: impl IntoIterator<Item = Result<T>>) -> Result<Vec<T>> {
         .into_iter()
         .filter_map(|response| response.map_err(|error| failed.push(error.to_string())).ok())
         .collect();
-    if failed.is_empty() { Ok(done) } else { Err(HostsError::Failed(failed.join("\n"))) }
+    if failed.is_empty() {
+        Ok(done)
+    } else {
+        Err(HostsError::Failed(failed.join("\n")))
+    }
 }

@@ -40,7 +40,8 @@ impl Admin {
             && let Some(feature) = newer_feature(spec)
         {
             let state = self.survey_with_retries().await?.replica.register;
-            self.check_upgraded(&Vec::from_iter(state.hosts.iter().chain(added)), feature).await?;
+            self.check_upgraded(&Vec::from_iter(state.hosts.iter().chain(added)), feature)
+                .await?;
         }
 
         // Until the cluster has formed, only the first host leads, and that may be the one that is lost.
@@ -111,8 +112,11 @@ impl Admin {
         state.extras.uncommitted.edited_from.get_or_insert(base);
 
         let mut result = Ok(());
-        for (host, response) in
-            replica.register.hosts.iter().zip(self.agents.order_all(&replica, Order::Keep).await)
+        for (host, response) in replica
+            .register
+            .hosts
+            .iter()
+            .zip(self.agents.order_all(&replica, Order::Keep).await)
         {
             match response {
                 Ok((report, _)) if report.tracks_configurations => return Ok(()),
@@ -137,7 +141,8 @@ impl Admin {
     /// Returns an error if no agent responds.
     pub async fn resume(&self, state: &StoredState) -> Result<StoredState> {
         let spec = EtcdClusterSpec { paused: false, ..state.cluster.spec.clone() };
-        self.request_change_in_outage(ChangeRequest::Apply(Some(Box::new(spec)), Vec::new())).await
+        self.request_change_in_outage(ChangeRequest::Apply(Some(Box::new(spec)), Vec::new()))
+            .await
     }
 
     /// Requests that a host's member be stopped safely and kept stopped.
@@ -147,14 +152,21 @@ impl Admin {
     pub async fn drain(&self, state: &StoredState, host: &HostEntry) -> Result<StoredState> {
         self.agents.request_report(host, &Request::Report).await?;
         self.check_upgraded(&Vec::from_iter(&state.hosts), "drains").await?;
-        self.submit(Request::Amend(Amendment::Drain(host.spec.name.clone())), None).await
+        self.submit(Request::Amend(Amendment::Drain(host.spec.name.clone())), None)
+            .await
     }
 
     /// Returns whether the agent of a host reports that its member is not running.
     pub async fn has_stopped(&self, host: &HostEntry) -> bool {
-        self.agents.request_report(host, &Request::Report).await.is_ok_and(|(report, _)| {
-            report.member.as_ref().is_none_or(|member| !matches!(member.process, Process::Running { .. }))
-        })
+        self.agents
+            .request_report(host, &Request::Report)
+            .await
+            .is_ok_and(|(report, _)| {
+                report
+                    .member
+                    .as_ref()
+                    .is_none_or(|member| !matches!(member.process, Process::Running { .. }))
+            })
     }
 
     /// Ends the drain of a host, even if another member has failed in the meantime.
@@ -273,7 +285,12 @@ impl Admin {
     /// Sends a changed cluster state to all agents under the term of the last leader, so that any later leader
     /// supersedes it. An agent that misses the change fetches it from the others.
     async fn distribute(&self, mut replica: Replica, edit: Edit<'_>) -> Result<StoredState> {
-        replica.register.extras.uncommitted.edited_from.get_or_insert(replica.register.cluster.generation);
+        replica
+            .register
+            .extras
+            .uncommitted
+            .edited_from
+            .get_or_insert(replica.register.cluster.generation);
         edit(&mut replica.register)?;
         replica.register.stamp.number += 1;
         let responses = self.agents.order_all(&replica, Order::Keep).await;

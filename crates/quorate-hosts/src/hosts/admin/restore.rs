@@ -63,14 +63,18 @@ pub(crate) struct History {
 pub fn losses(world: &World) -> std::result::Result<Losses, Refusal> {
     let members = &world.incarnations;
     let has_moved = |member: &Incarnation| {
-        member.drift.as_ref().is_some_and(|drift| matches!(drift.cause, DriftCause::Address(_)))
+        member
+            .drift
+            .as_ref()
+            .is_some_and(|drift| matches!(drift.cause, DriftCause::Address(_)))
     };
     match restore::losses(world) {
         Err(Refusal::QuorumHasData { .. })
             if members.iter().filter(|member| !has_moved(member)).count() < quorum(members.len()) =>
         {
-            let (intact, lost): (Vec<_>, Vec<_>) =
-                members.iter().partition(|member| member.supervisor_responded && member.data.is_present());
+            let (intact, lost): (Vec<_>, Vec<_>) = members
+                .iter()
+                .partition(|member| member.supervisor_responded && member.data.is_present());
             Ok(Losses {
                 survivors: intact.into_iter().map(|member| member.name.clone()).collect(),
                 lost: lost.into_iter().map(|member| member.name.to_string()).collect(),
@@ -117,14 +121,21 @@ impl Admin {
                 entries.into_iter().map(|(name, text)| (name, Some(text))).collect(),
             );
         }
-        credentials.password.iter().try_for_each(|password| import_password(&self.folder, password))?;
+        credentials
+            .password
+            .iter()
+            .try_for_each(|password| import_password(&self.folder, password))?;
         Ok(credentials)
     }
 
     /// Deletes what an unfinished restore has uploaded to the hosts that respond.
     pub async fn discard_upload(&self, replica: &Replica) {
         // The first part of an upload replaces everything before it.
-        let emptied = replica.register.hosts.iter().map(|host| self.agents.send(&host.spec, 0, Vec::new()));
+        let emptied = replica
+            .register
+            .hosts
+            .iter()
+            .map(|host| self.agents.send(&host.spec, 0, Vec::new()));
         let _ = tokio::time::timeout(DISCARD_TIMEOUT, futures::future::join_all(emptied)).await;
     }
 
@@ -155,7 +166,11 @@ impl Admin {
         for offset in (0..size).step_by(BODY_LIMIT) {
             on_progress("sending", offset, size);
             let mut part = Vec::with_capacity(BODY_LIMIT);
-            (&mut file).take(BODY_LIMIT as u64).read_to_end(&mut part).await.map_err(failed)?;
+            (&mut file)
+                .take(BODY_LIMIT as u64)
+                .read_to_end(&mut part)
+                .await
+                .map_err(failed)?;
             self.agents.send(&host.spec, offset, part).await?;
         }
         Ok(())
@@ -208,7 +223,8 @@ impl Admin {
         raft_index: u64,
     ) -> Result<(Replica, Restored)> {
         let choice = self.choose(&replica, host, None).await??;
-        self.create_seed(replica, host, &choice, History { seen, notes, parent, raft_index }).await
+        self.create_seed(replica, host, &choice, History { seen, notes, parent, raft_index })
+            .await
     }
 
     /// Like [`Self::seed_with_parent`], with a configuration that has passed its trial.
@@ -245,7 +261,10 @@ impl Admin {
         );
         // A host that was drained or being removed may hold the only data, and its agent then has to lead.
         state.extras.drained.remove(&host.spec.name);
-        state.hosts.iter_mut().for_each(|other| other.leaving &= other.agent != host.agent);
+        state
+            .hosts
+            .iter_mut()
+            .for_each(|other| other.leaving &= other.agent != host.agent);
         state.drop_removed_hosts();
         let order = SeedOrder {
             version: template.version,

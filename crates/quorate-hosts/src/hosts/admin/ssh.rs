@@ -45,7 +45,10 @@ pub(super) async fn run(
     let sent = async { tokio::io::copy(&mut input, &mut stdin?).await.ok() };
     let (_, output) = tokio::join!(sent, child.wait_with_output());
     let output = output.map_err(|error| failed(error.to_string()))?;
-    let stderr = String::from_utf8_lossy(&output.stderr).split_whitespace().collect::<Vec<_>>().join(" ");
+    let stderr = String::from_utf8_lossy(&output.stderr)
+        .split_whitespace()
+        .collect::<Vec<_>>()
+        .join(" ");
     match output.status.code() {
         Some(0) => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
         Some(NO_SESSION) => {
@@ -117,7 +120,12 @@ mod tests {
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
-        child.stdin.take().unwrap().write_all(format!("{line}\0rest\n").as_bytes()).unwrap();
+        child
+            .stdin
+            .take()
+            .unwrap()
+            .write_all(format!("{line}\0rest\n").as_bytes())
+            .unwrap();
         let output = String::from_utf8(child.wait_with_output().unwrap().stdout).unwrap();
         assert_eq!(output, format!("{}|\0rest\n", arguments.join("|")));
         assert!(!COMMAND.contains(['\n', '\\', '!']) && line.lines().count() == 1);

@@ -24,7 +24,9 @@ use crate::{
 /// Returns why etcd does not serve.
 pub async fn try_spec(admin: &Admin, state: &StoredState) -> std::result::Result<(), TrialError> {
     let template = first_member::initial_template(&state.cluster)?;
-    try_join_all(state.hosts.iter().map(|host| admin.try_first_member(host, &template))).await.map(drop)
+    try_join_all(state.hosts.iter().map(|host| admin.try_first_member(host, &template)))
+        .await
+        .map(drop)
 }
 
 /// Returns the error of the stored spec, if it fails its trial on so many hosts that no quorum can run with it.
@@ -56,12 +58,17 @@ pub async fn try_new_store(
     admin: &Admin,
     state: &StoredState,
 ) -> std::result::Result<Option<String>, TrialError> {
-    let Some(policy) = &state.cluster.spec.backup else { return Ok(None) };
+    let Some(policy) = &state.cluster.spec.backup else {
+        return Ok(None);
+    };
 
     let url = policy.store.address("");
     let prefix = url.strip_prefix("file://").unwrap_or(&url);
-    let has_backup =
-        state.backups.newest.as_ref().is_some_and(|backup| Path::new(&backup.place).starts_with(prefix));
+    let has_backup = state
+        .backups
+        .newest
+        .as_ref()
+        .is_some_and(|backup| Path::new(&backup.place).starts_with(prefix));
     if has_backup || state.cluster.spec.paused {
         return Ok(None);
     }

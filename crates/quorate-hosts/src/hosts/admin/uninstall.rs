@@ -109,8 +109,12 @@ impl<'a> Uninstall<'a> {
         if !continues && !affected.is_empty() {
             self.deleted_cluster = Some(state.cluster.name.clone());
             self.leaving.clear();
-            self.warnings =
-                state.hosts.iter().filter(|host| !affected.contains(host)).map(left_behind).collect();
+            self.warnings = state
+                .hosts
+                .iter()
+                .filter(|host| !affected.contains(host))
+                .map(left_behind)
+                .collect();
             if self.may_be_clone {
                 self.warnings.push(format!(
                     "{} is kept, because a machine may be the clone of a host that is still running; delete that directory \
@@ -180,7 +184,11 @@ async fn identify<'s>(machine: &HostSpec, state: &'s StoredState) -> Result<Iden
     }
     let boot_id = |host| shell(host, "echo; cat /proc/sys/kernel/random/boot_id", &[]);
     let (named, recorded) = futures::future::try_join(boot_id(machine), boot_id(&host.spec)).await?;
-    Ok(if named.lines().last() == recorded.lines().last() { Identity::Host(host) } else { Identity::Other })
+    Ok(if named.lines().last() == recorded.lines().last() {
+        Identity::Host(host)
+    } else {
+        Identity::Other
+    })
 }
 
 fn left_behind(HostEntry { spec, .. }: &HostEntry) -> String {

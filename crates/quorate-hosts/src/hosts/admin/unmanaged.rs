@@ -210,7 +210,11 @@ fn check_spares(hosts: &[HostSpec], members: &[(Listed, String)]) -> Result<()> 
 
 /// Returns whether a URL leads every machine to itself.
 fn is_local(url: &str) -> bool {
-    let host = url.split('/').nth(2).and_then(|socket| socket.rsplit_once(':')).map_or("", |(host, _)| host);
+    let host = url
+        .split('/')
+        .nth(2)
+        .and_then(|socket| socket.rsplit_once(':'))
+        .map_or("", |(host, _)| host);
     match host.trim_matches(['[', ']']).parse::<IpAddr>() {
         Ok(address) => address.is_loopback() || address.is_unspecified(),
         Err(_) => host.eq_ignore_ascii_case("localhost"),
@@ -245,7 +249,9 @@ pub async fn check_successors(running: &UnmanagedCluster, hosts: &[HostSpec], ac
             _ => Err(HostsError::Failed(format!("{}: cannot determine the free space in {dir}", host.name))),
         }
     };
-    let occupied = hosts.iter().filter(|host| running.members.iter().any(|(_, name)| *name == host.name));
+    let occupied = hosts
+        .iter()
+        .filter(|host| running.members.iter().any(|(_, name)| *name == host.name));
     try_join_all(occupied.map(check)).await.map(drop)
 }
 
@@ -256,8 +262,16 @@ fn refused(reason: String) -> HostsError {
 /// Returns why the reporting member cannot be replaced by a member with this template, as the rest of a
 /// sentence that begins with "etcd on HOST".
 fn incompatibility(report: &Report, template: &MemberTemplate) -> Option<String> {
-    let quota = template.options.quota_backend_bytes.filter(|quota| *quota != 0).unwrap_or(DEFAULT_QUOTA);
-    if !report.version.parse::<EtcdVersion>().is_ok_and(|runs| runs.minor() == template.version.minor()) {
+    let quota = template
+        .options
+        .quota_backend_bytes
+        .filter(|quota| *quota != 0)
+        .unwrap_or(DEFAULT_QUOTA);
+    if !report
+        .version
+        .parse::<EtcdVersion>()
+        .is_ok_and(|runs| runs.minor() == template.version.minor())
+    {
         Some(format!(
             "is version {}, but spec.version is {}: change the minor version before or after the adoption",
             report.version, template.version
@@ -287,7 +301,10 @@ impl UnmanagedCluster {
             Some(exposure::with_listen_addresses(host.clone(), peer_port))
         });
         let occupied = try_join_all(occupied).await?;
-        hosts.iter().map(|host| host.clone().completed(&occupied).map_err(refused)).collect()
+        hosts
+            .iter()
+            .map(|host| host.clone().completed(&occupied).map_err(refused))
+            .collect()
     }
 
     /// Returns a warning for each URL that the running members listen on or advertise, and that their replacements
@@ -297,7 +314,11 @@ impl UnmanagedCluster {
     /// Returns an error if clients would lose a URL on a host whose `listen` field is not set.
     pub async fn compare_urls(&self, specified: &[HostSpec], hosts: &[HostSpec]) -> Result<Vec<String>> {
         let advertised = self.old.client.client_urls().await?;
-        let scheme = if self.old.tls.client { Scheme::Https } else { Scheme::Http };
+        let scheme = if self.old.tls.client {
+            Scheme::Https
+        } else {
+            Scheme::Http
+        };
         let mut warnings = Vec::new();
         for (specified, host) in specified.iter().zip(hosts) {
             let Some((listed, name)) = self.members.iter().find(|(_, name)| *name == host.name) else {

@@ -113,7 +113,10 @@ impl<'a> Update<'a> {
         let mut changes = changes::of_spec(&state.cluster, &cluster.spec, &cluster.users);
         changes.extend(changes::of_added(state.added_fields(), added));
         changes.extend(
-            self.inspected.settings.iter().flat_map(|settings| changes::of_hosts(state, hosts, settings)),
+            self.inspected
+                .settings
+                .iter()
+                .flat_map(|settings| changes::of_hosts(state, hosts, settings)),
         );
         changes.extend(changes::of_logins(state.logins(), logins));
         changes.extend(cas.changes());
@@ -137,7 +140,9 @@ impl<'a> Update<'a> {
     pub async fn into_restored_state(self) -> Result<Replica> {
         let admin = &self.inspected.installation.admin;
         let mut replica = admin.survey().await?.replica;
-        let Some(Accepted { cluster, added, logins, cas }) = self.accepted else { return Ok(replica) };
+        let Some(Accepted { cluster, added, logins, cas }) = self.accepted else {
+            return Ok(replica);
+        };
 
         let settings = self.inspected.settings.clone().unwrap_or_default();
         if !cas.is_empty() || !changes::of_hosts(&self.state, &self.hosts, &settings).is_empty() {
@@ -163,7 +168,9 @@ impl<'a> Update<'a> {
         self.state =
             restore_quorum(admin, self.state.clone(), &self.changed, self.cluster(), self.report).await?;
 
-        let Some(accepted) = &self.accepted else { return Ok(false) };
+        let Some(accepted) = &self.accepted else {
+            return Ok(false);
+        };
         let survey = admin.await_leader(LEADERLESS_AFTER).await?;
         if survey.engine.is_ok() {
             return Ok(false);
@@ -319,7 +326,9 @@ async fn checked_hosts(
     let hosts: std::result::Result<Vec<_>, _> =
         hosts.iter().map(|host| host.clone().completed(&known)).collect();
     let hosts = hosts.map_err(HostsError::Refused)?;
-    hosts::check(&hosts).and(changes::check_hosts(state, &hosts, leads)).map_err(HostsError::Refused)?;
+    hosts::check(&hosts)
+        .and(changes::check_hosts(state, &hosts, leads))
+        .map_err(HostsError::Refused)?;
     installation.check_listen(&hosts).await?;
     for HostSpec { name, .. } in &known {
         if hosts.iter().all(|host| host.name != *name) && !state.was_removed(name) {
@@ -341,10 +350,16 @@ async fn restore_quorum(
     report: &dyn Fn(&str),
 ) -> Result<StoredState> {
     let has_moved = |new: &&HostEntry| {
-        state.hosts.iter().any(|old| old.agent == new.agent && old.spec.host() != new.spec.host())
+        state
+            .hosts
+            .iter()
+            .any(|old| old.agent == new.agent && old.spec.host() != new.spec.host())
     };
     let moved: Vec<_> = changed.iter().filter(has_moved).cloned().collect();
-    let staying = state.placed().filter(|(_, old)| moved.iter().all(|new| new.agent != old.agent)).count();
+    let staying = state
+        .placed()
+        .filter(|(_, old)| moved.iter().all(|new| new.agent != old.agent))
+        .count();
     let is_majority = !moved.is_empty() && staying < quorum(state.members.len());
     if !moved.is_empty() {
         state = admin.move_hosts(moved).await?;

@@ -53,7 +53,10 @@ pub(super) fn lost(settings: &str, host: &HostSpec, tls: Sides<bool>) -> Vec<Uns
 
 /// Returns the address in a listen URL, if the URL has this scheme and port.
 fn address_in(url: &str, scheme: Scheme, port: u16) -> Option<IpAddr> {
-    let host = url.strip_prefix(scheme.name())?.strip_prefix("://")?.strip_suffix(&format!(":{port}"))?;
+    let host = url
+        .strip_prefix(scheme.name())?
+        .strip_prefix("://")?
+        .strip_suffix(&format!(":{port}"))?;
     match host.trim_matches(['[', ']']) {
         "localhost" => Some(Ipv4Addr::LOCALHOST.into()),
         "" => Some(Ipv4Addr::UNSPECIFIED.into()),

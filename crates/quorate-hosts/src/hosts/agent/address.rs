@@ -29,7 +29,9 @@ impl Confirmed {
     }
 
     fn includes(&self, host: &HostSpec) -> bool {
-        self.0.borrow().contains(&host.socket(agent_port(host.port)).to_ascii_lowercase())
+        self.0
+            .borrow()
+            .contains(&host.socket(agent_port(host.port)).to_ascii_lowercase())
             || addresses::of_this_host().contains(&host.address)
     }
 }
@@ -37,7 +39,9 @@ impl Confirmed {
 impl Agent {
     /// Checks that this machine is at the address that the cluster state has for its agent.
     pub(super) fn check_address(&self, state: &StoredState) -> Result<()> {
-        let Some(host) = state.host_of(&self.id()) else { return Ok(()) };
+        let Some(host) = state.host_of(&self.id()) else {
+            return Ok(());
+        };
         // Without other members, nobody counts a vote, and nobody may be there to confirm the address.
         let is_alone = state.members.iter().all(|member| member.agent == host.agent);
         if is_alone || self.confirmed.includes(&host.spec) {

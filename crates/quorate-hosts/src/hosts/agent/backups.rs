@@ -52,7 +52,9 @@ impl Agent {
 
     /// Tries a store. If it passes, the next report has its ID.
     pub(super) async fn try_store(&self, name: &str, store: &BackupStore) -> Result<()> {
-        try_store(name, store).await.map_err(|error| HostsError::Refused(error.to_string()))?;
+        try_store(name, store)
+            .await
+            .map_err(|error| HostsError::Refused(error.to_string()))?;
         self.store_id.replace(self.current_store_id().await);
         Ok(())
     }
@@ -63,7 +65,9 @@ impl Agent {
     /// Returns an error if the agent's port cannot be bound.
     pub async fn run_with_backups(&self) -> Result<Infallible> {
         self.run(async |generation, recording: &_| {
-            let Some(platform) = self.leading.borrow().clone() else { return };
+            let Some(platform) = self.leading.borrow().clone() else {
+                return;
+            };
             match Admin::open(self.dir.clone()) {
                 Ok(admin) => {
                     let cluster = LeaderAccess { platform, admin };

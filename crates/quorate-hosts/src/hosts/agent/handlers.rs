@@ -49,8 +49,9 @@ impl Agent {
             Request::EchoFields(added) => to_value(added),
             Request::Flags(name) => to_value(self.members.flags(self.check_own_member(&name)?)?),
             Request::Log(log) => {
-                let name =
-                    self.member().ok_or_else(|| HostsError::NotFound("the host has no member".into()))?;
+                let name = self
+                    .member()
+                    .ok_or_else(|| HostsError::NotFound("the host has no member".into()))?;
                 to_value(log.read(&self.dir.member(&name))?)
             }
             Request::Listen(true) => to_value(self.listeners.open(&ListenFile::read(&self.dir)?)),
@@ -132,8 +133,16 @@ impl Agent {
     async fn wipe(&self) -> Result<()> {
         self.down(true).await?;
         let _working = self.working.lock().await;
-        let member = self.file.borrow().member.as_ref().map(|name| self.dir.member(name).root().to_owned());
-        for path in member.into_iter().chain([self.dir.removed(), self.dir.seeds(), self.dir.snapshots()]) {
+        let member = self
+            .file
+            .borrow()
+            .member
+            .as_ref()
+            .map(|name| self.dir.member(name).root().to_owned());
+        for path in member
+            .into_iter()
+            .chain([self.dir.removed(), self.dir.seeds(), self.dir.snapshots()])
+        {
             files::remove_dir(&path)?;
         }
         self.leave_cluster()

@@ -110,7 +110,9 @@ impl Agent {
         agents: &Rc<Agents>,
         credentials: &OperatorCredentials,
     ) -> Result<Option<HostsPlatform>> {
-        let Some(replica) = self.replica() else { return Ok(None) };
+        let Some(replica) = self.replica() else {
+            return Ok(None);
+        };
         let (state, own_id) = (&replica.register, self.id());
         let cluster = state.cluster.record.cluster_id;
         let Some(host) = state.host_of(&own_id).filter(|_| self.may_lead(state, cluster.is_some())) else {
@@ -136,7 +138,9 @@ impl Agent {
                 }
                 (Err(error), _) => return Err(error),
             };
-            let Some(lease) = lease else { return Ok(None) };
+            let Some(lease) = lease else {
+                return Ok(None);
+            };
             elected = Some((election, lease));
         }
         Ok(Some(HostsPlatform::new(own_id, Rc::clone(agents), Replica::clone(&replica), elected)))
@@ -214,7 +218,9 @@ impl Agent {
 
     /// Gives up leadership if this agent leads. Call this only when no reconcile pass is running.
     pub async fn resign(&self) {
-        let Some(platform) = self.leading.take() else { return };
+        let Some(platform) = self.leading.take() else {
+            return;
+        };
         info!("stepped down as the leading agent");
         *self.metrics.lock() = Arc::new(Metrics::of_agent(false));
         self.last_order_at.take();

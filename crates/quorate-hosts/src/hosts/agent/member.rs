@@ -63,13 +63,17 @@ impl Agent {
     pub(super) async fn reconcile_member(&self) -> Result<()> {
         let _working = self.working.lock().await;
         self.listeners.expire();
-        let Some(replica) = self.replica() else { return self.check_disk_space() };
+        let Some(replica) = self.replica() else {
+            return self.check_disk_space();
+        };
         // The member keeps running on its own disk even if the agent's disk is full.
         let saved = self.save();
         let state = &replica.register;
         self.members.set_names(state.names(&self.id()));
         let host = state.host_of(&self.id());
-        let desired = host.and_then(|host| state.member_on(host)).filter(|member| member.by_hand.is_none());
+        let desired = host
+            .and_then(|host| state.member_on(host))
+            .filter(|member| member.by_hand.is_none());
         // Check the directories too: a remounted disk may hold a member that has since been removed.
         let dirs = files::names(&self.dir.members())?.into_iter();
         let dirs = dirs.filter(|name| MemberName::is_of(&state.cluster.name, name)).map(MemberName);
@@ -86,7 +90,11 @@ impl Agent {
             return self.leave_cluster();
         };
         if let Err(unconfirmed) = self.check_address(state) {
-            return if self.started_at.elapsed() < USUAL_WAIT { saved } else { Err(unconfirmed) };
+            return if self.started_at.elapsed() < USUAL_WAIT {
+                saved
+            } else {
+                Err(unconfirmed)
+            };
         }
         if let Some(member) = desired {
             if self.member().is_none() {
@@ -107,7 +115,9 @@ impl Agent {
     /// Returns `name` if it names this host's member, and an error otherwise.
     pub(super) fn check_own_member<'n>(&self, name: &'n MemberName) -> Result<&'n MemberName> {
         let is_own = self.member().as_ref() == Some(name);
-        is_own.then_some(name).ok_or_else(|| ProcessError::NoSuchMember(name.clone()).into())
+        is_own
+            .then_some(name)
+            .ok_or_else(|| ProcessError::NoSuchMember(name.clone()).into())
     }
 
     fn record_member(&self, member: Option<MemberName>) -> Result<()> {
@@ -149,15 +159,22 @@ impl Agent {
             info!(member = %name, path = %removed.display(), "moved the data of a removed member aside");
         }
         files::remove_dir(dir.root())?;
-        if self.check_own_member(name).is_ok() { self.record_member(None) } else { Ok(()) }
+        if self.check_own_member(name).is_ok() {
+            self.record_member(None)
+        } else {
+            Ok(())
+        }
     }
 
     fn keep_running(&self, member: &MemberEntry) -> Result<()> {
         let (name, now) = (&member.name, Timestamp::now());
         // The member report explains what is wrong with the directory.
-        let Ok((dir, mut file)) = self.members.member(name) else { return Ok(()) };
+        let Ok((dir, mut file)) = self.members.member(name) else {
+            return Ok(());
+        };
         if file.admission != member.admission {
-            self.members.edit_member(name, |file| file.admission.clone_from(&member.admission))?;
+            self.members
+                .edit_member(name, |file| file.admission.clone_from(&member.admission))?;
         }
         let due = match self.members.state(&mut file, now)?.0 {
             Process::Running { .. } => {
@@ -239,14 +256,18 @@ impl Agent {
     /// Returns an error if the process cannot be stopped.
     pub async fn stop_member(&self) -> Result<()> {
         let _working = self.working.lock().await;
-        let Some(name) = self.member() else { return Ok(()) };
+        let Some(name) = self.member() else {
+            return Ok(());
+        };
         Ok(self.members.stop_process(&name).await?)
     }
 
     /// Disables restarts of the member, and waits until its process has exited.
     pub async fn wait_for_member_exit(&self) {
         self.shutting_down.set(true);
-        while self.member().is_some_and(|name| self.members.running_since(&name, Timestamp::now()).is_some())
+        while self
+            .member()
+            .is_some_and(|name| self.members.running_since(&name, Timestamp::now()).is_some())
         {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -266,7 +287,11 @@ impl Agent {
     /// Checks that the members directory is writable and has enough free space.
     pub(super) fn check_disk_space(&self) -> Result<()> {
         let members = self.dir.members();
-        let dir = if files::exists(&members)? { &members } else { self.dir.root() };
+        let dir = if files::exists(&members)? {
+            &members
+        } else {
+            self.dir.root()
+        };
         let disk = match rustix::fs::access(dir, Access::WRITE_OK).and_then(|()| rustix::fs::statvfs(dir)) {
             Ok(disk) => disk,
             Err(Errno::ACCESS) => {

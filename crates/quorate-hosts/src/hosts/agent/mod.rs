@@ -279,12 +279,16 @@ impl Agent {
     }
 
     fn has_live_leader(&self) -> bool {
-        self.last_order_at.get().is_some_and(|at| at.elapsed() < LEADER_CONTACT_INTERVAL)
+        self.last_order_at
+            .get()
+            .is_some_and(|at| at.elapsed() < LEADER_CONTACT_INTERVAL)
     }
 
     /// Queries the other hosts for a newer cluster state.
     async fn catch_up(&self, agents: &Agents) {
-        let Some(replica) = self.replica() else { return };
+        let Some(replica) = self.replica() else {
+            return;
+        };
         let newest = agents.newest(Replica::clone(&replica)).await;
         // The host may have left the cluster in the meantime.
         if self.replica().is_some() {
@@ -314,14 +318,19 @@ impl Agent {
 
     /// Writes the cluster state to disk, along with the CA files and the admin credentials.
     fn save(&self) -> Result<()> {
-        let Some(replica) = self.replica().filter(|_| !self.saved.get()) else { return Ok(()) };
+        let Some(replica) = self.replica().filter(|_| !self.saved.get()) else {
+            return Ok(());
+        };
         if !matches!(self.dir.read_replica(), Ok(Some(stored)) if stored == *replica) {
             self.dir.write_replica(&replica)?;
         }
         for side in Side::ALL {
             mirror_authorities(&self.dir, side, replica.entries(side))?;
         }
-        replica.password.iter().try_for_each(|password| store_password(&self.dir, password))?;
+        replica
+            .password
+            .iter()
+            .try_for_each(|password| store_password(&self.dir, password))?;
         self.members.set_names(replica.register.names(&self.id()));
         if self.check_address(&replica.register).is_ok() {
             self.members.renew_certificates();

@@ -41,7 +41,9 @@ impl Agent {
     }
 
     async fn repair_if_due(&self, agents: &Rc<Agents>) -> Result<()> {
-        let Some(replica) = self.replica() else { return Ok(()) };
+        let Some(replica) = self.replica() else {
+            return Ok(());
+        };
         let has_formed = replica.register.cluster.record.cluster_id.is_some();
         let is_leaderless = self.election_error.borrow().is_some() && self.leading.borrow().is_none();
         if !has_formed || !is_leaderless || !self.has_to_repair(agents, &replica.register).await {
@@ -63,7 +65,9 @@ impl Agent {
         let mut first = None;
         let mut has_failing_member = false;
         for (host, response) in state.hosts.iter().zip(agents.reports(state).await) {
-            let Ok((report, _)) = response else { continue };
+            let Ok((report, _)) = response else {
+                continue;
+            };
             if report.is_down || state.is_drained(&host.spec.name) {
                 continue;
             }
@@ -94,7 +98,10 @@ async fn repair(platform: &HostsPlatform) -> Result<()> {
         if let Step::Recreate { name, .. } = step
             && may_recreate(&world, name)
         {
-            engine.execute(&world, step).await.map_err(|error| HostsError::Failed(error.to_string()))?;
+            engine
+                .execute(&world, step)
+                .await
+                .map_err(|error| HostsError::Failed(error.to_string()))?;
             info!(member = %name, reason = decision.reason(), "recreated member without a leading agent");
         }
     }

@@ -20,16 +20,25 @@ pub(super) async fn until_unreachable(agents: &Agents, platform: &HostsPlatform,
     let mut failures = 0;
     while failures < CHECKS {
         sleep(CHECK_INTERVAL).await;
-        failures =
-            if is_reached(agents, &platform.replica().register, own_id).await { 0 } else { failures + 1 };
+        failures = if is_reached(agents, &platform.replica().register, own_id).await {
+            0
+        } else {
+            failures + 1
+        };
     }
 }
 
 /// Returns whether an agent that receives orders can connect back.
 async fn is_reached(agents: &Agents, state: &StoredState, own_id: &AgentId) -> bool {
-    let Some(own) = state.host_of(own_id) else { return true };
+    let Some(own) = state.host_of(own_id) else {
+        return true;
+    };
     let dial = Request::Dial(vec![socket(&own.spec)]);
-    for host in state.hosts.iter().filter(|host| host.agent != *own_id && !agents.is_silent(&host.spec)) {
+    for host in state
+        .hosts
+        .iter()
+        .filter(|host| host.agent != *own_id && !agents.is_silent(&host.spec))
+    {
         if matches!(agents.request::<Vec<String>>(&host.spec, &dial).await, Ok(closed) if closed.is_empty()) {
             return true;
         }

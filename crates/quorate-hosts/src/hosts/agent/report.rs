@@ -56,7 +56,9 @@ impl Agent {
             instance: Some(self.instance.clone()),
             store_id: self.store_id.borrow().clone(),
         };
-        let Some(name) = self.member() else { return report };
+        let Some(name) = self.member() else {
+            return report;
+        };
         let observed = self.members.member(&name).and_then(|(dir, mut file)| {
             Ok((self.members.state(&mut file, now)?, Site::of(&dir, &file)?, file))
         });

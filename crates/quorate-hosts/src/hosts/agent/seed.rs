@@ -28,7 +28,9 @@ impl Agent {
     fn etcd_binaries(&self, version: EtcdVersion) -> Result<EtcdBinaries> {
         let binaries = Binaries::installed(&self.binary_dir);
         Ok(EtcdBinaries::locate(
-            binaries.compatible(version).ok_or_else(|| HostsError::Failed(binaries.missing(version)))?,
+            binaries
+                .compatible(version)
+                .ok_or_else(|| HostsError::Failed(binaries.missing(version)))?,
         )?)
     }
 
@@ -40,7 +42,12 @@ impl Agent {
         }
         let path = self.snapshot();
         let written = async {
-            let mut file = OpenOptions::new().write(true).create(offset == 0).mode(0o600).open(&path).await?;
+            let mut file = OpenOptions::new()
+                .write(true)
+                .create(offset == 0)
+                .mode(0o600)
+                .open(&path)
+                .await?;
             file.seek(SeekFrom::Start(offset)).await?;
             file.write_all(part).await?;
             file.flush().await?;

@@ -51,8 +51,12 @@ impl Agent {
     /// Serves one connection. Errors are not logged, because the client reports them.
     async fn connection(&self, acceptor: &TlsAcceptor, stream: TcpStream) {
         let _ = stream.set_nodelay(true);
-        let Ok(caller) = stream.peer_addr() else { return };
-        let Ok(Ok(stream)) = timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await else { return };
+        let Ok(caller) = stream.peer_addr() else {
+            return;
+        };
+        let Ok(Ok(stream)) = timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await else {
+            return;
+        };
         let service = service_fn(async |request| {
             let response = Box::pin(self.route(request, caller)).await;
             serde_json::to_vec(&response).map(|json| Response::new(Full::<Bytes>::from(json)))

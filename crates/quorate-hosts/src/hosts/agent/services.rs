@@ -80,15 +80,21 @@ impl Agent {
                     }
                 };
             }
-            let messages =
-                failed.values().map(|(_, reason)| reason.clone()).reduce(|all, one| format!("{all}; {one}"));
+            let messages = failed
+                .values()
+                .map(|(_, reason)| reason.clone())
+                .reduce(|all, one| format!("{all}; {one}"));
             self.failures.set(OptionalPart::Hooks, HOOKS, messages);
         }
     }
 
     async fn notify(&self, user: &str) -> Result<()> {
         let shared = Path::new(SHARED).join(user);
-        let dir = if files::is_dir(&shared)? { shared } else { self.dir.users().join(user) };
+        let dir = if files::is_dir(&shared)? {
+            shared
+        } else {
+            self.dir.users().join(user)
+        };
         let data = read_user_files(&dir)?;
         let sum = digest(&SHA256, &serde_json::to_vec(&(&dir, &data))?);
         let sum: String = sum.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
@@ -100,7 +106,9 @@ impl Agent {
         let hook = installed_by_root(Path::new(HOOKS).join(user))?;
         let mut command = Command::new(&hook);
         // The agent's environment holds the credentials of the backup store.
-        command.env_clear().env("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin");
+        command
+            .env_clear()
+            .env("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin");
         command.arg(&dir).stdin(Stdio::null()).kill_on_drop(true);
         let reason = match timeout(HOOK_TIMEOUT, command.status()).await {
             Ok(Ok(status)) if status.success() => {
@@ -121,8 +129,11 @@ fn installed_by_root(hook: PathBuf) -> Result<PathBuf> {
     let real = hook.canonicalize().map_err(|error| FileError::io("reading", &hook, error))?;
     let is_safe =
         |path: &Path| matches!(fs::metadata(path), Ok(file) if file.uid() == 0 && file.mode() & 0o022 == 0);
-    let unsafe_path =
-        hook.ancestors().chain(real.ancestors()).find(|path| !is_safe(path)).map(Path::to_owned);
+    let unsafe_path = hook
+        .ancestors()
+        .chain(real.ancestors())
+        .find(|path| !is_safe(path))
+        .map(Path::to_owned);
     unsafe_path.map_or(Ok(real), |path| {
         Err(HostsError::Refused(format!(
             "{} must belong to root and be writable only by root",

@@ -54,8 +54,10 @@ impl Agent {
     /// Returns the oldest member on another host, which also checks a certificate against this host's source address.
     fn other_member(&self) -> Option<Endpoint> {
         let replica = self.replica()?;
-        let (member, host) =
-            replica.register.placed().find(|(member, _)| member.started && member.agent != self.id())?;
+        let (member, host) = replica
+            .register
+            .placed()
+            .find(|(member, _)| member.started && member.agent != self.id())?;
         Some(replica.register.site(&host.spec).endpoint(&member.recipe.transport))
     }
 }

@@ -67,7 +67,11 @@ async fn back_up_as(
         Caller::Reconciler { extra } => (extra, true),
     };
     let is_own = !is_elsewhere(cluster, &spec.store).await;
-    let scratch = if is_own { cluster.backup_scratch() } else { cluster.scratch() };
+    let scratch = if is_own {
+        cluster.backup_scratch()
+    } else {
+        cluster.scratch()
+    };
     let work = match WorkDir::begin(scratch.clone()) {
         Err(ProcessError::AtWork(_)) => {
             on_progress("waiting for another backup or command", 0, 0);
@@ -93,13 +97,17 @@ async fn back_up_as(
             keep: spec.keep.as_deref(),
         };
         let live = LiveCluster { member: &client, others: &others, provenance: record.provenance() };
-        run_job(job, periods, live, on_progress).await?.proven().map_err(HostsError::Failed)
+        run_job(job, periods, live, on_progress)
+            .await?
+            .proven()
+            .map_err(HostsError::Failed)
     }
     .await;
     if is_own
         && (saves_failure || outcome.is_ok())
-        && let Err(error) =
-            cluster.edit_backups(|file| file.note(outcome.as_ref().map_err(ToString::to_string))).await
+        && let Err(error) = cluster
+            .edit_backups(|file| file.note(outcome.as_ref().map_err(ToString::to_string)))
+            .await
     {
         warn(&format!("cannot save the result of this backup in the cluster status: {error}"));
     }
@@ -109,7 +117,9 @@ async fn back_up_as(
 /// Returns whether `spec.backup` names another store. The status describes only that store, which alone is checked.
 async fn is_elsewhere(cluster: &impl ClusterAccess, store: &BackupStore) -> bool {
     let policy = cluster.read_record().await.ok().and_then(|record| record.spec.backup);
-    let Some(policy) = policy.filter(|policy| policy.store != *store) else { return false };
+    let Some(policy) = policy.filter(|policy| policy.store != *store) else {
+        return false;
+    };
     let is_same = async { Some(open(store).await.ok()?.is_same(&open(&policy.store).await.ok()?)) };
     timeout(OPEN_TIMEOUT, is_same).await != Ok(Some(true))
 }
@@ -188,7 +198,10 @@ async fn voters(cluster: &impl ClusterAccess, leader: bool) -> Result<Voters, Ho
     let (endpoints, credentials) = (observed.endpoints.clone(), observed.credentials.clone());
     let world = observe_world(observed, &mut Clients::new(Arc::default()), Policy::default(), None).await;
     check_clock(&world)?;
-    let reports = world.incarnations.iter().filter_map(|member| Some((member, member.report.as_ref()?)));
+    let reports = world
+        .incarnations
+        .iter()
+        .filter_map(|member| Some((member, member.report.as_ref()?)));
     let (mut voters, http) = (quorate_backup::sources(reports), Http::with(credentials));
     let leads = |report: &Report| leader && report.leader == Some(report.id);
     voters.sort_by_key(|member| !member.report.as_ref().is_some_and(leads));

@@ -133,8 +133,9 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
                 let keys = |desired: &Option<BackupSettings>| {
                     desired.as_ref()?.policy.recipients().map(<[String]>::to_vec)
                 };
-                let rekeyed =
-                    next.as_ref().is_ok_and(|next| keys(next).is_some() && keys(next) != keys(&desired));
+                let rekeyed = next
+                    .as_ref()
+                    .is_ok_and(|next| keys(next).is_some() && keys(next) != keys(&desired));
                 let is_unprotected = matches!(
                     next,
                     Ok(Some(BackupSettings { suspended: Some(SuspendReason::Unprotected(_)), .. }))
@@ -149,7 +150,9 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
                 next = next => next,
             };
             *self.recording.lock() = None;
-            let Ok(next) = next else { return };
+            let Ok(next) = next else {
+                return;
+            };
             let store = |desired: &Option<BackupSettings>| {
                 desired.as_ref().map(|desired| desired.policy.store.clone())
             };
@@ -340,16 +343,24 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
             retry = schedule::retry_delay(failures).map(|delay| Instant::now() + delay.unsigned_abs());
             // Saved only now, so that an interrupted backup or retry is taken up again.
             if retry.is_none() {
-                self.cluster.edit_backups(|file| file.scheduled = Some(last)).await.unwrap_or_else(log_error);
+                self.cluster
+                    .edit_backups(|file| file.scheduled = Some(last))
+                    .await
+                    .unwrap_or_else(log_error);
             }
         }
     }
 
     /// Waits until the change log is long enough for an extra backup.
     async fn until_long(&self, extra: Option<ExtraBackups>) -> (ExtraBackups, Backlog) {
-        let Some(extra) = extra else { return pending().await };
+        let Some(extra) = extra else {
+            return pending().await;
+        };
         loop {
-            let backlog = self.meter.backlog().filter(|_| *self.recording.lock() == Some(Recording::Works));
+            let backlog = self
+                .meter
+                .backlog()
+                .filter(|_| *self.recording.lock() == Some(Recording::Works));
             if let Some(backlog) =
                 backlog.filter(|backlog| extra.is_due(backlog, *self.recent.lock(), Timestamp::now()))
             {
@@ -391,8 +402,9 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
             sleep(CLOCK_INTERVAL).await;
         };
         let flusher = self.flusher.lock().insert(Flusher::default()).clone();
-        let recorder =
-            Recorder::new(&store, Owner::named(&spec.cluster)).flushed_by(&flusher).measured_by(&self.meter);
+        let recorder = Recorder::new(&store, Owner::named(&spec.cluster))
+            .flushed_by(&flusher)
+            .measured_by(&self.meter);
         // The scratch directory itself exists only while a backup holds its lock.
         let recorder = with_scratch(recorder, self.cluster.scratch().with_file_name("."));
 
@@ -409,7 +421,11 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
             })
             .await;
         outcome.iter().for_each(|outcome| self.meter.rebase(&outcome.manifest));
-        let failures = if outcome.is_ok() { 0 } else { self.recent.lock().failures.saturating_add(1) };
+        let failures = if outcome.is_ok() {
+            0
+        } else {
+            self.recent.lock().failures.saturating_add(1)
+        };
         *self.recent.lock() = Attempts { ended: Some(Timestamp::now()), failures };
         self.changed.notify_one();
         outcome

@@ -41,8 +41,13 @@ pub(in crate::hosts) fn of_replica(replica: &Replica) -> Result<Protection, Host
     let secret = [state.cluster.uid.as_str(), original].concat();
     protection(&state.cluster, secret, || {
         // A restored cluster would take the user's own CA for one that issues certificates only to administrators.
-        let entries =
-            |side| if state.trusts_own_ca(side) { Default::default() } else { replica.entries(side) };
+        let entries = |side| {
+            if state.trusts_own_ca(side) {
+                Default::default()
+            } else {
+                replica.entries(side)
+            }
+        };
         Ok(ClusterCredentials { authorities: Sides::each(entries), password: password.cloned() })
     })
 }
@@ -52,7 +57,9 @@ fn protection(
     secret: String,
     credentials: impl FnOnce() -> Result<ClusterCredentials, HostsError>,
 ) -> Result<Protection, HostsError> {
-    let Some(policy) = &record.spec.backup else { return Ok(Protection { secret, ..Protection::default() }) };
+    let Some(policy) = &record.spec.backup else {
+        return Ok(Protection { secret, ..Protection::default() });
+    };
     let encoding = Encoding::new(policy.compresses(), policy.recipients());
     let encoding = encoding.map_err(|error| HostsError::Refused(error.to_string()))?;
     Ok(Protection {

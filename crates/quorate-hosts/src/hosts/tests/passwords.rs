@@ -16,7 +16,8 @@ fn original() -> Replica {
 fn rotate(replica: &Replica, new: &str, agent_ca: &str) -> Result<Replica, HostsError> {
     let (mut next, replaced) = (replica.clone(), replica.password.as_ref().unwrap().fingerprint());
     next.register.stamp.number += 1;
-    next.rotate_password(&replaced, Password::new(new), &ca(agent_ca)).map(|()| next)
+    next.rotate_password(&replaced, Password::new(new), &ca(agent_ca))
+        .map(|()| next)
 }
 
 fn current(replica: &Replica) -> &str {
@@ -48,7 +49,9 @@ fn a_repeated_request_rotates_once_and_the_original_password_is_kept() {
     for new in 1..=7 {
         replica = rotate(&replica, &new.to_string(), "a").unwrap();
     }
-    replica.rotate_password(&first.fingerprint(), Password::new("again"), &ca("a")).unwrap();
+    replica
+        .rotate_password(&first.fingerprint(), Password::new("again"), &ca("a"))
+        .unwrap();
     let former: Vec<_> = replica.other_passwords.iter().map(Password::reveal).collect();
     assert_eq!((current(&replica), former), ("7", vec!["6", "5", "4", "0"]));
     assert_eq!(replica.original_password(), Some(&first));
@@ -58,7 +61,9 @@ fn a_repeated_request_rotates_once_and_the_original_password_is_kept() {
 fn a_removed_host_must_be_locked_out_first() {
     let mut replica = original();
     let refusal = |replica: &Replica, agent_ca| rotate(replica, "1", agent_ca).unwrap_err().to_string();
-    ChangeRequest::ForgetHost("c".into()).apply(&mut replica.register, Timestamp::now()).unwrap();
+    ChangeRequest::ForgetHost("c".into())
+        .apply(&mut replica.register, Timestamp::now())
+        .unwrap();
     assert!(refusal(&replica, "old").contains("host c would receive it"));
 
     let before = replica.register.clone();

@@ -62,7 +62,9 @@ fn a_change_to_a_host_makes_the_status_outdated() {
     };
     let put = |host: HostEntry| {
         move |state: &mut StoredState| {
-            ChangeRequest::Apply(None, vec![host.clone()]).apply(state, Timestamp::now()).unwrap();
+            ChangeRequest::Apply(None, vec![host.clone()])
+                .apply(state, Timestamp::now())
+                .unwrap();
         }
     };
     for changed in [host("b=10.0.0.9", "b"), host("d=10.0.0.4", "d")] {
@@ -83,7 +85,9 @@ fn every_request_that_takes_a_member_down_is_recognized() {
     for (spec, agent, expected) in [("a=10.0.0.9", "a", 1), ("b=10.0.0.9", "b", 0), ("b=10.0.0.2", "new", 1)]
     {
         let mut after = before.clone();
-        ChangeRequest::Apply(None, vec![host(spec, agent)]).apply(&mut after, Timestamp::now()).unwrap();
+        ChangeRequest::Apply(None, vec![host(spec, agent)])
+            .apply(&mut after, Timestamp::now())
+            .unwrap();
         assert_eq!(taken_down(&before, &after).len(), expected, "{spec} {agent}");
     }
 
@@ -102,7 +106,9 @@ fn every_request_that_takes_a_member_down_is_recognized() {
 #[test]
 fn a_new_member_goes_to_a_spare_that_can_run_it() {
     let mut state = stored_state();
-    state.hosts.extend(["d=10.0.0.4", "e=10.0.0.5", "f=10.0.0.6"].map(|spec| host(spec, &spec[..1])));
+    state
+        .hosts
+        .extend(["d=10.0.0.4", "e=10.0.0.5", "f=10.0.0.6"].map(|spec| host(spec, &spec[..1])));
     Amendment::Drain("e".into()).apply(&mut state).unwrap();
     let mut all = ["a", "b", "c", "d", "e", "f"].map(|agent| report_result(agent, &[DEFAULT_VERSION]));
     all[1] = Err(CallError::Unreachable { host: "b".into(), socket: String::new(), why: String::new() });
@@ -169,12 +175,23 @@ fn a_removed_host_is_remembered_until_it_is_added_again() {
 fn changes_of_hosts_that_would_stop_members_are_refused() {
     let mut state = stored_state();
     let other_port = state.hosts[0].spec.clone().with_port(Some(4000));
-    assert!(changes::check_hosts(&state, &[other_port], true).unwrap_err().contains("cannot change to 4000"));
+    assert!(
+        changes::check_hosts(&state, &[other_port], true)
+            .unwrap_err()
+            .contains("cannot change to 4000")
+    );
 
     let moved = ["a=10.1.0.1", "b=10.1.0.2"].map(|spec| spec.parse().unwrap());
     assert_eq!(changes::check_hosts(&state, &moved, true), Ok(()));
-    state.hosts.iter_mut().for_each(|host| host.spec.listen = [host.spec.address].into());
-    assert!(changes::check_hosts(&state, &moved, true).unwrap_err().contains("would lose quorum"));
+    state
+        .hosts
+        .iter_mut()
+        .for_each(|host| host.spec.listen = [host.spec.address].into());
+    assert!(
+        changes::check_hosts(&state, &moved, true)
+            .unwrap_err()
+            .contains("would lose quorum")
+    );
     assert_eq!(changes::check_hosts(&state, &moved[..1], true), Ok(()));
     assert_eq!(changes::check_hosts(&state, &moved, false), Ok(()));
 }
@@ -193,8 +210,10 @@ fn added_fields_are_applied_with_the_spec_and_kept_by_other_requests() {
     );
     let mut state = stored_state();
     assert!(json!(state).get("extras").is_none());
-    let listed: Vec<_> =
-        changes::of_added(state.added_fields(), &added).into_iter().map(|change| change.text).collect();
+    let listed: Vec<_> = changes::of_added(state.added_fields(), &added)
+        .into_iter()
+        .map(|change| change.text)
+        .collect();
     assert_eq!(listed, ["hosts.c.testOnly: unset → b", "spec.tls.peer.testOnly: unset → a"]);
     apply(&mut state, added.clone()).unwrap();
     assert_eq!(state.cluster.generation, 2);

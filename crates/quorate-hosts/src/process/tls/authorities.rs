@@ -90,11 +90,19 @@ mod tests {
         let cluster_dir = ClusterDir::new(dir.path());
         let read = || read_authorities(&cluster_dir, Side::Peer).unwrap();
         let change = |entries: &Entries| change_authorities(&cluster_dir, Side::Peer, entries).unwrap();
-        let another = || read().with_another("demo", Timestamp::now(), Duration::from_secs(1 << 20)).unwrap();
+        let another = || {
+            read()
+                .with_another("demo", Timestamp::now(), Duration::from_secs(1 << 20))
+                .unwrap()
+        };
         let first = another();
         let no_certificate = |(name, _): &(&String, &Option<String>)| !name.ends_with(CERTIFICATE);
         change(
-            &first.iter().filter(no_certificate).map(|(name, text)| (name.clone(), text.clone())).collect(),
+            &first
+                .iter()
+                .filter(no_certificate)
+                .map(|(name, text)| (name.clone(), text.clone()))
+                .collect(),
         );
         assert_eq!(read().observed(), Authorities::default().observed(), "a crash in between leaves nothing");
         change(&first);

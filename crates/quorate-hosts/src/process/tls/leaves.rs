@@ -97,7 +97,9 @@ pub(in crate::process) fn next_leaf(
     names: &Names,
     lifetime: Duration,
 ) -> Result<Option<Issued>, TlsError> {
-    let Some(issuer) = known.issuer() else { return Ok(None) };
+    let Some(issuer) = known.issuer() else {
+        return Ok(None);
+    };
     let dir = member.certificate(side);
     // etcd cannot read such a certificate either, so nothing is lost by replacing it.
     let stored = read(&dir, ["tls.crt", "tls.key"], known)
@@ -179,7 +181,9 @@ pub(crate) fn renew_client_leaf(
         stored => stored,
     };
     let request = Request { common_name: common_name.into(), names: Vec::new() };
-    let Some(issued) = renewed(&stored, &request, known, lifetime)? else { return Ok(()) };
+    let Some(issued) = renewed(&stored, &request, known, lifetime)? else {
+        return Ok(());
+    };
     let key = issued.key.reveal();
     set::write(&path, &[("ca.crt", &trust), ("client.crt", &issued.certificate), ("client.key", key)])?;
     tracing::info!(path = %path.display(), "issued client certificate");
@@ -211,7 +215,9 @@ fn stored_client_identity(dir: &ClusterDir, known: &Authorities) -> Result<Optio
     let certificate = files::read(&path.join("client.crt"))?;
     let key = files::read(&path.join("client.key"))?.map(SecretKey::new);
     let authorities = known.bundle();
-    Ok(certificate.zip(key).map(|(certificate, key)| Identity { certificate, key, authorities }))
+    Ok(certificate
+        .zip(key)
+        .map(|(certificate, key)| Identity { certificate, key, authorities }))
 }
 
 fn read(
@@ -232,8 +238,12 @@ fn renewed(
     lifetime: Duration,
 ) -> Result<Option<Issued>, TlsError> {
     let now = Timestamp::now();
-    let Some(issuer) = known.issuer() else { return Ok(None) };
-    let Some(reason) = issuer.renews(stored, request, now) else { return Ok(None) };
+    let Some(issuer) = known.issuer() else {
+        return Ok(None);
+    };
+    let Some(reason) = issuer.renews(stored, request, now) else {
+        return Ok(None);
+    };
     tracing::debug!(subject = %request.common_name, reason, "certificate is due for renewal");
     Ok(Some(issuer.issue(request, now, lifetime)?))
 }
@@ -292,5 +302,9 @@ pub(in crate::process) fn certificate_files(
 
 /// Returns what the certificates of the peer or client CA must be valid for.
 pub(crate) fn usages(side: Side, optional_client_certificates: bool) -> &'static [Usage] {
-    if side == Side::Client && optional_client_certificates { &[Usage::Server] } else { &Usage::BOTH }
+    if side == Side::Client && optional_client_certificates {
+        &[Usage::Server]
+    } else {
+        &Usage::BOTH
+    }
 }

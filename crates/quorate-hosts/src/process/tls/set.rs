@@ -83,8 +83,12 @@ fn write_out(dir: &Path, files: &[(&str, &str)], for_group: bool) -> io::Result<
 /// Returns the version directories, each with its number.
 #[expect(clippy::disallowed_methods, reason = "a name without a number is no version")]
 fn versions(dir: &Path) -> io::Result<Vec<(u64, String)>> {
-    let names = fs::read_dir(dir)?.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned());
-    Ok(names.filter_map(|name| Some((name.strip_prefix("..")?.parse().ok()?, name))).collect())
+    let names = fs::read_dir(dir)?
+        .flatten()
+        .map(|entry| entry.file_name().to_string_lossy().into_owned());
+    Ok(names
+        .filter_map(|name| Some((name.strip_prefix("..")?.parse().ok()?, name)))
+        .collect())
 }
 
 /// Creates a directory that only its owner can access.

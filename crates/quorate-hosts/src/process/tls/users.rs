@@ -44,7 +44,10 @@ impl UserFiles {
             _ => UserState::Pending,
         };
         Self {
-            users: users.iter().map(|(name, desired)| (name.clone(), state(name, desired))).collect(),
+            users: users
+                .iter()
+                .map(|(name, desired)| (name.clone(), state(name, desired)))
+                .collect(),
             endpoints: voters.map(|member| member.client_url.clone()).collect(),
             passwords: store.password_role.is_some(),
             logins,
@@ -80,7 +83,9 @@ impl UserFiles {
             Ok(())
         };
         let ready = self.users.iter().filter(|(_, state)| **state == UserState::Ready);
-        ready.map(|(user, _)| update(user)).fold(removed.map_err(TlsError::from), Result::and)
+        ready
+            .map(|(user, _)| update(user))
+            .fold(removed.map_err(TlsError::from), Result::and)
     }
 }
 
@@ -112,7 +117,10 @@ pub(in crate::process) fn remove_users(
     filter: impl Fn(&str) -> bool,
 ) -> Result<(), FileError> {
     let all = dir.users();
-    let names = files::names(&all)?.into_iter().filter(|name| filter(name)).map(|name| all.join(name));
+    let names = files::names(&all)?
+        .into_iter()
+        .filter(|name| filter(name))
+        .map(|name| all.join(name));
     names
         .filter(|path| matches!(set::names(path).as_deref(), Ok([_, ..])))
         .try_for_each(|path| files::remove_dir(&path))

@@ -81,8 +81,9 @@ mod tests {
             ("GET", "/apis", "get", "other"),
             ("GET", "/", "get", "other"),
         ] {
-            let (path, query) =
-                address.split_once('?').map_or((address, None), |(path, query)| (path, Some(query)));
+            let (path, query) = address
+                .split_once('?')
+                .map_or((address, None), |(path, query)| (path, Some(query)));
             let call = Call::of(method, path, query);
             assert_eq!((call.verb, &*call.kind), (verb, kind), "{method} {address}");
         }

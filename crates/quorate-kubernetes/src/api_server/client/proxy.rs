@@ -40,8 +40,10 @@ pub async fn config(kubeconfig: Kubeconfig, options: &KubeConfigOptions) -> Resu
     let mut config = Config::from_custom_kubeconfig(kubeconfig, options).await?;
     if !named {
         let proxy = of_environment(&config.cluster_url, |name| std::env::var(name).ok());
-        config.proxy_url =
-            proxy.map(|url| url.parse()).transpose().map_err(KubeconfigError::ParseProxyUrl)?;
+        config.proxy_url = proxy
+            .map(|url| url.parse())
+            .transpose()
+            .map_err(KubeconfigError::ParseProxyUrl)?;
     }
     Ok(config)
 }
@@ -52,7 +54,9 @@ fn names_proxy(kubeconfig: &Kubeconfig, options: &KubeConfigOptions) -> bool {
     let context = kubeconfig.contexts.iter().find(|entry| Some(&entry.name) == name);
     let cluster = context.and_then(|entry| Some(&entry.context.as_ref()?.cluster));
     let cluster = kubeconfig.clusters.iter().find(|entry| Some(&entry.name) == cluster);
-    cluster.and_then(|entry| entry.cluster.as_ref()?.proxy_url.as_ref()).is_some_and(|url| !url.is_empty())
+    cluster
+        .and_then(|entry| entry.cluster.as_ref()?.proxy_url.as_ref())
+        .is_some_and(|url| !url.is_empty())
 }
 
 /// Returns the proxy that the environment sets for a server. As in Go, loopback addresses bypass the proxy.
@@ -61,10 +65,17 @@ fn of_environment(server: &Uri, variable: impl Fn(&str) -> Option<String>) -> Op
         let either = [name.to_owned(), name.to_lowercase()];
         either.iter().filter_map(|name| variable(name)).find(|value| !value.is_empty())
     };
-    let proxy = read(if server.scheme_str() == Some("http") { "HTTP_PROXY" } else { "HTTPS_PROXY" })?;
+    let proxy = read(if server.scheme_str() == Some("http") {
+        "HTTP_PROXY"
+    } else {
+        "HTTPS_PROXY"
+    })?;
     let host = server.host()?.trim_matches(['[', ']']);
     let loopback = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
-    let others = Matcher::builder().all("http://any").no(read("NO_PROXY").unwrap_or_default()).build();
+    let others = Matcher::builder()
+        .all("http://any")
+        .no(read("NO_PROXY").unwrap_or_default())
+        .build();
     (!loopback && others.intercept(server).is_some()).then_some(proxy)
 }
 
@@ -73,14 +84,17 @@ pub(super) fn connector(config: &Config) -> Result<Connector, ConnectError> {
     let mut tcp = HttpConnector::new();
     tcp.enforce_http(false);
     let tcp = Connector::new(tcp.map_response(MaybeHttpsStream::Http).map_err(Into::into));
-    let Some(url) = &config.proxy_url else { return Ok(tcp) };
+    let Some(url) = &config.proxy_url else {
+        return Ok(tcp);
+    };
     let proxy = Matcher::builder().all(url.to_string()).build().intercept(&config.cluster_url);
     let proxy = proxy.ok_or(ConnectError::Proxy)?;
     let address = proxy.uri().clone();
     Ok(match address.scheme_str() {
         Some("http" | "https") => {
-            let to_proxy =
-                config.rustls_https_connector().map_err(|source| ConnectError::of(config, source))?;
+            let to_proxy = config
+                .rustls_https_connector()
+                .map_err(|source| ConnectError::of(config, source))?;
             let mut tunnel = Tunnel::new(address, to_proxy);
             if let Some(credentials) = proxy.basic_auth() {
                 tunnel = tunnel.with_auth(credentials.clone());

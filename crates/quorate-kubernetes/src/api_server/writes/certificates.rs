@@ -39,7 +39,9 @@ impl ApiWriter {
         let (api, change) =
             (self.api::<Secret>(&secret.namespace), Patch::Merge(json!({ "data": encoded(entries) })));
         let changed = api.patch(&secret.name, &PatchParams::default().dry_run(), &change).await;
-        changed.map(drop).map_err(|source| failed::<Secret>("patch", &secret.name, source))
+        changed
+            .map(drop)
+            .map_err(|source| failed::<Secret>("patch", &secret.name, source))
     }
 
     /// Deletes a Secret. Fails if the Secret was recreated after it was read.
@@ -49,7 +51,9 @@ impl ApiWriter {
             .api::<Secret>(&secret.namespace)
             .delete(&secret.name, &DeleteParams::default().preconditions(same))
             .await;
-        deleted.map(drop).map_err(|source| failed::<Secret>("delete", &secret.name, source))
+        deleted
+            .map(drop)
+            .map_err(|source| failed::<Secret>("delete", &secret.name, source))
     }
 
     /// Sets the cluster UID label and the owner of a Secret. Fails if the Secret changed after it was read.
@@ -73,7 +77,8 @@ impl ApiWriter {
     ) -> Result<Secret> {
         let metadata =
             json!({ "resourceVersion": secret.metadata.resource_version, "ownerReferences": owners });
-        self.patch(&Identity::of(&secret.metadata), json!({ "metadata": metadata })).await
+        self.patch(&Identity::of(&secret.metadata), json!({ "metadata": metadata }))
+            .await
     }
 
     /// Creates a Certificate.
@@ -93,14 +98,19 @@ impl ApiWriter {
             added: (found.added.spec != desired.added.spec).then_some(&desired.added.spec),
         };
         let change = json!({ "metadata": owned, "spec": spec });
-        self.patch::<FullCertificate>(&Identity::of(&found.metadata), change).await.map(drop)
+        self.patch::<FullCertificate>(&Identity::of(&found.metadata), change)
+            .await
+            .map(drop)
     }
 
     /// Asks cert-manager to issue a Certificate again, in the same way as `cmctl renew`. Does nothing while
     /// cert-manager is issuing it, or is waiting to try again.
     pub(crate) async fn renew_certificate(&self, found: &FullCertificate) -> Result<()> {
         let mut conditions = found.added.status.conditions.clone();
-        if conditions.iter().any(|condition| condition.get("type").is_some_and(|kind| kind == "Issuing")) {
+        if conditions
+            .iter()
+            .any(|condition| condition.get("type").is_some_and(|kind| kind == "Issuing"))
+        {
             return Ok(());
         }
         tracing::info!(certificate = found.name_any(), "renewing a certificate that would outlive its CA");
@@ -117,6 +127,8 @@ impl ApiWriter {
         let (api, name) =
             (self.api::<FullCertificate>(&found.namespace().unwrap_or_default()), found.name_any());
         let patched = api.patch_status(&name, &PatchParams::default(), &change).await;
-        patched.map(drop).map_err(|source| failed::<FullCertificate>("renew", &name, source))
+        patched
+            .map(drop)
+            .map_err(|source| failed::<FullCertificate>("renew", &name, source))
     }
 }

@@ -52,7 +52,9 @@ impl ApiWriter {
             // Read the member into the cache so that the next observation includes it.
             Err(error) if error.already_exists() => {
                 let namespace = member.namespace().unwrap_or_default();
-                self.refresh(&namespace, &member.spec.cluster, &member.name_any()).await.map(drop)
+                self.refresh(&namespace, &member.spec.cluster, &member.name_any())
+                    .await
+                    .map(drop)
             }
             result => result.map(|created| self.remember(created)),
         }
@@ -83,7 +85,8 @@ impl ApiWriter {
     /// no Pod ever used, and for a Pod whose containers have exited, where it avoids waiting for the
     /// kubelet's cleanup.
     pub async fn delete_unused<K: MemberObject>(&self, object: &Identity) -> Result<()> {
-        self.delete_with::<K>(object, DeleteParams::background().grace_period(0), false).await
+        self.delete_with::<K>(object, DeleteParams::background().grace_period(0), false)
+            .await
     }
 
     async fn delete_with<K: MemberObject>(
@@ -146,7 +149,8 @@ impl ApiWriter {
     /// Resizes the CPU and memory of a running Pod's containers in place. Fails if the Pod's UID has changed.
     pub async fn resize_pod(&self, pod: &Identity, containers: Vec<Value>) -> Result<()> {
         let change = json!({ "metadata": { "uid": pod.uid }, "spec": { "containers": containers } });
-        self.patch_subresource::<Pod>(("resize", "resize"), pod, Patch::Strategic(change)).await
+        self.patch_subresource::<Pod>(("resize", "resize"), pod, Patch::Strategic(change))
+            .await
     }
 
     /// Opens or closes a Pod's readiness gate.

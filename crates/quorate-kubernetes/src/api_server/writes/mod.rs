@@ -99,8 +99,9 @@ impl ApiWriter {
         change: Patch<Value>,
     ) -> Result<()> {
         let api = self.api::<Response<K>>(&object.namespace);
-        let changed =
-            api.patch_subresource(subresource, &object.name, &PatchParams::default(), &change).await;
+        let changed = api
+            .patch_subresource(subresource, &object.name, &PatchParams::default(), &change)
+            .await;
         self.remember(changed.map_err(|source| failed::<K>(verb, &object.name, source))?);
         Ok(())
     }

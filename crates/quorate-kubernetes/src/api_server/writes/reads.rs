@@ -42,7 +42,9 @@ impl ApiWriter {
     /// Returns the IP addresses and hostnames currently assigned to a Service's load balancer.
     pub async fn load_balancer(&self, namespace: &str, name: &str) -> Result<Vec<String>> {
         let service = find(self.api::<k8s_openapi::api::core::v1::Service>(namespace), name).await?;
-        let all = service.and_then(|service| service.status?.load_balancer?.ingress).unwrap_or_default();
+        let all = service
+            .and_then(|service| service.status?.load_balancer?.ingress)
+            .unwrap_or_default();
         Ok(all.into_iter().flat_map(|item| [item.ip, item.hostname]).flatten().collect())
     }
 
@@ -118,14 +120,18 @@ impl ApiWriter {
 
     /// Lists the nodes on which `label` has this value.
     pub async fn nodes(&self, label: &str, value: &str) -> Result<Vec<Node>> {
-        self.list_nodes(&ListParams::default().labels(&format!("{label}={value}"))).await
+        self.list_nodes(&ListParams::default().labels(&format!("{label}={value}")))
+            .await
     }
 
     /// Lists the nodes that match a label or field selector.
     pub(crate) async fn list_nodes(&self, params: &ListParams) -> Result<Vec<Node>> {
         let found = Api::<Node>::all(self.client.clone()).list(params).await;
-        let selector =
-            params.label_selector.as_deref().or(params.field_selector.as_deref()).unwrap_or_default();
+        let selector = params
+            .label_selector
+            .as_deref()
+            .or(params.field_selector.as_deref())
+            .unwrap_or_default();
         found
             .map(|list| list.items)
             .map_err(|source| failed::<Node>("list", &format!("objects with {selector}"), source))

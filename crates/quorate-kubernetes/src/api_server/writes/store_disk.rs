@@ -32,8 +32,9 @@ impl ApiWriter {
     /// Names a Pod that keeps a store with this label on its node.
     pub(crate) async fn store_holder(&self, namespace: &str, label: &str) -> Option<String> {
         let users = self.store_users(namespace, label).await.ok()?;
-        let (pod, node) =
-            users.iter().find_map(|pod| Some((pod.name_any(), pod.spec.node_name.as_ref()?)))?;
+        let (pod, node) = users
+            .iter()
+            .find_map(|pod| Some((pod.name_any(), pod.spec.node_name.as_ref()?)))?;
         Some(format!("Pod {pod} holds the disk of the backup store on node {node}"))
     }
 
@@ -80,9 +81,13 @@ fn has_holder(users: &[Pod]) -> bool {
     let leaves = |pod: &Pod| pod.metadata.deletion_timestamp.is_some() || is_marked_unready(pod);
     let is_in_doubt = |pod: &Pod| {
         pod.status.phase == "Pending"
-            && users.iter().any(|other| leaves(other) && other.spec.node_name == pod.spec.node_name)
+            && users
+                .iter()
+                .any(|other| leaves(other) && other.spec.node_name == pod.spec.node_name)
     };
-    users.iter().any(|pod| pod.spec.node_name.is_some() && !leaves(pod) && !is_in_doubt(pod))
+    users
+        .iter()
+        .any(|pod| pod.spec.node_name.is_some() && !leaves(pod) && !is_in_doubt(pod))
 }
 
 #[cfg(test)]

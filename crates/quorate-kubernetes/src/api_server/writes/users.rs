@@ -19,8 +19,10 @@ impl ApiWriter {
         status: &(impl Serialize + Sync),
     ) -> Result<Extended<EtcdUser, added::User>> {
         let change = Patch::Merge(json!({ "metadata": { "uid": user.uid }, "status": status }));
-        let patched =
-            self.api(&user.namespace).patch_status(&user.name, &PatchParams::default(), &change).await;
+        let patched = self
+            .api(&user.namespace)
+            .patch_status(&user.name, &PatchParams::default(), &change)
+            .await;
         patched.map_err(|source| failed::<EtcdUser>("patch the status of", &user.name, source))
     }
 }

@@ -56,8 +56,9 @@ impl ApiWriter {
 
     /// Returns the progress of a Pod that works with backups, with what keeps the Pod from starting.
     pub(crate) async fn explained_progress(&self, pod: &Pod) -> PodProgress {
-        let is_late =
-            pod.creation_timestamp().is_some_and(|at| elapsed(at.0, Timestamp::now()) >= USUAL_START);
+        let is_late = pod
+            .creation_timestamp()
+            .is_some_and(|at| elapsed(at.0, Timestamp::now()) >= USUAL_START);
         let reason = match progress(pod) {
             PodProgress::Starts(reason) if is_late => reason,
             other => return other,

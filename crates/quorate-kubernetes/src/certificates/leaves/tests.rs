@@ -24,7 +24,11 @@ fn apply(entries: Entries, data: &mut BTreeMap<String, String>) {
 
 /// Adds a CA to the entries in `stored`.
 fn add_ca(stored: &mut BTreeMap<String, String>, at: Timestamp) -> Authorities {
-    let known = if stored.is_empty() { Authorities::default() } else { Authorities::of(stored) };
+    let known = if stored.is_empty() {
+        Authorities::default()
+    } else {
+        Authorities::of(stored)
+    };
     apply(known.with_another("demo", at, 10 * YEAR).unwrap(), stored);
     Authorities::of(stored)
 }
@@ -116,7 +120,9 @@ fn a_member_gets_a_certificate_and_keeps_it_until_renewal() {
     assert_eq!(again(&corrupt, now()), ["peer.crt", "peer.key"]);
     assert!(observe_member_leaf("demo-a", &corrupt, Side::Peer, &Authorities::of(&stored)).is_none());
     assert_eq!(
-        observe_member_leaf("demo-a", &data, Side::Peer, &Authorities::of(&stored)).unwrap().holder,
+        observe_member_leaf("demo-a", &data, Side::Peer, &Authorities::of(&stored))
+            .unwrap()
+            .holder,
         "demo-a"
     );
 }

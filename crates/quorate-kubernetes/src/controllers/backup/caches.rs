@@ -31,7 +31,9 @@ pub(super) struct WorkerView {
 impl WorkerView {
     pub fn of(mut pod: Pod) -> Self {
         pod.metadata.managed_fields = None;
-        let cluster = [labels::RECORDS, labels::BACKUP_OF].iter().find_map(|label| pod.labels().get(*label));
+        let cluster = [labels::RECORDS, labels::BACKUP_OF]
+            .iter()
+            .find_map(|label| pod.labels().get(*label));
         let identity = Identity { cluster: cluster.cloned(), ..Identity::of(&pod.metadata) };
         // Each cluster keeps several such Pods for their logs, and their EtcdBackups never read them from the cache.
         if has_terminated(&pod)
@@ -43,7 +45,9 @@ impl WorkerView {
     }
 
     pub fn is_older_than(&self, age: Duration, now: Timestamp) -> bool {
-        self.pod.creation_timestamp().is_some_and(|created| elapsed(created.0, now) > age)
+        self.pod
+            .creation_timestamp()
+            .is_some_and(|created| elapsed(created.0, now) > age)
     }
 }
 
@@ -55,14 +59,19 @@ impl View for WorkerView {
 
 /// Returns whether `owner` owns the Pod.
 pub(super) fn is_owned_by(pod: &Pod, owner: &impl ResourceExt) -> bool {
-    pod.owner_references().iter().any(|reference| Some(&reference.uid) == owner.meta().uid.as_ref())
+    pod.owner_references()
+        .iter()
+        .any(|reference| Some(&reference.uid) == owner.meta().uid.as_ref())
 }
 
 /// Returns whether the operator created the Pod to work with backups.
 pub(super) fn is_managed(pod: &Pod) -> bool {
     let has = |label: &str| pod.labels().contains_key(label);
     (has(labels::BACKUP_OF) || has(labels::RECORDS))
-        && pod.labels().get(labels::APP_MANAGED_BY).is_some_and(|manager| manager == labels::MANAGER)
+        && pod
+            .labels()
+            .get(labels::APP_MANAGED_BY)
+            .is_some_and(|manager| manager == labels::MANAGER)
 }
 
 /// The objects that only the backup controller watches.

@@ -178,7 +178,9 @@ impl Checks {
 
     /// Ends the check in progress if its Pod has a result or the time is up. `progress` is `None` without a Pod.
     pub fn follow(&mut self, progress: Option<PodProgress>, now: Timestamp) {
-        let Some(attempt) = &mut self.attempt else { return };
+        let Some(attempt) = &mut self.attempt else {
+            return;
+        };
         let waiting = match (progress, &mut attempt.pod) {
             (Some(PodProgress::Exited { message, .. }), _) => {
                 return self.finish(serde_json::from_str(&message).map_err(|_| message), now);
@@ -201,12 +203,18 @@ impl Checks {
 
     /// Ends the check in progress with its result, or with the reason that there is none.
     pub fn finish(&mut self, result: Result<Checked, String>, now: Timestamp) {
-        let Some(Attempt { expected, .. }) = self.attempt.take() else { return };
+        let Some(Attempt { expected, .. }) = self.attempt.take() else {
+            return;
+        };
         let Checked { status: result, needs_backup } =
             result.unwrap_or_else(|reason| StoreCheck::failed(None, &reason).into());
         self.repair.note(needs_backup);
         let has_problem = result.problem.is_some() || needs_backup;
-        self.problems = if has_problem { self.problems.saturating_add(1) } else { 0 };
+        self.problems = if has_problem {
+            self.problems.saturating_add(1)
+        } else {
+            0
+        };
         // A problem is checked again sooner, so that a brief one has cleared before an alert fires.
         let retry = retry_delay(self.problems).and_then(|delay| now.checked_add(delay).ok());
         self.due = retry.unwrap_or(Timestamp::MAX).min(next_slot(now, self.offset));
@@ -341,7 +349,9 @@ mod tests {
             (Some(Some(backup("t1").place)), lost)
         );
         assert_eq!(
-            restarted.merge(Backups { newest: Some(backup("t2")), ..Backups::default() }).failure,
+            restarted
+                .merge(Backups { newest: Some(backup("t2")), ..Backups::default() })
+                .failure,
             None
         );
     }

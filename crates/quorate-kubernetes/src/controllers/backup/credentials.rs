@@ -21,7 +21,10 @@ pub(super) fn are_awaited(cluster: &EtcdCluster) -> bool {
 pub(super) async fn adopt(shared: &Shared, cluster: &EtcdCluster) -> Result<(), CallError> {
     for side in Side::ALL {
         let name = labels::authority_secret(&cluster.name_any(), side);
-        shared.secrets.adopt_from(Some(FROM_BACKUP), cluster, &name, &render::owner(cluster)).await?;
+        shared
+            .secrets
+            .adopt_from(Some(FROM_BACKUP), cluster, &name, &render::owner(cluster))
+            .await?;
     }
     Ok(())
 }

@@ -37,7 +37,11 @@ impl Liveness {
     pub fn of(self, pod: &Pod) -> Self {
         let process =
             (pod.uid(), container(pod).and_then(|status| status.state.running.as_ref()?.started_at));
-        if process == self.process { self } else { Self { process, ..Self::default() } }
+        if process == self.process {
+            self
+        } else {
+            Self { process, ..Self::default() }
+        }
     }
 
     /// Returns whether to send a request now.
@@ -58,7 +62,11 @@ impl Liveness {
 
     /// Returns whether the recorder has to be replaced, because it or its kubelet has gone silent.
     pub fn is_lost(&self, pod: &Pod) -> bool {
-        if self.report.is_some() { self.is_silent() } else { is_marked_unready(pod) }
+        if self.report.is_some() {
+            self.is_silent()
+        } else {
+            is_marked_unready(pod)
+        }
     }
 
     /// Returns whether only the Node can show that the recorder is lost.
@@ -104,8 +112,9 @@ fn is_ready(pod: &Pod) -> bool {
 
 /// Returns what the Pod status shows of a recorder that is not known to record.
 fn unconfirmed(pod: &Pod, now: Timestamp) -> Recording {
-    let is_overdue =
-        pod.creation_timestamp().is_some_and(|created| elapsed(created.0, now) > RECORDER_TIMEOUT * 3 / 2);
+    let is_overdue = pod
+        .creation_timestamp()
+        .is_some_and(|created| elapsed(created.0, now) > RECORDER_TIMEOUT * 3 / 2);
     match (progress(pod), container(pod).and_then(|status| status.last_state.terminated.as_ref())) {
         (PodProgress::Exited { message, .. } | PodProgress::Lost(message), _) => Recording::Fails(message),
         (_, Some(end)) => Recording::Fails(exit_message(pod, end)),

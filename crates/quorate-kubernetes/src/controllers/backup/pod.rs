@@ -34,13 +34,18 @@ const POD_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Reconciles a backup. A finished backup never runs again.
 pub(super) async fn reconcile(key: Key, caches: &Caches<'_>, events: Option<&EventSender>) -> Requeue {
-    let found = caches.backups.get(&key.namespace, &key.name).and_then(|view| view.object.clone());
+    let found = caches
+        .backups
+        .get(&key.namespace, &key.name)
+        .and_then(|view| view.object.clone());
     let Some(backup) = found.as_deref().filter(|backup| backup.metadata.deletion_timestamp.is_none()) else {
         return Ok(None);
     };
     let (before, writer) = (backup.status.clone().unwrap_or_default(), &caches.shared.writer);
     let annotated = annotated_result(backup);
-    let finished = Some(before.clone()).filter(EtcdBackupStatus::is_over).or_else(|| annotated.clone());
+    let finished = Some(before.clone())
+        .filter(EtcdBackupStatus::is_over)
+        .or_else(|| annotated.clone());
     let (now, stage) = match finished {
         Some(finished) => (finished, None),
         None => {
@@ -78,8 +83,18 @@ fn event(before: &EtcdBackupStatus, now: &EtcdBackupStatus) -> Option<EventDraft
     {
         return None;
     }
-    let kind = if now.is("Failed") || reason == Some(Reason::Waiting) { Kind::Warning } else { Kind::Normal };
-    let note = now.place.iter().chain([&reported.message]).map(String::as_str).collect::<Vec<_>>().join(": ");
+    let kind = if now.is("Failed") || reason == Some(Reason::Waiting) {
+        Kind::Warning
+    } else {
+        Kind::Normal
+    };
+    let note = now
+        .place
+        .iter()
+        .chain([&reported.message])
+        .map(String::as_str)
+        .collect::<Vec<_>>()
+        .join(": ");
     Some(EventDraft { kind, reason: reported.reason.clone(), note, action: "Backup".to_owned() })
 }
 
@@ -107,7 +122,9 @@ async fn advance(
              another name"
         ))),
     };
-    let Some(reason) = start_timed_out(&stage, before, Timestamp::now()) else { return Ok(stage) };
+    let Some(reason) = start_timed_out(&stage, before, Timestamp::now()) else {
+        return Ok(stage);
+    };
     if let Some(pod) = &pod {
         writer.delete_of_backups(pod).await?;
     }
@@ -126,7 +143,10 @@ async fn create_pod(backup: &EtcdBackup, caches: &Caches<'_>) -> Result<Stage, C
     }
     let rendered = view.object.as_ref().ok().and_then(|cluster| {
         published_id(cluster)?;
-        let status = cluster.status.as_ref().filter(|status| status.holds(ConditionType::Available))?;
+        let status = cluster
+            .status
+            .as_ref()
+            .filter(|status| status.holds(ConditionType::Available))?;
         let members = caches.voters(cluster);
         let members: Vec<_> = members.iter().map(|member| &member.object).collect();
         render::backup_pod_with_lineage(

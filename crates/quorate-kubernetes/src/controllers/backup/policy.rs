@@ -84,7 +84,9 @@ impl<'p> Policies<'p> {
         let minute = now.as_second() / 60;
         let is_new_minute = std::mem::replace(&mut *self.minute.lock(), minute) != minute;
         keys.retain(|key| {
-            let Some(cluster) = self.cluster(key) else { return false };
+            let Some(cluster) = self.cluster(key) else {
+                return false;
+            };
             let may_be_due = match cluster.spec.backup {
                 // A schedule is due only when a minute begins, and evaluating it is most of the cost of a resync.
                 Some(_) => is_new_minute || !self.awaits_only_schedule(key, now),
@@ -122,22 +124,30 @@ impl<'p> Policies<'p> {
 
     /// Reconciles the policy of one cluster.
     pub(super) async fn reconcile(&self, key: Key) -> Requeue {
-        let Some(cluster) = self.cluster(&key) else { return Ok(None) };
+        let Some(cluster) = self.cluster(&key) else {
+            return Ok(None);
+        };
         let all = self.caches.backups_of(&key);
         let mut known = of_backups(&all, Timestamp::now());
         let unusable = cluster.spec.backup.as_ref().and_then(render::unusable_policy);
         let recording = recorder::reconcile(&self.recorders, self.caches, &key, &cluster).await;
         known.recording = recording.unwrap_or_else(|error| Some(Recording::Fails(error.to_string())));
-        let backlog =
-            self.backlog(&key, &cluster, &all).filter(|_| known.recording == Some(Recording::Works));
+        let backlog = self
+            .backlog(&key, &cluster, &all)
+            .filter(|_| known.recording == Some(Recording::Works));
         let backlogs = &self.caches.shared.backlogs;
         match backlog {
             Some(backlog) => backlogs.lock().insert(key.clone(), backlog),
             None => backlogs.lock().remove(&key),
         };
-        let active = cluster.spec.backup.as_ref().filter(|_| !cluster.spec.paused && !cluster.spec.asleep);
-        if let Err(error) =
-            self.schedule(&key, (&cluster, active.filter(|_| unusable.is_none())), all.clone(), backlog).await
+        let active = cluster
+            .spec
+            .backup
+            .as_ref()
+            .filter(|_| !cluster.spec.paused && !cluster.spec.asleep);
+        if let Err(error) = self
+            .schedule(&key, (&cluster, active.filter(|_| unusable.is_none())), all.clone(), backlog)
+            .await
         {
             known.failure = Some(error.to_string());
         }
@@ -168,18 +178,30 @@ impl<'p> Policies<'p> {
         let is_recorder_down = known.recording.as_ref().is_some_and(|state| *state != Recording::Works);
         let writer = &self.caches.shared.writer;
         if let Some(policy) = active.filter(|_| running.is_some() || is_recorder_down)
-            && let Some(missing) =
-                writer.missing_secret(&key.namespace, &policy.store, policy.pod_template.as_ref()).await
+            && let Some(missing) = writer
+                .missing_secret(&key.namespace, &policy.store, policy.pod_template.as_ref())
+                .await
         {
             if is_recorder_down {
                 known.recording = Some(Recording::Fails(missing.clone()));
             }
             known.failure = Some(missing);
         }
-        let schedule =
-            cluster.spec.backup.as_ref().and_then(|policy| schedule::not_applied(&policy.schedule));
+        let schedule = cluster
+            .spec
+            .backup
+            .as_ref()
+            .and_then(|policy| schedule::not_applied(&policy.schedule));
         known.failure = unusable.or(schedule).or(known.failure);
-        if self.caches.shared.backups.lock().insert(key.clone(), known.clone()).unwrap_or_default() != known {
+        if self
+            .caches
+            .shared
+            .backups
+            .lock()
+            .insert(key.clone(), known.clone())
+            .unwrap_or_default()
+            != known
+        {
             self.queue.wake(&key);
         }
         if !cluster.spec.paused {
@@ -195,8 +217,12 @@ impl<'p> Policies<'p> {
 
     /// Reports that nothing is known about a cluster's backups, instead of leaving the last status in place.
     pub(super) fn report_unlisted(&self, key: &Key) {
-        let Some(cluster) = self.cluster(key) else { return };
-        let Some(policy) = &cluster.spec.backup else { return };
+        let Some(cluster) = self.cluster(key) else {
+            return;
+        };
+        let Some(policy) = &cluster.spec.backup else {
+            return;
+        };
         let reason =
             "the operator cannot list EtcdBackups or Pods; check its log, its permissions and the CRDs";
         let known = Backups {
@@ -260,7 +286,10 @@ impl<'p> Policies<'p> {
         if let Some(backup) = due {
             return slots.acquire(key, &backup.name_any(), now).then_some(backup);
         }
-        match scheduled.iter().find(|backup| backup.status.as_ref().is_none_or(|status| !status.is_over())) {
+        match scheduled
+            .iter()
+            .find(|backup| backup.status.as_ref().is_none_or(|status| !status.is_over()))
+        {
             Some(backup) => {
                 let runs = backup.status.as_ref().is_some_and(|status| unstarted(status).is_none());
                 slots.hold(key, &backup.name_any(), runs, now);
@@ -363,7 +392,9 @@ impl<'p> Policies<'p> {
         };
         let mut pod = pod.map_err(|error| error.to_string())?;
         let mut options = TaskOptions::announcing(request.provenance);
-        options.arguments.extend(request.version.map(|version| format!("--etcd-version={version}")));
+        options
+            .arguments
+            .extend(request.version.map(|version| format!("--etcd-version={version}")));
         options.apply(&mut pod);
         Ok(self
             .caches
@@ -381,18 +412,25 @@ impl<'p> Policies<'p> {
         finished: Option<String>,
     ) -> Result<(), CallError> {
         let (Caches { recorders, workers, shared, .. }, now) = (self.caches, Timestamp::now());
-        for view in
-            [recorders, workers].into_iter().flat_map(|pods| pods.of_cluster(&key.namespace, &key.name))
+        for view in [recorders, workers]
+            .into_iter()
+            .flat_map(|pods| pods.of_cluster(&key.namespace, &key.name))
         {
             shared.writer.reschedule(&view.pod).await?;
         }
         for (store, short_lived) in [(recorders, false), (workers, true)] {
-            for view in
-                store.of_cluster(&key.namespace, &key.name).iter().filter(|view| !view.identity.deleting)
+            for view in store
+                .of_cluster(&key.namespace, &key.name)
+                .iter()
+                .filter(|view| !view.identity.deleting)
             {
                 let (pod, name) = (&view.pod, &view.identity.name);
                 let ownerless = is_managed(pod) && pod.owner_references().is_empty();
-                let age = if pod.annotations().contains_key(TASK) { TASK_DEADLINE } else { ABANDONED_AFTER };
+                let age = if pod.annotations().contains_key(TASK) {
+                    TASK_DEADLINE
+                } else {
+                    ABANDONED_AFTER
+                };
                 let abandoned = short_lived && is_owned_by(pod, cluster) && view.is_older_than(age, now);
                 if ownerless || abandoned {
                     info!(

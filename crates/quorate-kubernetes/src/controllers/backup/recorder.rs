@@ -75,7 +75,11 @@ impl Recorders {
     pub async fn check(&self, key: &Key, check: &RecorderCheck) -> Option<Checked> {
         let url = self.known.lock().get(key)?.url.clone()?;
         let url = url + &recorder_state::check_path(&format!("{}/{}", key.namespace, key.name));
-        let reply = self.http.post(&url, "", serde_json::to_vec(check).ok()?, CHECK_DEADLINE).await.ok()?;
+        let reply = self
+            .http
+            .post(&url, "", serde_json::to_vec(check).ok()?, CHECK_DEADLINE)
+            .await
+            .ok()?;
         serde_json::from_slice(&reply.body).ok().filter(|_| reply.status == 200)
     }
 
@@ -91,9 +95,12 @@ impl Recorders {
             liveness.note(reply.and_then(|reply| serde_json::from_slice(&reply.body).ok()), now);
         }
         let is_lost = match &pod.spec.node_name {
-            Some(node) if liveness.needs_node(pod) && view.is_older_than(POD_STARTUP, now) => {
-                self.nodes.host(&caches.shared.writer, node, true, false).await.trouble.is_some()
-            }
+            Some(node) if liveness.needs_node(pod) && view.is_older_than(POD_STARTUP, now) => self
+                .nodes
+                .host(&caches.shared.writer, node, true, false)
+                .await
+                .trouble
+                .is_some(),
             _ => liveness.is_lost(pod),
         };
         let recording = match (!is_lost).then(|| liveness.recording(pod, now)) {
@@ -127,7 +134,9 @@ fn avoid(pod: &mut Pod, node: String) {
     let preference = NodeSelectorTerm { match_fields: Some(vec![other]), match_expressions: None };
     let affinity = pod.spec.get_or_insert_default().affinity.get_or_insert_default();
     let nodes = affinity.node_affinity.get_or_insert_default();
-    let terms = nodes.preferred_during_scheduling_ignored_during_execution.get_or_insert_default();
+    let terms = nodes
+        .preferred_during_scheduling_ignored_during_execution
+        .get_or_insert_default();
     terms.push(PreferredSchedulingTerm { preference, weight: 100 });
 }
 
@@ -165,14 +174,18 @@ pub(super) async fn reconcile(
     let mut pods = store.of_cluster(&key.namespace, &key.name);
     pods.retain(|view| is_owned_by(&view.pod, cluster) && !view.identity.deleting);
     // Even if no replacement can start, nothing more may be written in plain text or for a removed key.
-    let recipients =
-        policy.and_then(|policy| policy.recipients()).map(|recipients| render::fingerprint(&recipients));
+    let recipients = policy
+        .and_then(|policy| policy.recipients())
+        .map(|recipients| render::fingerprint(&recipients));
     let leaks = |view: &WorkerView| {
         recipients.is_some() && view.pod.annotations().get(RECIPIENTS) != recipients.as_ref()
     };
     // A recorder that has been stopped continues from its last revision, on the node of the restored member.
-    let restoring =
-        if cluster.spec.paused { None } else { blocked_restore(caches, key, cluster, &pods).await };
+    let restoring = if cluster.spec.paused {
+        None
+    } else {
+        blocked_restore(caches, key, cluster, &pods).await
+    };
     let stops =
         |view: &WorkerView| !cluster.spec.paused && (policy.is_none() || restoring.is_some() || leaks(view));
     for view in pods.extract_if(.., |view| stops(view)).collect::<Vec<_>>() {
@@ -191,8 +204,9 @@ pub(super) async fn reconcile(
     if cluster.spec.asleep && holds(ConditionType::Asleep) {
         // A member whose Pod is terminating may still accept writes.
         let member_pods = &caches.shared.writer.stores.pods;
-        let stopped =
-            members.iter().all(|member| member_pods.get(&key.namespace, &member.identity.name).is_none());
+        let stopped = members
+            .iter()
+            .all(|member| member_pods.get(&key.namespace, &member.identity.name).is_none());
         for view in pods.iter().filter(|_| stopped && !cluster.spec.paused) {
             caches.delete_pod(store, view).await?;
         }
@@ -201,7 +215,9 @@ pub(super) async fn reconcile(
     }
     let serves = holds(ConditionType::Available) && published_id(cluster).is_some();
     if cluster.spec.paused || cluster.spec.asleep || !serves {
-        let Some(view) = policy.and(pods.pop()) else { return Ok(policy.map(|_| Recording::Starts)) };
+        let Some(view) = policy.and(pods.pop()) else {
+            return Ok(policy.map(|_| Recording::Starts));
+        };
         let recording = recorders.observe(caches, key, &view).await;
         return Ok(Some(recording.unwrap_or_else(|| Recording::Fails(silent(&view.pod)))));
     }
@@ -226,7 +242,9 @@ pub(super) async fn reconcile(
     for view in pods {
         caches.delete_pod(store, &view).await?;
     }
-    let Some(mut desired) = desired else { return Ok(policy.map(|_| Recording::Starts)) };
+    let Some(mut desired) = desired else {
+        return Ok(policy.map(|_| Recording::Starts));
+    };
     if let Some(view) = &retained {
         if let Some(recording) = recorders.observe(caches, key, view).await {
             return Ok(Some(recording));
@@ -234,7 +252,11 @@ pub(super) async fn reconcile(
         // A Pod on a dead node stays until the node is deleted, so a template that leads back to it must not add more.
         let node = &view.pod.spec.node_name;
         let all = store.of_cluster(&key.namespace, &key.name);
-        if all.iter().filter(|other| other.identity.deleting && other.pod.spec.node_name == *node).count() > 1
+        if all
+            .iter()
+            .filter(|other| other.identity.deleting && other.pod.spec.node_name == *node)
+            .count()
+            > 1
         {
             return Ok(Some(Recording::Fails(silent(&view.pod))));
         }

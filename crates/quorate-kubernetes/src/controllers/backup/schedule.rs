@@ -26,21 +26,33 @@ pub fn next(
         return None;
     }
     let backups = &Vec::from_iter(backups.iter().filter(|backup| !is_extra(backup)).cloned());
-    let times =
-        backups.iter().filter_map(|backup| backup.creation_timestamp()).chain(cluster.creation_timestamp());
-    let mut last = times.map(|time| time.0).filter(|time| !is_future(*time, now)).max().unwrap_or_default();
+    let times = backups
+        .iter()
+        .filter_map(|backup| backup.creation_timestamp())
+        .chain(cluster.creation_timestamp());
+    let mut last = times
+        .map(|time| time.0)
+        .filter(|time| !is_future(*time, now))
+        .max()
+        .unwrap_or_default();
     let schedule = schedule::spread(&policy.schedule, &Identity::of(&cluster.metadata).key().to_string());
     while let Due::Since(time) = schedule::due(&schedule, last, now) {
         // The backup of this time exists if the clocks of the operator and the API server have differed.
         let backup = render::scheduled_backup(cluster, policy, time);
         let same = backups.iter().find(|other| other.metadata.name == backup.metadata.name);
-        match same.and_then(|other| finished(other)).filter(|end| *end >= time && !is_future(*end, now)) {
+        match same
+            .and_then(|other| finished(other))
+            .filter(|end| *end >= time && !is_future(*end, now))
+        {
             Some(end) => last = end,
             None => return Some(with_unused_name(backup, backups)),
         }
     }
     let (failed, _) = last_finished(backups).filter(|(_, end)| end.kind == "Failed")?;
-    let earlier = failed.annotations().get(labels::RETRY).and_then(|count| count.parse::<u32>().ok());
+    let earlier = failed
+        .annotations()
+        .get(labels::RETRY)
+        .and_then(|count| count.parse::<u32>().ok());
     let failures = earlier.unwrap_or_default().saturating_add(1);
     let finished = finished(failed)?;
     // A corrected spec is tried at once, even if the retries are used up.
@@ -70,8 +82,9 @@ pub fn next_repair(
 
 fn with_unused_name(mut backup: EtcdBackup, backups: &[Arc<EtcdBackup>]) -> EtcdBackup {
     let name = backup.name_any();
-    let mut names =
-        [name.clone()].into_iter().chain((2..=backups.len() + 1).map(|number| format!("{name}-{number}")));
+    let mut names = [name.clone()]
+        .into_iter()
+        .chain((2..=backups.len() + 1).map(|number| format!("{name}-{number}")));
     backup.metadata.name = names.find(|name| backups.iter().all(|other| other.name_any() != *name));
     backup
 }
@@ -88,8 +101,10 @@ pub fn next_extra(
     backups: &[Arc<EtcdBackup>],
     now: Timestamp,
 ) -> Option<EtcdBackup> {
-    let mut ends: Vec<_> =
-        backups.iter().filter_map(|backup| terminal_condition(backup.status.as_ref()?)).collect();
+    let mut ends: Vec<_> = backups
+        .iter()
+        .filter_map(|backup| terminal_condition(backup.status.as_ref()?))
+        .collect();
     ends.sort_by_key(|end| Reverse(&end.last_transition_time));
     let ended = ends.first().and_then(|end| end.last_transition_time.parse().ok());
     let failures = ends.iter().take_while(|end| end.kind == "Failed").map(|_| 1).sum();
@@ -100,7 +115,9 @@ pub fn next_extra(
     let due = ended.max(Some(backlog.base.time))?.checked_add(extra.interval).ok()?;
     let mut backup = render::scheduled_backup(cluster, policy, due);
     backup.metadata.name = Some(format!("{}{}-extra", backup.name_any(), due.strftime("%S")));
-    backup.labels_mut().insert(labels::EXTRA.to_owned(), extra.keep.as_secs().to_string());
+    backup
+        .labels_mut()
+        .insert(labels::EXTRA.to_owned(), extra.keep.as_secs().to_string());
     Some(backup)
 }
 
@@ -109,20 +126,29 @@ fn is_extra(backup: &EtcdBackup) -> bool {
 }
 
 fn are_over(backups: &[Arc<EtcdBackup>]) -> bool {
-    backups.iter().all(|backup| backup.status.as_ref().is_some_and(|status| status.is_over()))
+    backups
+        .iter()
+        .all(|backup| backup.status.as_ref().is_some_and(|status| status.is_over()))
 }
 
 /// Returns whether `spec.backup` has changed since a backup was created from it. The specs are not compared, because
 /// an admission webhook may change that of the EtcdBackup.
 fn is_outdated(backup: &EtcdBackup, policy: &BackupPolicy) -> bool {
     let desired = render::fingerprint(&policy.backup_of(backup.spec.cluster.clone()));
-    backup.annotations().get(labels::FINGERPRINT).is_some_and(|fingerprint| *fingerprint != desired)
+    backup
+        .annotations()
+        .get(labels::FINGERPRINT)
+        .is_some_and(|fingerprint| *fingerprint != desired)
 }
 
 /// Returns the backups that have not started and whose spec is outdated. Once they are deleted, they are due again.
 pub fn superseded(policy: &BackupPolicy, backups: &[Arc<EtcdBackup>]) -> Vec<Arc<EtcdBackup>> {
     let waits = |backup: &EtcdBackup| backup.status.as_ref().and_then(unstarted).is_some();
-    backups.iter().filter(|backup| waits(backup) && is_outdated(backup, policy)).cloned().collect()
+    backups
+        .iter()
+        .filter(|backup| waits(backup) && is_outdated(backup, policy))
+        .cloned()
+        .collect()
 }
 
 /// Returns the finished EtcdBackups that exceed the [`HISTORY`] limit. Extra backups count separately.
@@ -139,7 +165,9 @@ pub fn expired(backups: &[Arc<EtcdBackup>]) -> Vec<Arc<EtcdBackup>> {
             .cloned()
             .collect::<Vec<_>>()
     };
-    [false, true].map(|extra| [finished("Complete", extra), finished("Failed", extra)].concat()).concat()
+    [false, true]
+        .map(|extra| [finished("Complete", extra), finished("Failed", extra)].concat())
+        .concat()
 }
 
 #[cfg(test)]

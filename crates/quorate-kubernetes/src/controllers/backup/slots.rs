@@ -63,7 +63,8 @@ impl Slots {
         let (since, limit) =
             (same.map_or(now, |holder| holder.since), if runs { RUN_LIMIT } else { START_LIMIT });
         self.release(cluster);
-        self.holders.insert(cluster.clone(), Holder { backup: backup.to_owned(), since, limit });
+        self.holders
+            .insert(cluster.clone(), Holder { backup: backup.to_owned(), since, limit });
     }
 
     /// Gives up the slot of a cluster, or its place in the queue.

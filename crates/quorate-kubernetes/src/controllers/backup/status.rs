@@ -102,8 +102,9 @@ pub fn unstarted(status: &EtcdBackupStatus) -> Option<&Condition> {
 
 /// Returns the backup that finished last, and the condition that ended it.
 pub fn last_finished(all: &[Arc<EtcdBackup>]) -> Option<(&EtcdBackup, &Condition)> {
-    let finished =
-        all.iter().filter_map(|backup| Some((&**backup, terminal_condition(backup.status.as_ref()?)?)));
+    let finished = all
+        .iter()
+        .filter_map(|backup| Some((&**backup, terminal_condition(backup.status.as_ref()?)?)));
     finished.max_by_key(|(_, end)| (&end.last_transition_time, &end.kind))
 }
 
@@ -125,7 +126,9 @@ pub fn annotated_result(backup: &EtcdBackup) -> Option<EtcdBackupStatus> {
 
 /// Returns the failure message if a backup has not started within [`START_TIMEOUT`].
 pub fn start_timed_out(stage: &Stage, before: &EtcdBackupStatus, now: Timestamp) -> Option<String> {
-    let (Stage::Waiting(reason) | Stage::Starting(reason)) = stage else { return None };
+    let (Stage::Waiting(reason) | Stage::Starting(reason)) = stage else {
+        return None;
+    };
     let since = before.conditions.first()?.last_transition_time.parse().ok()?;
     (elapsed(since, now) > START_TIMEOUT).then(|| {
         format!("the backup did not start within {} minutes: {reason}", START_TIMEOUT.as_secs() / 60)
@@ -262,7 +265,11 @@ mod tests {
         let starts = Stage::Starting("no such Secret".into());
         let before = status(&starts, &EtcdBackupStatus::default(), at(0));
         assert_eq!(start_timed_out(&starts, &before, at(500)), None);
-        assert!(start_timed_out(&starts, &before, at(700)).unwrap().ends_with("10 minutes: no such Secret"));
+        assert!(
+            start_timed_out(&starts, &before, at(700))
+                .unwrap()
+                .ends_with("10 minutes: no such Secret")
+        );
         assert_eq!(start_timed_out(&Stage::Running, &before, at(70_000)), None);
     }
 

@@ -144,7 +144,9 @@ impl MemberController {
             Ok(_) => {}
         }
         // The member may have been discarded in the meantime, and a PVC created for it would be leaked.
-        let Some(found) = find(stores, key) else { return Ok(None) };
+        let Some(found) = find(stores, key) else {
+            return Ok(None);
+        };
         let delay = self.complete(&found).await?;
         if let Some(owners) = render::owners_to_wait(&found.member.object) {
             let change = json!({ "metadata": { "ownerReferences": owners } });
@@ -225,7 +227,11 @@ impl MemberController {
 
                     let mut pod =
                         render::pod(&member.object, *started, &self.shared.render_context(namespace))?;
-                    if cluster.object.as_ref().is_ok_and(|cluster| requires_initial_check(&cluster.spec)) {
+                    if cluster
+                        .object
+                        .as_ref()
+                        .is_ok_and(|cluster| requires_initial_check(&cluster.spec))
+                    {
                         render::require_initial_check(&mut pod);
                     }
 
@@ -276,7 +282,10 @@ impl MemberController {
     ) -> Result<(), KubernetesError> {
         let spec = &member.object.spec;
         let selector = json!({ labels::CLUSTER: spec.cluster, labels::CLUSTER_UID: spec.cluster_uid });
-        self.shared.writer.change::<K>(object, json!({ "metadata": { "labels": selector } })).await?;
+        self.shared
+            .writer
+            .change::<K>(object, json!({ "metadata": { "labels": selector } }))
+            .await?;
         let Identity { name, namespace, .. } = object;
         info!(kind = %K::kind(&()), name, namespace, "restored missing cluster labels");
         Ok(())
@@ -286,7 +295,13 @@ impl MemberController {
     async fn time_to_bind(&self, namespace: &str, name: &str) -> Option<Duration> {
         let key = Key::new(namespace, name);
         let binding = || self.binding.lock();
-        let Some(pvc) = self.shared.writer.stores.claims.get(namespace, name).filter(|pvc| pvc.pending())
+        let Some(pvc) = self
+            .shared
+            .writer
+            .stores
+            .claims
+            .get(namespace, name)
+            .filter(|pvc| pvc.pending())
         else {
             binding().remove(&key);
             return None;

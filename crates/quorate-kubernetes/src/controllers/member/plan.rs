@@ -40,7 +40,12 @@ pub fn needs_live_read(
 }
 
 fn ephemeral(member: &MemberView) -> bool {
-    member.object.spec.storage.as_ref().is_some_and(|storage| storage.empty_dir.is_some())
+    member
+        .object
+        .spec
+        .storage
+        .as_ref()
+        .is_some_and(|storage| storage.empty_dir.is_some())
 }
 
 /// Returns the actions that a member needs. `started` is whether etcd ever ran on the member's volume. If so,
@@ -74,7 +79,10 @@ pub fn decide(
         Some(pod) if pod.owner.as_ref() != Some(&member.identity.uid) => {}
         // The kubelet would also remove a Pod that is being deleted, but its cleanup takes a second or more.
         Some(pod) if pod.has_terminated() && !pod.released => actions.push(MemberPlan::DeletePod {
-            why: pod.message.clone().unwrap_or_else(|| format!("the Pod's phase is {}", pod.phase)),
+            why: pod
+                .message
+                .clone()
+                .unwrap_or_else(|| format!("the Pod's phase is {}", pod.phase)),
         }),
         Some(pod) if pod.identity.deleting => {}
         Some(pod) if pod.identity.cluster.is_none() => actions.push(MemberPlan::LabelPod),
@@ -93,7 +101,9 @@ const BINDING_TIMEOUT: Duration = Duration::from_secs(10);
 /// With `Immediate` binding, the scheduler may assign the Pod just before the kubelet sees that the PVC is
 /// bound. The kubelet then retries only after ten seconds or more.
 pub fn time_to_bind(mode: &str, waited: Duration) -> Option<Duration> {
-    BINDING_TIMEOUT.checked_sub(waited).filter(|left| mode == "Immediate" && !left.is_zero())
+    BINDING_TIMEOUT
+        .checked_sub(waited)
+        .filter(|left| mode == "Immediate" && !left.is_zero())
 }
 
 #[cfg(test)]

@@ -41,5 +41,9 @@ pub async fn run(
         }
         .boxed()
     };
-    Controller::new("members").workers(workers).metrics(&metrics).run(due, &reconcile).await;
+    Controller::new("members")
+        .workers(workers)
+        .metrics(&metrics)
+        .run(due, &reconcile)
+        .await;
 }

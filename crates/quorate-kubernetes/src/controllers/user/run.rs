@@ -54,7 +54,13 @@ pub(crate) async fn run(
             match change {
                 Change::Listed(_) => {
                     unlisted.lock().remove(&scope);
-                    shared.writer.stores.clusters.keys().iter().for_each(|cluster| queue.wake(cluster));
+                    shared
+                        .writer
+                        .stores
+                        .clusters
+                        .keys()
+                        .iter()
+                        .for_each(|cluster| queue.wake(cluster));
                     changed.notify_one();
                 }
                 // A status update needs no pass over the cluster.

@@ -46,7 +46,12 @@ struct Checked {
 
 impl Checked {
     fn is_recent(&self) -> bool {
-        self.at.elapsed() < if self.expires.is_ok() { CHECK_TTL } else { RESYNC_INTERVAL }
+        self.at.elapsed()
+            < if self.expires.is_ok() {
+                CHECK_TTL
+            } else {
+                RESYNC_INTERVAL
+            }
     }
 }
 
@@ -216,11 +221,20 @@ fn in_etcd(
 
 /// Fails if the user's credentials are known not to work, or if etcd cannot confirm them.
 fn check_access(shared: &OperatorState, user: &UserView, cluster: &EtcdCluster) -> Result<(), Unready> {
-    if cluster.status.as_ref().is_some_and(|status| status.holds(ConditionType::QuorumLost)) {
+    if cluster
+        .status
+        .as_ref()
+        .is_some_and(|status| status.holds(ConditionType::QuorumLost))
+    {
         return Err(Some(("ClusterNotReady", "the cluster has lost quorum".into())));
     }
     let (name, uid) = (user.name(), cluster.uid().unwrap_or_default());
-    if shared.rejected_logins.lock().get(&uid).is_some_and(|rejected| rejected.contains(&name)) {
+    if shared
+        .rejected_logins
+        .lock()
+        .get(&uid)
+        .is_some_and(|rejected| rejected.contains(&name))
+    {
         let message = format!(
             "etcd rejects the password in the Secret; run `etcdctl user delete {name}`, and the operator creates \
              the user again"
@@ -231,8 +245,11 @@ fn check_access(shared: &OperatorState, user: &UserView, cluster: &EtcdCluster) 
 }
 
 fn status(user: &UserView, outcome: Result<(Option<Timestamp>, bool), Unready>) -> Option<EtcdUserStatus> {
-    let expires =
-        outcome.as_ref().ok().and_then(|(expires, _)| *expires).map(|expires| format!("{expires:.0}"));
+    let expires = outcome
+        .as_ref()
+        .ok()
+        .and_then(|(expires, _)| *expires)
+        .map(|expires| format!("{expires:.0}"));
     let (status, (reason, message)) = match outcome {
         Ok((_, true)) => ("True", ("Granted", "the user exists in etcd and its Secret is ready".into())),
         Ok((_, false)) => (
@@ -267,12 +284,20 @@ fn regarding(user: &EtcdUser) -> ObjectReference {
 /// Returns the Event for a status update that changes the reason of the `Ready` condition.
 fn event(before: &EtcdUserStatus, after: &EtcdUserStatus) -> Option<EventDraft> {
     let ready = after.conditions.first()?;
-    before.conditions.first().is_none_or(|before| before.reason != ready.reason).then(|| EventDraft {
-        kind: if ready.is_true() || ready.reason == UPDATING { Kind::Normal } else { Kind::Warning },
-        reason: ready.reason.clone(),
-        note: ready.message.clone(),
-        action: ready.kind.clone(),
-    })
+    before
+        .conditions
+        .first()
+        .is_none_or(|before| before.reason != ready.reason)
+        .then(|| EventDraft {
+            kind: if ready.is_true() || ready.reason == UPDATING {
+                Kind::Normal
+            } else {
+                Kind::Warning
+            },
+            reason: ready.reason.clone(),
+            note: ready.message.clone(),
+            action: ready.kind.clone(),
+        })
 }
 
 #[cfg(test)]

@@ -11,7 +11,9 @@ pub fn is_lost(ContainerView { running, waiting, ended: termination, .. }: &Cont
         && termination
             .as_ref()
             .is_some_and(|finished| ["Unknown", "ContainerStatusUnknown"].contains(&&*finished.reason))
-        && waiting.as_ref().is_none_or(|(reason, _)| is_creating(reason) || reason == BACK_OFF)
+        && waiting
+            .as_ref()
+            .is_none_or(|(reason, _)| is_creating(reason) || reason == BACK_OFF)
 }
 
 pub fn is_creating(reason: &str) -> bool {

@@ -30,7 +30,11 @@ const FIRST_START_GRACE_PERIOD: Duration = Duration::from_secs(60);
 
 /// Returns whether etcd has written data, and whether that data is still present.
 pub fn data(facts: &Facts<'_>) -> Data {
-    let grace = if facts.member.started() { STARTUP_GRACE_PERIOD } else { FIRST_START_GRACE_PERIOD };
+    let grace = if facts.member.started() {
+        STARTUP_GRACE_PERIOD
+    } else {
+        FIRST_START_GRACE_PERIOD
+    };
     let starting = facts.guard.is_some_and(|guard| {
         guard.phase == Phase::Running
             && !guard.present
@@ -90,7 +94,13 @@ pub fn is_given_up(facts: &Facts<'_>) -> bool {
 
 /// Returns whether the member's data is in an emptyDir, and is therefore deleted with its Pod.
 pub fn ephemeral(facts: &Facts<'_>) -> bool {
-    facts.member.object.spec.storage.as_ref().is_some_and(|storage| storage.empty_dir.is_some())
+    facts
+        .member
+        .object
+        .spec
+        .storage
+        .as_ref()
+        .is_some_and(|storage| storage.empty_dir.is_some())
 }
 
 fn volume_exists(facts: &Facts<'_>) -> bool {

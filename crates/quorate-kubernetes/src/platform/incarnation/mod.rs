@@ -124,5 +124,9 @@ fn client_url(facts: &Facts<'_>, name: &MemberName) -> String {
     let listen = facts.member.object.spec.transport.client.listen;
     let mut urls = render::client_urls(&name.0, &facts.domain.0, listen);
     let desired = urls.iter().position(|url| Scheme::of(url) == facts.clients).unwrap_or_default();
-    if desired < urls.len() { urls.swap_remove(desired) } else { String::new() }
+    if desired < urls.len() {
+        urls.swap_remove(desired)
+    } else {
+        String::new()
+    }
 }

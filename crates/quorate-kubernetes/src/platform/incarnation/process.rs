@@ -94,7 +94,10 @@ fn state(facts: &Facts<'_>) -> (Process, Option<Blocker>) {
     match facts.guard {
         Some(guard) if pod.container.running.is_some() => {
             let process = from_guard(facts, guard);
-            let blocker = facts.guard_blocker.clone().filter(|_| matches!(process, Process::Blocked { .. }));
+            let blocker = facts
+                .guard_blocker
+                .clone()
+                .filter(|_| matches!(process, Process::Blocked { .. }));
             (process, blocker)
         }
         // A missing Secret or ConfigMap looks like a volume that cannot be mounted.
@@ -169,7 +172,9 @@ fn is_being_created(pod: &PodView) -> bool {
         && termination.is_none()
         && pod.unschedulable.is_none()
         && pod.message.is_none()
-        && waiting.as_ref().is_none_or(|(reason, message)| is_creating(reason) && message.is_empty())
+        && waiting
+            .as_ref()
+            .is_none_or(|(reason, message)| is_creating(reason) && message.is_empty())
 }
 
 /// Returns the process state that the guard reports.
@@ -202,10 +207,15 @@ fn from_pod_status(pod: &PodView) -> Process {
         return Process::Running { since: *since };
     }
     // What the container is waiting for now matters more than an earlier exit.
-    if let Some(finished) =
-        termination.as_ref().filter(|_| waiting.as_ref().is_none_or(|(reason, _)| reason == BACK_OFF))
+    if let Some(finished) = termination
+        .as_ref()
+        .filter(|_| waiting.as_ref().is_none_or(|(reason, _)| reason == BACK_OFF))
     {
-        let killed = if finished.reason == "OOMKilled" { "out of memory: killed\n" } else { "" };
+        let killed = if finished.reason == "OOMKilled" {
+            "out of memory: killed\n"
+        } else {
+            ""
+        };
         // With cgroup v2, containerd may report a kill for lack of memory as a plain error.
         let unexplained = if finished.code == KILLED && killed.is_empty() {
             "\nkilled by SIGKILL (exit code 137), which usually means a lack of memory"
@@ -234,7 +244,9 @@ fn from_pod_status(pod: &PodView) -> Process {
 /// Returns the refusal of a restore request from which no Pod can be rendered.
 fn invalid_restore(facts: &Facts<'_>) -> Option<Blocker> {
     let refusal = render::selection(&facts.member.object).err();
-    refusal.filter(|_| !started(facts.member, facts.formed, None)).map(Blocker::RestoreRefused)
+    refusal
+        .filter(|_| !started(facts.member, facts.formed, None))
+        .map(Blocker::RestoreRefused)
 }
 
 /// Describes the state of the PVC, if it keeps a member from getting a Pod.
@@ -265,5 +277,10 @@ fn on_node(pod: &PodView) -> String {
 fn since(facts: &Facts<'_>) -> Timestamp {
     let created = facts.member.object.metadata.creation_timestamp.as_ref().map(|time| time.0);
     let drained = facts.member.object.spec.draining.as_deref().and_then(|text| text.parse().ok());
-    facts.pod.and_then(|pod| pod.created).or(created).max(drained).unwrap_or(facts.now)
+    facts
+        .pod
+        .and_then(|pod| pod.created)
+        .or(created)
+        .max(drained)
+        .unwrap_or(facts.now)
 }

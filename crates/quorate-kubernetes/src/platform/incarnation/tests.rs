@@ -299,7 +299,9 @@ fn a_replaced_pod_is_blocked_since_its_drain_began() {
         let pod = fixture.pod.as_mut().unwrap();
         (pod.identity.deleting, pod.created) = (true, Some(at("2026-01-01T00:00:00Z")));
     });
-    let Process::Blocked { at: since, .. } = deleting.process else { panic!("{:?}", deleting.process) };
+    let Process::Blocked { at: since, .. } = deleting.process else {
+        panic!("{:?}", deleting.process)
+    };
     assert_eq!(since, at("2026-01-01T00:00:55Z"));
 }
 

@@ -57,7 +57,9 @@ fn volumes(objects: &ClusterObjects, former: &FormerCluster<'_>) -> Option<Vec<A
     let mut pvcs = objects.pvcs();
     pvcs.retain(|pvc| !pvc.identity.deleting);
     let known = |pvc: &Arc<PvcView>| {
-        pvc.cluster_uid.as_ref().is_some_and(|uid| uid == former.uid || *uid == objects.uid)
+        pvc.cluster_uid
+            .as_ref()
+            .is_some_and(|uid| uid == former.uid || *uid == objects.uid)
     };
     pvcs.iter().all(known).then_some(pvcs)
 }
@@ -87,9 +89,14 @@ impl KubernetesPlatform {
         }
         let origin = evidence::origin(cluster);
         if has_formed && cluster.annotations().get(ORIGIN) != Some(&origin) {
-            objects.writer.annotate_cluster(&Identity::of(&cluster.metadata), ORIGIN, &origin).await?;
+            objects
+                .writer
+                .annotate_cluster(&Identity::of(&cluster.metadata), ORIGIN, &origin)
+                .await?;
         }
-        let Some(former) = former else { return Ok(()) };
+        let Some(former) = former else {
+            return Ok(());
+        };
         if let Some(namespace) = former.namespace.filter(|name| *name != objects.namespace && !requested) {
             return Err(blocked_error(format!(
                 "Velero restored the cluster from namespace {namespace}, and its members still have their \
@@ -100,7 +107,9 @@ impl KubernetesPlatform {
         // Members that were not adopted are already bootstrapping from `spec.bootstrap.from`.
         let members = objects.members();
         let adopting = members.iter().all(|member| is_adopted(member));
-        let Some(pvcs) = volumes(objects, &former).filter(|_| adopting) else { return Ok(()) };
+        let Some(pvcs) = volumes(objects, &former).filter(|_| adopting) else {
+            return Ok(());
+        };
         let contents = join_all(pvcs.iter().map(|pvc| self.content(pvc))).await;
         let names = |content| {
             let found = pvcs.iter().zip(&contents).filter(|(_, one)| **one == content);
@@ -162,7 +171,9 @@ impl KubernetesPlatform {
             .objects
             .pod(&pvc.identity.name)
             .filter(|pod| !pod.identity.deleting && !pod.has_terminated());
-        let Some(pod) = pod else { return Content::Unknown };
+        let Some(pod) = pod else {
+            return Content::Unknown;
+        };
         let guard = guards.query(&pod).await.map(|(guard, _)| guard);
         match pod.owner {
             Some(_) => Content::in_own_pod(guard.as_ref()),
@@ -187,7 +198,13 @@ impl KubernetesPlatform {
             writer.detach_pvc(&pvc.identity, name).await?;
             info!(pvc = pvc.identity.name, "set a restored volume aside; restoring spec.bootstrap.from");
         }
-        for pod in writer.stores.pods.of_cluster(namespace, name).iter().filter(|pod| is_ownerless(pod)) {
+        for pod in writer
+            .stores
+            .pods
+            .of_cluster(namespace, name)
+            .iter()
+            .filter(|pod| is_ownerless(pod))
+        {
             // The restored Secret has no owner, so it would outlive the cluster.
             let secret = labels::member_secret(&pod.identity.name);
             self.shared.secrets.adopt(cluster, &secret, &render::owner(cluster)).await?;

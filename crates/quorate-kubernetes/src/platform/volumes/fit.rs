@@ -30,7 +30,9 @@ pub enum Fit {
 /// A PVC is compared directly. An emptyDir is compared through `created`, the storage spec at the time when the
 /// member was created.
 pub fn fit(created: Option<&Storage>, pvc: Option<&PvcView>, desired: Option<&Storage>) -> Fit {
-    let Some(desired) = desired else { return Fit::Fits };
+    let Some(desired) = desired else {
+        return Fit::Fits;
+    };
     if let Some(template) = &desired.volume_claim_template {
         return pvc.map_or(Fit::Fits, |pvc| pvc_fit(pvc, &template.spec));
     }
@@ -58,7 +60,9 @@ pub fn smaller_size(pvc: &PvcView, desired: &Storage) -> Option<Quantity> {
 
 /// Returns whether a volume has reached the `desired` size, and has not been known to satisfy that size before.
 pub fn is_new_maximum(pvc: &PvcView, satisfied: Option<Quantity>, desired: &Quantity) -> bool {
-    pvc.capacity.clone().is_some_and(|capacity| !is_less(&Quantity(capacity), desired))
+    pvc.capacity
+        .clone()
+        .is_some_and(|capacity| !is_less(&Quantity(capacity), desired))
         && satisfied.is_none_or(|satisfied| is_less(&satisfied, desired))
 }
 
@@ -74,7 +78,11 @@ fn pvc_fit(pvc: &PvcView, desired: &ClaimSpec) -> Fit {
         return Fit::Replace(format!("its PVC has StorageClass {class:?}, but the spec requests {other:?}"));
     }
     let default = [DEFAULT_MODE.to_owned()];
-    let modes = if desired.access_modes.is_empty() { &default[..] } else { &desired.access_modes };
+    let modes = if desired.access_modes.is_empty() {
+        &default[..]
+    } else {
+        &desired.access_modes
+    };
     let same = modes.iter().all(|mode| pvc.access_modes.contains(mode))
         && pvc.access_modes.iter().all(|mode| modes.contains(mode));
     if !same {
@@ -83,7 +91,9 @@ fn pvc_fit(pvc: &PvcView, desired: &ClaimSpec) -> Fit {
         return Fit::Replace(format!("its PVC has access modes {has}, but the spec requests {modes}"));
     }
     let size = &desired.resources.requests.storage;
-    let Some(requested) = pvc.requested.clone().map(Quantity) else { return Fit::Fits };
+    let Some(requested) = pvc.requested.clone().map(Quantity) else {
+        return Fit::Fits;
+    };
     match requested.compare(size) {
         Some(Ordering::Less) => Fit::Larger { has: requested.0, wanted: size.clone() },
         Some(Ordering::Greater) if pvc.requested_by_operator => {
@@ -99,7 +109,11 @@ fn pvc_fit(pvc: &PvcView, desired: &ClaimSpec) -> Fit {
 /// than that capacity, the volume therefore grows by the smallest step that its StorageClass supports.
 fn lower(pvc: &PvcView, requested: &Quantity, desired: &Quantity) -> Option<Quantity> {
     let has = Quantity(pvc.capacity.clone()?);
-    let least = if is_less(&has, desired) { desired.clone() } else { has.above()? };
+    let least = if is_less(&has, desired) {
+        desired.clone()
+    } else {
+        has.above()?
+    };
     is_less(&least, requested).then_some(least)
 }
 
@@ -247,7 +261,11 @@ mod tests {
             assert_eq!(growing(&pvc, Some(&template("", "1Gi"))), None, "the spec wants no more");
             growing(&pvc, Some(&template("", requested)))
         };
-        assert!(sized("2Gi", Some("1Gi")).unwrap().contains("requests 2Gi, but its capacity is still 1Gi"));
+        assert!(
+            sized("2Gi", Some("1Gi"))
+                .unwrap()
+                .contains("requests 2Gi, but its capacity is still 1Gi")
+        );
         assert_eq!(sized("1Gi", Some("10Gi")), None, "an existing volume may be larger");
         assert_eq!(sized("1Gi", None), None, "it is not bound yet");
     }

@@ -135,7 +135,9 @@ fn compare_with_spec<'c>(
 /// Returns whether a PVC is bound to a volume that exists on one node only. Without permission to read volumes,
 /// no volume counts as local.
 pub(super) async fn is_local(writer: &ApiWriter, pvc: &PvcView) -> Result<bool, CallError> {
-    let Some(name) = &pvc.volume else { return Ok(false) };
+    let Some(name) = &pvc.volume else {
+        return Ok(false);
+    };
     match writer.volume(name).await {
         Ok(volume) => Ok(volume.is_some_and(|volume| !nodes::node_labels(&volume).is_empty())),
         Err(error) if error.passes() => Err(error),
@@ -146,7 +148,13 @@ pub(super) async fn is_local(writer: &ApiWriter, pvc: &PvcView) -> Result<bool, 
 /// Returns the zone of a volume, if no node there is in service. The disk is not lost, because the zone can get new nodes.
 pub(super) async fn zone_without_nodes(writer: &ApiWriter, volume: &str) -> Option<String> {
     let (label, zone) = nodes::zone_label(&writer.volume(volume).await.ok()??)?;
-    writer.nodes(&label, &zone).await.ok()?.iter().all(nodes::is_out_of_service).then_some(zone)
+    writer
+        .nodes(&label, &zone)
+        .await
+        .ok()?
+        .iter()
+        .all(nodes::is_out_of_service)
+        .then_some(zone)
 }
 
 impl Volumes {
@@ -182,7 +190,12 @@ impl Volumes {
             }
             let gone =
                 nodes::lost_reason(&known).map(|reason| format!("its volume {volume} is on node {reason}"));
-            let node = known.values().flatten().next().filter(|_| gone.is_none()).map(ResourceExt::name_any);
+            let node = known
+                .values()
+                .flatten()
+                .next()
+                .filter(|_| gone.is_none())
+                .map(ResourceExt::name_any);
             Ok(VolumeLocation { lost_reason: gone, node })
         };
         self.locations.get(volume, lookup).await.unwrap_or_default()
@@ -199,9 +212,13 @@ impl Volumes {
     ) -> BTreeSet<String> {
         let mut refused = BTreeSet::new();
         let is_deleted = render::deletes_pvcs_with(cluster);
-        for pvc in pvcs.iter().filter(|pvc| pvc.goes_with_cluster != is_deleted && !pvc.identity.deleting) {
-            if let Err(error) =
-                writer.set_pvc_owner(&pvc.identity, &render::waiting_owner(cluster), is_deleted).await
+        for pvc in pvcs
+            .iter()
+            .filter(|pvc| pvc.goes_with_cluster != is_deleted && !pvc.identity.deleting)
+        {
+            if let Err(error) = writer
+                .set_pvc_owner(&pvc.identity, &render::waiting_owner(cluster), is_deleted)
+                .await
             {
                 let policy = cluster.spec.deletion_policy.as_deref().unwrap_or("Retain");
                 refused.insert(format!("spec.deletionPolicy: {policy} is not applied: {error}"));
@@ -210,13 +227,16 @@ impl Volumes {
         if let Some(more) = render::pvc_metadata(cluster.spec.storage.as_ref()) {
             let mark = more.annotations.get(labels::FINGERPRINT);
             for pvc in pvcs.iter().filter(|pvc| pvc.fingerprint.as_ref() != mark) {
-                let changed =
-                    writer.change::<PersistentVolumeClaim>(&pvc.identity, json!({ "metadata": more })).await;
+                let changed = writer
+                    .change::<PersistentVolumeClaim>(&pvc.identity, json!({ "metadata": more }))
+                    .await;
                 refused.extend(changed.err().map(|error| error.to_string()));
             }
         }
         for member in members {
-            let (Some(pvc), fit) = compare_with_spec(member, pvcs, cluster) else { continue };
+            let (Some(pvc), fit) = compare_with_spec(member, pvcs, cluster) else {
+                continue;
+            };
             let desired = quorate_api::Storage::volume_size(cluster.spec.storage.as_ref());
             if let Some(size) = desired.filter(|size| fit::is_new_maximum(pvc, satisfied_size(member), size))
             {
@@ -255,7 +275,9 @@ impl Volumes {
             match compare_with_spec(member, pvcs, cluster) {
                 (pvc, Fit::Replace(reason)) => {
                     let smaller = pvc.and_then(|pvc| fit::smaller_size(pvc, cluster.spec.storage.as_ref()?));
-                    storage.shrinking.extend(smaller.and_then(|size| Some((name.clone(), size.whole()?))));
+                    storage
+                        .shrinking
+                        .extend(smaller.and_then(|size| Some((name.clone(), size.whole()?))));
                     storage.replace(member, cluster, reason);
                 }
                 (Some(_), Fit::Larger { has, .. }) if cluster.spec.paused => {
@@ -305,7 +327,10 @@ impl Volumes {
     ) -> Option<String> {
         let template = cluster.spec.storage.as_ref()?.volume_claim_template.as_ref()?;
         let class = template.spec.storage_class_name.as_deref().filter(|class| !class.is_empty())?;
-        if pvcs.iter().any(|pvc| pvc.volume.is_some() && pvc.class.as_deref() == Some(class)) {
+        if pvcs
+            .iter()
+            .any(|pvc| pvc.volume.is_some() && pvc.class.as_deref() == Some(class))
+        {
             return None;
         }
         self.class(writer, class).await.ok()?.is_none().then(|| {
@@ -314,7 +339,9 @@ impl Volumes {
     }
 
     async fn class(&self, writer: &ApiWriter, name: &str) -> Result<Option<StorageClass>, String> {
-        self.classes.get(name, async { writer.class(name).await.map_err(|error| error.to_string()) }).await
+        self.classes
+            .get(name, async { writer.class(name).await.map_err(|error| error.to_string()) })
+            .await
     }
 }
 

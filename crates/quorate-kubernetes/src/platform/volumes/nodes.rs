@@ -25,17 +25,25 @@ pub(super) fn node_labels(volume: &PersistentVolume) -> BTreeSet<NodeLabel> {
 fn of_term(term: &NodeSelectorTerm) -> Option<Vec<NodeLabel>> {
     let names_a_node =
         |key: &String| key.split_once('/').is_some_and(|(_, name)| NODE_LABEL_NAMES.contains(&name));
-    let named =
-        term.match_expressions.iter().find(|rule| names_a_node(&rule.key) && rule.operator == "In")?;
+    let named = term
+        .match_expressions
+        .iter()
+        .find(|rule| names_a_node(&rule.key) && rule.operator == "In")?;
     Some(named.values.iter().map(|value| (named.key.clone(), value.clone())).collect())
 }
 
 /// Returns the zone label of a volume that can be attached in one zone only.
 pub(super) fn zone_label(volume: &PersistentVolume) -> Option<NodeLabel> {
-    let [term] = &volume.spec.node_affinity.required.node_selector_terms[..] else { return None };
-    let rule =
-        term.match_expressions.iter().find(|rule| rule.key.ends_with("/zone") && rule.operator == "In")?;
-    let [zone] = &rule.values[..] else { return None };
+    let [term] = &volume.spec.node_affinity.required.node_selector_terms[..] else {
+        return None;
+    };
+    let rule = term
+        .match_expressions
+        .iter()
+        .find(|rule| rule.key.ends_with("/zone") && rule.operator == "In")?;
+    let [zone] = &rule.values[..] else {
+        return None;
+    };
     Some((rule.key.clone(), zone.clone()))
 }
 

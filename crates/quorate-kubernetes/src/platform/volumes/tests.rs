@@ -88,7 +88,10 @@ fn member(server: &Server, name: &str) -> Value {
 
 async fn annotate(State(server): State<Server>, Path(name): Path<String>, change: String) -> String {
     let change: Value = serde_json::from_str(&change).unwrap();
-    server.lock().annotations.insert(name.clone(), change["metadata"]["annotations"].clone());
+    server
+        .lock()
+        .annotations
+        .insert(name.clone(), change["metadata"]["annotations"].clone());
     member(&server, &name).to_string()
 }
 
@@ -230,8 +233,10 @@ async fn owner_references_follow_the_deletion_policy() {
     ] {
         assert_eq!(settle_as(&volumes, &server, &writer, &desired(policy, paused)).await, Storage::default());
         let done = std::mem::take(&mut server.lock().owner_changes);
-        let expected: Vec<_> =
-            owned.iter().flat_map(|owned| NAMES.map(|name| (name.to_owned(), *owned))).collect();
+        let expected: Vec<_> = owned
+            .iter()
+            .flat_map(|owned| NAMES.map(|name| (name.to_owned(), *owned)))
+            .collect();
         assert_eq!(done, expected, "{policy}");
     }
 }
@@ -254,7 +259,10 @@ async fn an_unreadable_storage_class_causes_no_replacement() {
     let settled = settle(&volumes, &server, &writer, "2Gi").await;
     assert!(settled.misplaced.is_empty(), "{settled:?}");
     assert!(
-        settled.refused.iter().any(|message| message.contains("the volume of demo-c stays at 1Gi")),
+        settled
+            .refused
+            .iter()
+            .any(|message| message.contains("the volume of demo-c stays at 1Gi")),
         "{settled:?}"
     );
     server.lock().forbids_classes = false;

@@ -10,7 +10,9 @@ use super::Mutation;
 impl Mutation {
     /// Distorts the planner's decision.
     pub fn after(self, decision: &mut Decision, world: &World) {
-        let Decision::Act { steps, operation, .. } = decision else { return };
+        let Decision::Act { steps, operation, .. } = decision else {
+            return;
+        };
         match self {
             Mutation::NewAfterFormed => {
                 for step in steps.iter_mut() {
@@ -82,8 +84,10 @@ impl Mutation {
                 }
             }
             Mutation::RemoveBeforePromote if operation.kind == OperationKind::Replace => {
-                let outgoing =
-                    world.incarnations.iter().find(|member| Some(&member.name) == operation.member.as_ref());
+                let outgoing = world
+                    .incarnations
+                    .iter()
+                    .find(|member| Some(&member.name) == operation.member.as_ref());
                 if let ([step @ Step::Promote { .. }], Some(report)) =
                     (steps.as_mut_slice(), outgoing.and_then(|member| member.report.as_ref()))
                 {
@@ -92,8 +96,10 @@ impl Mutation {
             }
             Mutation::TwoAtOnce => {
                 if let [Step::Stop { name } | Step::Drain { name }] = steps.as_slice() {
-                    let other =
-                        world.incarnations.iter().find(|member| member.name != *name && member.running());
+                    let other = world
+                        .incarnations
+                        .iter()
+                        .find(|member| member.name != *name && member.running());
                     let stops: Vec<_> =
                         other.map(|item| item.name.clone()).into_iter().chain([name.clone()]).collect();
                     *steps = stops.into_iter().map(|name| Step::Stop { name }).collect();
@@ -106,8 +112,12 @@ impl Mutation {
 
 /// Recreates a member from the current spec whenever it is restarted.
 fn renew_before_start(steps: &mut Vec<Step>, world: &World) {
-    let [Step::Start { name, .. }] = steps.as_slice() else { return };
-    let Some(member) = world.incarnations.iter().find(|member| member.name == *name) else { return };
+    let [Step::Start { name, .. }] = steps.as_slice() else {
+        return;
+    };
+    let Some(member) = world.incarnations.iter().find(|member| member.name == *name) else {
+        return;
+    };
     let template = Box::new(template(world, &member.transport));
     steps.insert(0, Step::Recreate { name: name.clone(), recipe: template });
 }

@@ -10,7 +10,10 @@ use super::Mutation;
 
 pub fn before(mutation: Mutation, world: &mut World, now: Timestamp) {
     let desired = world.desired.version;
-    let arrived = world.incarnations.iter().all(|member| member.version.minor() == desired.minor());
+    let arrived = world
+        .incarnations
+        .iter()
+        .all(|member| member.version.minor() == desired.minor());
     let goes_down = world.incarnations.iter().any(|member| member.version.minor() > desired.minor());
     match mutation {
         Mutation::SnapshotNotWaitedFor => {
@@ -41,5 +44,9 @@ pub fn before(mutation: Mutation, world: &mut World, now: Timestamp) {
 }
 
 fn reports(world: &mut World, change: impl FnMut(&mut Report)) {
-    world.incarnations.iter_mut().filter_map(|member| member.report.as_mut()).for_each(change);
+    world
+        .incarnations
+        .iter_mut()
+        .filter_map(|member| member.report.as_mut())
+        .for_each(change);
 }

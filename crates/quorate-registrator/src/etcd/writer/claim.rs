@@ -52,7 +52,9 @@ impl Writer {
     /// Returns an error if there is no lease. At startup, also returns an error if the host name cannot be
     /// claimed or no output can be read.
     pub(crate) async fn prepare(&mut self) -> Result<(), CallError> {
-        let _previous = Box::pin(self.choose_lease()).await?.map(|lease| self.keep_during_startup(lease));
+        let _previous = Box::pin(self.choose_lease())
+            .await?
+            .map(|lease| self.keep_during_startup(lease));
         self.acquire_lease().await?;
         self.sample_runs();
         self.marker.denied = false;
@@ -98,12 +100,16 @@ impl Writer {
     /// Chooses the lease with the configured TTL at startup, because etcd cannot change a TTL. Returns the host's
     /// other lease if that one may still hold keys.
     async fn choose_lease(&mut self) -> Result<Option<i64>, CallError> {
-        let (Some(ttl), Claim::Pending) = (self.ttl, self.claim) else { return Ok(None) };
+        let (Some(ttl), Claim::Pending) = (self.ttl, self.claim) else {
+            return Ok(None);
+        };
         let (all, mut existing) = (leases(self.ownership.id), Vec::new());
         for lease in all {
             existing.extend(self.store.granted_ttl(lease).await?.map(|granted| (lease, granted)));
         }
-        let Some(&(fallback, _)) = existing.first() else { return Ok(None) };
+        let Some(&(fallback, _)) = existing.first() else {
+            return Ok(None);
+        };
         let mut chosen = existing.iter().find(|(_, granted)| *granted == ttl).map(|(lease, _)| *lease);
         for lease in all {
             if chosen.is_none() {
@@ -116,11 +122,16 @@ impl Writer {
             }
         }
         self.ownership.lease = chosen.unwrap_or(fallback);
-        Ok(existing.into_iter().map(|(lease, _)| lease).find(|lease| *lease != self.ownership.lease))
+        Ok(existing
+            .into_iter()
+            .map(|(lease, _)| lease)
+            .find(|lease| *lease != self.ownership.lease))
     }
 
     async fn acquire_lease(&mut self) -> Result<(), CallError> {
-        let Some(desired) = self.ttl else { return Ok(()) };
+        let Some(desired) = self.ttl else {
+            return Ok(());
+        };
         let granted = self.store.ensure_lease(self.ownership.lease, desired).await?;
         self.marker.time = Duration::from_secs(granted.unsigned_abs());
         if granted < desired {
@@ -149,7 +160,9 @@ impl Writer {
 
     /// Moves to this host's other lease, because the current one holds a key that the user may not access.
     pub(super) async fn change_lease(&mut self) -> Result<(), CallError> {
-        let Some(ttl) = self.ttl else { return Ok(()) };
+        let Some(ttl) = self.ttl else {
+            return Ok(());
+        };
         let [first, second] = leases(self.ownership.id);
         let other = if self.ownership.lease == first { second } else { first };
         // An earlier start may have left that lease behind with another TTL.
@@ -172,8 +185,12 @@ impl Writer {
 
     /// Takes the latest runs. Returns whether the marker must be updated.
     pub(super) fn sample_runs(&mut self) -> bool {
-        self.marker.runs =
-            self.engine_run.iter().chain(self.runs.borrow_and_update().iter()).copied().collect();
+        self.marker.runs = self
+            .engine_run
+            .iter()
+            .chain(self.runs.borrow_and_update().iter())
+            .copied()
+            .collect();
         self.marker.own.sample(&self.marker.runs)
     }
 

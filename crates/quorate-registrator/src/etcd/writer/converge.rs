@@ -32,7 +32,8 @@ impl Writer {
         let mut guard_failures = BTreeMap::new();
         let mut has_written = false;
         loop {
-            self.mirror.retain(|key, seen| seen.owner != Owner::Foreign || desired.contains_key(key));
+            self.mirror
+                .retain(|key, seen| seen.owner != Owner::Foreign || desired.contains_key(key));
             self.record_held(desired);
             let may_take = |key: &str| self.on_conflict == OnConflict::Take && !self.held.contains_key(key);
             let (found, postponed) =
@@ -138,7 +139,11 @@ impl Writer {
             Outcome::Done(revision) => {
                 batch.iter().for_each(|operation| self.log_change(&operation.change(), desired));
                 applied(&mut self.mirror, batch, revision);
-                if self.retried.take_if(|retried| batch.iter().any(|op| op.change() == *retried)).is_some() {
+                if self
+                    .retried
+                    .take_if(|retried| batch.iter().any(|op| op.change() == *retried))
+                    .is_some()
+                {
                     self.rejected.clear();
                 }
                 Ok(Vec::new())
@@ -174,7 +179,11 @@ impl Writer {
         let is_listed = |owner| owner == Owner::Left || (owner == Owner::Mine && self.ttl.is_none());
         let owned = self.mirror.iter().filter(|(_, seen)| is_listed(seen.owner));
         let mut all = records(owned.map(|(key, seen)| (key, &seen.value)));
-        let added = if self.ttl.is_none() { self.ledger.add(&mut self.store, &all).await } else { Ok(()) };
+        let added = if self.ttl.is_none() {
+            self.ledger.add(&mut self.store, &all).await
+        } else {
+            Ok(())
+        };
         all.extend(records(self.unconfirmed.keys().filter_map(|(key, value)| Some((key, value.as_ref()?)))));
         added.and(self.ledger.retain(&mut self.store, &all).await)
     }
@@ -182,7 +191,11 @@ impl Writer {
     /// Logs a change that the mirror does not show yet.
     pub(super) fn log_change(&mut self, (key, value): &Change, desired: &Entries) {
         if let Some(value) = value {
-            let verb = if self.mirror.contains_key(key) { "refreshed" } else { "added" };
+            let verb = if self.mirror.contains_key(key) {
+                "refreshed"
+            } else {
+                "added"
+            };
             let service = desired.get(key).map_or_else(|| "-".into(), |target| target.service.clone());
             tracing::info!("{verb}: {service} {key} = {}", printable(value));
             self.labels.insert(key.clone(), service);

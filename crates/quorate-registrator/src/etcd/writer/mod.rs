@@ -355,7 +355,11 @@ impl Writer {
     async fn delete_all(&mut self) -> Result<(), CallError> {
         self.read_keys(&Entries::new()).await?;
         self.converge(&Entries::new()).await?;
-        if self.marker.denied { Ok(()) } else { self.ledger.clear(&mut self.store).await }
+        if self.marker.denied {
+            Ok(())
+        } else {
+            self.ledger.clear(&mut self.store).await
+        }
     }
 
     /// Describes what happens to keys that could not be removed.

@@ -145,7 +145,9 @@ impl Writer {
                 if self.converge(desired).await? {
                     self.write_ledger().await?;
                     ledger.clear(&mut self.store).await?;
-                    self.store.swap(&marker_key(predecessor.id), predecessor.revision, None, 0).await?;
+                    self.store
+                        .swap(&marker_key(predecessor.id), predecessor.revision, None, 0)
+                        .await?;
                     tracing::info!(
                         host = predecessor.name,
                         "took over the keys of this engine's previous registrator"
@@ -156,7 +158,8 @@ impl Writer {
                 return Ok(());
             }
         }
-        self.unclaimed.retain(|key, _| !desired.contains_key(key) && !self.mirror.contains_key(key));
+        self.unclaimed
+            .retain(|key, _| !desired.contains_key(key) && !self.mirror.contains_key(key));
         for (key, is_reported) in &mut self.unclaimed {
             if !std::mem::replace(is_reported, true) {
                 tracing::warn!(
@@ -208,9 +211,12 @@ impl Writer {
     /// Adds keys to the mirror that are known to belong to this host.
     fn adopt(&mut self, states: KeyStates) {
         for (key, state) in states {
-            let Some(KeyState { value, revision, lease }) = state else { continue };
+            let Some(KeyState { value, revision, lease }) = state else {
+                continue;
+            };
             self.unclaimed.remove(&key);
-            self.mirror.insert(key, ObservedKey { value, revision, owner: self.ownership.of_proven(lease) });
+            self.mirror
+                .insert(key, ObservedKey { value, revision, owner: self.ownership.of_proven(lease) });
         }
     }
 

@@ -36,7 +36,9 @@ impl Report {
     pub fn table(&mut self, head: &[&str], rows: &[Vec<String>]) {
         let line = |cells: &[String]| format!("| {} |", cells.join(" | "));
         let head: Vec<_> = head.iter().map(|cell| (*cell).to_owned()).collect();
-        let rule: Vec<_> = (0..head.len()).map(|n| if n == 0 { "---" } else { "---:" }.to_owned()).collect();
+        let rule: Vec<_> = (0..head.len())
+            .map(|n| if n == 0 { "---" } else { "---:" }.to_owned())
+            .collect();
         let mut lines = vec![line(&head), line(&rule)];
         lines.extend(rows.iter().map(|row| line(row)));
         self.paragraph(&lines.join("\n"));
@@ -46,7 +48,11 @@ impl Report {
 /// Formats a duration in milliseconds, with one decimal below 10 ms.
 pub fn ms(time: Duration) -> String {
     let value = time.as_secs_f64() * 1e3;
-    if value < 10.0 { format!("{value:.1} ms") } else { format!("{value:.0} ms") }
+    if value < 10.0 {
+        format!("{value:.1} ms")
+    } else {
+        format!("{value:.0} ms")
+    }
 }
 
 /// Formats a duration in seconds.

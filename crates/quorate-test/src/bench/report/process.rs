@@ -43,7 +43,11 @@ pub fn try_cpu(pid: u32) -> Option<f64> {
     // fields after it.
     let (_, rest) = stat.rsplit_once(')').unwrap();
     Some(
-        rest.split_whitespace().skip(11).take(2).map(|ticks| ticks.parse::<f64>().unwrap()).sum::<f64>()
+        rest.split_whitespace()
+            .skip(11)
+            .take(2)
+            .map(|ticks| ticks.parse::<f64>().unwrap())
+            .sum::<f64>()
             / TICKS,
     )
 }

@@ -14,7 +14,9 @@ pub const HOSTS: [usize; 3] = [1, 2, 3];
 
 /// Adds a variable to the agents' environment.
 pub fn set(hosts: &Hosts, (name, value): (&str, &str)) {
-    HOSTS.iter().for_each(|host| _ = hosts.sh(*host, &format!("echo {name}={value} >>/etc/default/quorate")));
+    HOSTS
+        .iter()
+        .for_each(|host| _ = hosts.sh(*host, &format!("echo {name}={value} >>/etc/default/quorate")));
 }
 
 pub fn manifest(hosts: &Hosts, fields: &[&str], users: &str) -> String {

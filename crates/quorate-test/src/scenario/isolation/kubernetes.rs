@@ -49,7 +49,8 @@ impl Isolated for TestNamespace {
     /// Deletes the Pods, as a node upgrade does.
     fn reboot(&mut self, members: &[&MemberStatus]) {
         let names: Vec<_> = members.iter().map(|member| member.name.as_str()).collect();
-        self.kubectl.must(&[&["delete", "pod", "--grace-period=1", "--wait=false"], &names[..]].concat(), "");
+        self.kubectl
+            .must(&[&["delete", "pod", "--grace-period=1", "--wait=false"], &names[..]].concat(), "");
         wait_until("the new Pods are ready", || names.iter().all(|name| self.pod_recreated(name)));
     }
 

@@ -21,7 +21,8 @@ pub fn start(up: &mut Up) {
 
 impl Isolated for Up {
     fn prepare(&mut self) -> String {
-        self.environment.extend(STORE_DOWN.map(|(name, value)| (name.into(), value.into())));
+        self.environment
+            .extend(STORE_DOWN.map(|(name, value)| (name.into(), value.into())));
         format!("{{url: '{}'}}", self.dir().with_file_name("store").display())
     }
 

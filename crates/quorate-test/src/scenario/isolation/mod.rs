@@ -71,7 +71,9 @@ impl<P: Isolated> Cluster<P> {
         let mut cluster = Self { platform, store, password, expected: Vec::new() };
         cluster.edit(&[], "");
         cluster.wait("the cluster is healthy", |status| {
-            ["Ready", "AuthReady", "Recording", "BackedUp"].iter().all(|kind| status.is(kind))
+            ["Ready", "AuthReady", "Recording", "BackedUp"]
+                .iter()
+                .all(|kind| status.is(kind))
         });
         cluster.writes();
         cluster
@@ -79,8 +81,11 @@ impl<P: Isolated> Cluster<P> {
 
     /// Changes `spec.backup`, in which `fields` need not name the store.
     pub fn edit_backup(&mut self, fields: &str) -> &mut Self {
-        let store =
-            if fields.contains("store: ") { String::new() } else { format!(", store: {}", self.store) };
+        let store = if fields.contains("store: ") {
+            String::new()
+        } else {
+            format!(", store: {}", self.store)
+        };
         self.edit(&[&format!("backup: {{continuous: true, {fields}{store}}}")], "")
     }
 
@@ -89,7 +94,8 @@ impl<P: Isolated> Cluster<P> {
         let backup = format!("backup: {{continuous: true, schedule: '0 0 29 2 *', store: {}}}", self.store);
         let mut all = [&["tls: {}", "auth: {mode: Enabled}"], fields].concat();
         all.extend(Some(&*backup).filter(|_| !fields.iter().any(|field| field.starts_with("backup: "))));
-        self.platform.edit(&all, &(users::app(USER, &format!("password: {}", self.password)) + users));
+        self.platform
+            .edit(&all, &(users::app(USER, &format!("password: {}", self.password)) + users));
         self
     }
 
@@ -104,7 +110,11 @@ impl<P: Isolated> Cluster<P> {
                     line.starts_with("quorate_cluster_condition{")
                         && line.ends_with(&format!("\"{condition}\"}} 0"))
                 };
-                if metrics.lines().any(is_zero) { Ok(()) } else { Err(metrics) }
+                if metrics.lines().any(is_zero) {
+                    Ok(())
+                } else {
+                    Err(metrics)
+                }
             });
         }
         self
@@ -138,7 +148,9 @@ impl<P: Isolated> Cluster<P> {
 
     /// Writes the key.
     pub fn writes(&self) {
-        let endpoint = self.platform.endpoint(&self.wait("a member", |status| status.size > 0).members[0]);
+        let endpoint = self
+            .platform
+            .endpoint(&self.wait("a member", |status| status.size > 0).members[0]);
         eventually("a put", || self.user()?.put(&endpoint, PREFIX, "kept"));
     }
 
@@ -199,7 +211,10 @@ pub fn wait(
 ) -> ClusterStatus {
     eventually(description, || {
         let output = command(platform, &["status", "-o", "json"]);
-        serde_json::from_slice(&output.stdout).ok().filter(&done).ok_or_else(|| printed(&output))
+        serde_json::from_slice(&output.stdout)
+            .ok()
+            .filter(&done)
+            .ok_or_else(|| printed(&output))
     })
 }
 
@@ -210,7 +225,9 @@ macro_rules! test_isolation {
         #[test]
         fn a_schedule_that_is_never_due() {
             let mut cluster = $crate::scenario::isolation::Cluster::healthy($platform);
-            cluster.edit_backup("schedule: '0 25 * * *'").reports("BackedUp", "spec.backup.schedule");
+            cluster
+                .edit_backup("schedule: '0 25 * * *'")
+                .reports("BackedUp", "spec.backup.schedule");
             cluster.survives().recovers();
         }
 
@@ -236,7 +253,9 @@ pub fn enables_authentication_despite_a_long_password(mut platform: impl Isolate
         .edit(&["tls: {peer: {mode: Disabled}, client: {mode: Disabled}}", "auth: {mode: Enabled}"], &users);
     let status = wait(&platform, "the cluster is ready", |status| {
         status.is("Ready")
-            && status.condition("AuthReady").is_some_and(|condition| condition.reason == "NoPassword")
+            && status
+                .condition("AuthReady")
+                .is_some_and(|condition| condition.reason == "NoPassword")
     });
     assert!(status.condition("AuthReady").unwrap().message.contains("a-first-user"));
     let endpoint = platform.endpoint(&status.members[0]);
@@ -258,6 +277,12 @@ const STORE_DOWN: [(&str, &str); 5] = [
 /// Returns the metrics that are served at an address.
 fn scrape(address: &str) -> Option<String> {
     let url = format!("http://{address}/metrics");
-    let output = Command::new("curl").args(["-sf", "--noproxy", "*", "-m", "5", &url]).output().unwrap();
-    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
+    let output = Command::new("curl")
+        .args(["-sf", "--noproxy", "*", "-m", "5", &url])
+        .output()
+        .unwrap();
+    output
+        .status
+        .success()
+        .then(|| String::from_utf8_lossy(&output.stdout).into_owned())
 }

@@ -32,7 +32,14 @@ fn inspect_copies(minor: Minor) {
     let after = |change: &dyn Fn(&Path)| {
         let dir = tempfile::tempdir().unwrap();
         let data = dir.path().join("data");
-        assert!(Command::new("cp").arg("-r").args([&original, &data]).status().unwrap().success());
+        assert!(
+            Command::new("cp")
+                .arg("-r")
+                .args([&original, &data])
+                .status()
+                .unwrap()
+                .success()
+        );
         change(&data);
         inspect(&data)
     };

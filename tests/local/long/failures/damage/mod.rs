@@ -40,7 +40,12 @@ fn edit(path: &Path, change: impl FnOnce(&mut [u8])) {
     let mut used = bytes[..bytes.len().min(sectors * SECTOR)].to_vec();
     change(&mut used);
     assert!(!bytes.starts_with(&used), "the file is changed");
-    fs::File::options().write(true).open(path).unwrap().write_all_at(&used, 0).unwrap();
+    fs::File::options()
+        .write(true)
+        .open(path)
+        .unwrap()
+        .write_all_at(&used, 0)
+        .unwrap();
 }
 
 fn break_meta_checksum(database: &mut [u8], page: usize) {

@@ -33,8 +33,10 @@ fn start(minor: Minor) -> (Up, Vec<u8>) {
 
 /// Reads a member's own copy, once the member has caught up.
 fn keys(up: &Up, url: &str) -> Option<Vec<u8>> {
-    let output =
-        Etcdctl::at(&up.binary, &[url.to_owned()], "").command("get --prefix key/").output().unwrap();
+    let output = Etcdctl::at(&up.binary, &[url.to_owned()], "")
+        .command("get --prefix key/")
+        .output()
+        .unwrap();
     output.status.success().then_some(output.stdout)
 }
 
@@ -42,7 +44,10 @@ fn wait_for_copies(up: &Up, written: &[u8]) {
     up.wait("three members with the same data", SECONDS(300), |status| {
         status.is("Ready")
             && status.members.len() == 3
-            && status.members.iter().all(|member| keys(up, &member.client_url).as_deref() == Some(written))
+            && status
+                .members
+                .iter()
+                .all(|member| keys(up, &member.client_url).as_deref() == Some(written))
     });
 }
 

@@ -21,8 +21,9 @@ fn status(generation: i64, conditions: &str) -> Value {
 /// Returns the status that the API server gives a new object, according to the CRD.
 fn default_status(kind: &str) -> Value {
     let text = fs::read_to_string(tree::path("deploy/crds.yaml")).unwrap();
-    let mut all =
-        yaml::documents(&text).into_iter().map(|document| yaml::from_str::<Value>(&document).unwrap());
+    let mut all = yaml::documents(&text)
+        .into_iter()
+        .map(|document| yaml::from_str::<Value>(&document).unwrap());
     let crd = all.find(|crd| crd["spec"]["names"]["kind"] == kind).unwrap();
     crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["status"]["default"].clone()
 }

@@ -77,7 +77,9 @@ pub struct Web {
 
 /// Returns the keys and values that a registrator with this host name must write.
 pub fn keys_of(host: &str, all: &[Web]) -> BTreeMap<String, String> {
-    all.iter().map(|web| (format!("/registrator/web/{host}:{}:80", web.name), web.address.clone())).collect()
+    all.iter()
+        .map(|web| (format!("/registrator/web/{host}:{}:80", web.name), web.address.clone()))
+        .collect()
 }
 
 pub struct Docker {
@@ -131,7 +133,9 @@ impl Docker {
             until_ok(|| {
                 kill_process(Pid::from_child(&self.daemon.as_ref().unwrap().child), Signal::HUP).unwrap();
                 let found = self.run("info --format {{.LiveRestoreEnabled}}");
-                (found == is_on.to_string()).then_some(()).ok_or(format!("live-restore is {found}"))
+                (found == is_on.to_string())
+                    .then_some(())
+                    .ok_or(format!("live-restore is {found}"))
             });
         }
     }

@@ -196,7 +196,9 @@ fn a_key_that_is_too_large_or_denied_fails_alone() {
             auth.auth_enable().await.unwrap();
             Registry::login(&stage.etcd.client_url, "root", "secret").await
         });
-        stage.docker.run_web("large", &format!("-p 80 -l SERVICE_NOTE={}", "x".repeat(9000)));
+        stage
+            .docker
+            .run_web("large", &format!("-p 80 -l SERVICE_NOTE={}", "x".repeat(9000)));
         let registrator = stage.start(&format!("me:secret@{ETCD}"), "-output=json=/json -resync=2");
         serve(&stage);
         wait_for_log(&registrator, "/json/web/host1:large:80: request is too large");
@@ -207,14 +209,25 @@ fn a_key_that_is_too_large_or_denied_fails_alone() {
         let watcher = stage.runtime.block_on(stage.registry.watch(&key("stays")));
         let mut auth = stage.registry.client.auth_client();
         let whole_prefix = Some(RoleRevokePermissionOptions::new().with_prefix());
-        stage.runtime.block_on(auth.role_revoke_permission("me", "/json/", whole_prefix)).unwrap();
+        stage
+            .runtime
+            .block_on(auth.role_revoke_permission("me", "/json/", whole_prefix))
+            .unwrap();
         replace(&stage, "old", "second");
         stage.converge();
         wait_for_readiness(false);
         wait_for_log(&registrator, "permission denied");
-        stage.runtime.block_on(auth.role_grant_permission("me", permission("/json/"))).unwrap();
+        stage
+            .runtime
+            .block_on(auth.role_grant_permission("me", permission("/json/")))
+            .unwrap();
         wait_for_readiness(true);
-        assert!(stage.read("/json/").keys().eq(["/json/web/host1:second:80", "/json/web/host1:stays:80"]));
+        assert!(
+            stage
+                .read("/json/")
+                .keys()
+                .eq(["/json/web/host1:second:80", "/json/web/host1:stays:80"])
+        );
         assert_eq!(watcher.deleted(), [""; 0]);
     });
 }

@@ -200,8 +200,12 @@ impl Host {
         expected.extend(self.foreign.clone());
         self.stage.expect(PREFIX, &expected);
         wait_for_readiness(true);
-        let now: BTreeMap<_, _> =
-            self.stage.read(PREFIX).into_iter().map(|(key, kv)| (key, kv.mod_revision())).collect();
+        let now: BTreeMap<_, _> = self
+            .stage
+            .read(PREFIX)
+            .into_iter()
+            .map(|(key, kv)| (key, kv.mod_revision()))
+            .collect();
         for (key, revision) in &self.healthy {
             assert_eq!(now.get(key), Some(revision), "{key} was rewritten");
         }

@@ -61,8 +61,10 @@ fn the_keys_of_the_fork_are_adopted_or_reported() {
             ("unclaimed: ", "/skydns/local/web/host1-gone-80", r#"{"host":"10.9.17.201","port":1}"#),
         ];
         let elsewhere = ("/registrator/web/host2:web:80", "10.9.17.202:8080");
-        for (key, value) in
-            adopted.into_iter().chain(reported.map(|(_, key, value)| (key, value))).chain([elsewhere])
+        for (key, value) in adopted
+            .into_iter()
+            .chain(reported.map(|(_, key, value)| (key, value)))
+            .chain([elsewhere])
         {
             stage.put(key, value);
         }

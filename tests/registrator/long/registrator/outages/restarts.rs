@@ -43,7 +43,9 @@ fn end_runs(stage: &Stage) {
     let (place, details) = marker.value_str().unwrap().rsplit_once(' ').unwrap();
     let mut details: serde_json::Value = serde_json::from_str(details).unwrap();
     details["runs"] = serde_json::json!([1]);
-    stage.runtime.block_on(stage.registry.put(&name, &format!("{place} {details}"), marker.lease()));
+    stage
+        .runtime
+        .block_on(stage.registry.put(&name, &format!("{place} {details}"), marker.lease()));
 }
 
 #[test]
@@ -154,7 +156,11 @@ fn a_restart_applies_other_flags_without_a_gap() {
             until_ok(|| equal(&Vec::from_iter(stage.read("/").into_keys()), &expected));
             let granted = || match lease(&stage) {
                 0 => 0,
-                id => stage.runtime.block_on(leases.clone().time_to_live(id, None)).unwrap().granted_ttl(),
+                id => stage
+                    .runtime
+                    .block_on(leases.clone().time_to_live(id, None))
+                    .unwrap()
+                    .granted_ttl(),
             };
             until_ok(|| equal(granted(), ttl));
             let created = stage.read(PREFIX)[&key("web")].create_revision();
@@ -186,7 +192,9 @@ fn a_key_that_two_registrators_want_gets_one_owner_and_one_warning() {
 fn the_later_of_two_registrators_that_take_a_key_keeps_it() {
     on_private_host(|docker| {
         let stage = Stage::new(docker, &[]);
-        stage.docker.run_web("web", "-p 8080:80 -l SERVICE_ID=shared -l com.docker.compose.project=shop");
+        stage
+            .docker
+            .run_web("web", "-p 8080:80 -l SERVICE_ID=shared -l com.docker.compose.project=shop");
         for ttl in [3600, 0] {
             let expect = |ip: &str| {
                 stage.expect(PREFIX, &[(format!("{PREFIX}web/shared"), format!("{ip}:8080"))].into());

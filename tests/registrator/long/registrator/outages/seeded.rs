@@ -83,8 +83,10 @@ fn the_keys_match_the_containers_after_every_disruption() {
             "{prefix: /registrator/, may: ReadWrite}, {prefix: quorate/registrator/, may: ReadWrite}";
         clients::start(&mut up, AUTHENTICATION, &user("registrator", access));
         let (mut rng, mut remaining) = (Rng::with_seed(seed), actions());
-        let order: Vec<_> =
-            (1..=remaining.len()).rev().map(|left| remaining.remove(rng.usize(..left))).collect();
+        let order: Vec<_> = (1..=remaining.len())
+            .rev()
+            .map(|left| remaining.remove(rng.usize(..left)))
+            .collect();
         let mut host = Host { service: None, docker, up, rng, name: "host1".into(), ttl: TTL, serial: 0 };
         host.start_registrator(false, &host.endpoints());
         for action in order {
@@ -231,7 +233,8 @@ impl Host {
     fn on_container(&mut self, command: &str, argument: &str) {
         let mut names: Vec<_> = self.docker.web_containers().into_iter().map(|web| web.name).collect();
         names.sort();
-        self.docker.run(&format!("{command} {} {argument}", self.rng.choice(&names).unwrap()));
+        self.docker
+            .run(&format!("{command} {} {argument}", self.rng.choice(&names).unwrap()));
     }
 
     fn change_containers(&mut self) {
@@ -256,8 +259,9 @@ impl Host {
 
     fn restore(&mut self, in_container: bool) {
         // Discovery does not follow a cluster to a new ID, and restored members get the next blocks of ports.
-        let endpoints: Vec<_> =
-            (0..10).map(|block| format!("127.0.0.1:{}", self.up.port + 10 * block)).collect();
+        let endpoints: Vec<_> = (0..10)
+            .map(|block| format!("127.0.0.1:{}", self.up.port + 10 * block))
+            .collect();
         self.restart_registrator(in_container, &endpoints);
         let store = self.docker.dir.path().join("backups").display().to_string();
         self.up.succeed(&["backup", "--to", &store]);
@@ -356,17 +360,30 @@ impl Host {
     }
 
     fn endpoints(&self) -> Vec<String> {
-        fs::read_to_string(self.user_file("hosts")).unwrap().trim().split(',').map(str::to_owned).collect()
+        fs::read_to_string(self.user_file("hosts"))
+            .unwrap()
+            .trim()
+            .split(',')
+            .map(str::to_owned)
+            .collect()
     }
 
     /// Returns the name of the member at the first endpoint.
     fn first_member(&self) -> String {
         let first = self.endpoints().remove(0);
-        self.up.status().members.into_iter().find(|member| member.client_url.ends_with(&first)).unwrap().name
+        self.up
+            .status()
+            .members
+            .into_iter()
+            .find(|member| member.client_url.ends_with(&first))
+            .unwrap()
+            .name
     }
 }
 
 fn expect_ready(expected: bool) -> Result<(), String> {
     let status = http_status(&format!("http://{LISTEN}/readyz"));
-    ((status == Some(200)) == expected).then_some(()).ok_or(format!("/readyz responds with {status:?}"))
+    ((status == Some(200)) == expected)
+        .then_some(())
+        .ok_or(format!("/readyz responds with {status:?}"))
 }

@@ -57,9 +57,15 @@ impl Stage {
         let mut kv = self.registry.client.kv_client().max_decoding_message_size(usize::MAX);
         let options = Some(GetOptions::new().with_prefix());
         let mut found = until_ok(|| {
-            self.runtime.block_on(kv.get(prefix, options.clone())).map_err(|error| error.to_string())
+            self.runtime
+                .block_on(kv.get(prefix, options.clone()))
+                .map_err(|error| error.to_string())
         });
-        found.take_kvs().into_iter().map(|kv| (kv.key_str().unwrap().to_owned(), kv)).collect()
+        found
+            .take_kvs()
+            .into_iter()
+            .map(|kv| (kv.key_str().unwrap().to_owned(), kv))
+            .collect()
     }
 
     pub fn revision_of(&self, key: &str) -> Option<i64> {
@@ -75,8 +81,10 @@ impl Stage {
     #[track_caller]
     pub fn expect(&self, prefix: &str, expected: &BTreeMap<String, String>) {
         until_ok(|| {
-            let found =
-                self.read(prefix).into_iter().map(|(key, kv)| (key, kv.value_str().unwrap().to_owned()));
+            let found = self
+                .read(prefix)
+                .into_iter()
+                .map(|(key, kv)| (key, kv.value_str().unwrap().to_owned()));
             equal(&found.collect(), expected)
         });
     }
@@ -92,13 +100,23 @@ impl Stage {
         let mut client = self.registry.client.maintenance_client();
         let mut options = AlarmOptions::new();
         options.with_member(self.runtime.block_on(client.status()).unwrap().header().unwrap().member_id());
-        let action = if is_full { AlarmAction::Activate } else { AlarmAction::Deactivate };
-        self.runtime.block_on(client.alarm(action, AlarmType::Nospace, Some(options))).unwrap();
+        let action = if is_full {
+            AlarmAction::Activate
+        } else {
+            AlarmAction::Deactivate
+        };
+        self.runtime
+            .block_on(client.alarm(action, AlarmType::Nospace, Some(options)))
+            .unwrap();
     }
 }
 
 pub fn equal<T: PartialEq + std::fmt::Debug>(found: T, expected: T) -> Result<(), String> {
-    if found == expected { Ok(()) } else { Err(format!("found {found:#?}, expected {expected:#?}")) }
+    if found == expected {
+        Ok(())
+    } else {
+        Err(format!("found {found:#?}, expected {expected:#?}"))
+    }
 }
 
 #[track_caller]
@@ -110,5 +128,11 @@ pub fn wait_for_readiness(is_ready: bool) {
 
 #[track_caller]
 pub fn wait_for_log(registrator: &RegistratorProcess, text: &str) {
-    until_ok(|| registrator.log().contains(text).then_some(()).ok_or(format!("the log lacks {text:?}")));
+    until_ok(|| {
+        registrator
+            .log()
+            .contains(text)
+            .then_some(())
+            .ok_or(format!("the log lacks {text:?}"))
+    });
 }

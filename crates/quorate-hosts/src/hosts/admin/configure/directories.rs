@@ -35,8 +35,9 @@ impl Installation {
         let create = if from_manifest { "create" } else { "" };
         let on = async |host: &HostSpec| {
             let output = shell(host, SANDBOX, &[store.unwrap_or_default()]).await?;
-            for change in
-                output.lines().filter(|line| line.starts_with("wrote /") || line.starts_with("deleted /"))
+            for change in output
+                .lines()
+                .filter(|line| line.starts_with("wrote /") || line.starts_with("deleted /"))
             {
                 report(&format!("{change} on {}", host.name));
             }

@@ -52,7 +52,9 @@ impl Binary {
     /// Copies an etcd binary or tool to `VERSION/NAME` in `dir`. Later commands need exactly this version to
     /// restore backups and to add hosts, even after a package upgrade has replaced the original.
     pub async fn keep_copy(&self, dir: &Path) -> Result<()> {
-        let Ok(name) = Path::new(&self.install_path).strip_prefix(ETCD_BINARY_DIR) else { return Ok(()) };
+        let Ok(name) = Path::new(&self.install_path).strip_prefix(ETCD_BINARY_DIR) else {
+            return Ok(());
+        };
         let (copy, new) = (dir.join(name), dir.join(name).with_extension("new"));
         let is_file = copy.symlink_metadata().is_ok_and(|meta| meta.is_file());
         if is_file && Self::read(&copy, String::new()).await?.sum == self.sum {
@@ -77,8 +79,11 @@ impl Binary {
     /// Uploads the binary.
     pub async fn put(&self, host: &HostSpec) -> Result<()> {
         let Self { path, sum, install_path } = self;
-        let file =
-            tokio::fs::File::open(path).await.map_err(|error| FileError::io("reading", path, error))?;
-        ssh::run(host, &["put", install_path, sum], BufReader::with_capacity(1 << 20, file)).await.map(drop)
+        let file = tokio::fs::File::open(path)
+            .await
+            .map_err(|error| FileError::io("reading", path, error))?;
+        ssh::run(host, &["put", install_path, sum], BufReader::with_capacity(1 << 20, file))
+            .await
+            .map(drop)
     }
 }

@@ -76,7 +76,9 @@ impl Installation {
     /// Checks that a wrong binary has not upgraded the cluster already. etcd converts the data once all members
     /// run the newer minor version, and the configured version then fails to start.
     async fn check_not_upgraded(&self, configured: EtcdVersion, installed: EtcdVersion) -> Result<()> {
-        let Ok(survey) = self.admin.survey().await else { return Ok(()) };
+        let Ok(survey) = self.admin.survey().await else {
+            return Ok(());
+        };
         let members = admin::observe(&self.admin, &survey.replica).await?.incarnations;
         let running = members.iter().filter_map(|member| Minor::of(&member.report.as_ref()?.version));
         if running.min().is_none_or(|oldest| oldest <= configured.minor()) {

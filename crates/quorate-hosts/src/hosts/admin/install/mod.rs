@@ -197,7 +197,11 @@ impl Installation {
         build::check_not_newer(host, found)?;
         let (minutes, direction) = (
             (found.clock_offset.abs().as_secs() + 30) / 60,
-            if found.clock_offset.is_positive() { "ahead of" } else { "behind" },
+            if found.clock_offset.is_positive() {
+                "ahead of"
+            } else {
+                "behind"
+            },
         );
         let clock = format!(
             "the clock of {name} is {minutes} min {direction} the clock of this machine: synchronize the \
@@ -271,9 +275,13 @@ impl Installation {
         let foreign: Vec<_> = self.reached().filter(|(_, found)| !found.has_same_architecture()).collect();
         if !foreign.is_empty() {
             let current = Build::current().await?;
-            let checked =
-                foreign.iter().map(|(host, found)| build::check_foreign(host, found, &executables, &current));
-            all(checked)?.iter().flatten().for_each(|warning| report(&format!("warning: {warning}")));
+            let checked = foreign
+                .iter()
+                .map(|(host, found)| build::check_foreign(host, found, &executables, &current));
+            all(checked)?
+                .iter()
+                .flatten()
+                .for_each(|warning| report(&format!("warning: {warning}")));
         }
         Ok(executables)
     }
@@ -303,7 +311,9 @@ impl Admin {
             files::write_private(&self.folder.authority(), pem.reveal())?;
         }
         all(join_all(
-            hosts.iter().map(|host| ssh::run(host, &["start", UNIT, SHUTDOWN_UNIT], pem.reveal().as_bytes())),
+            hosts
+                .iter()
+                .map(|host| ssh::run(host, &["start", UNIT, SHUTDOWN_UNIT], pem.reveal().as_bytes())),
         )
         .await)?;
         let renewed = Self::with(self.folder.clone(), pem, &hosts)?;

@@ -102,8 +102,10 @@ fn the_guide_the_unit_and_the_compose_file_fail_no_request() {
 
         // The shell expands the unit's variables as systemd does.
         let unit = tree::read("deploy/registrator/registrator.service");
-        let arguments =
-            unit.lines().find_map(|line| line.strip_prefix("ExecStart=quorate-registrator")).unwrap();
+        let arguments = unit
+            .lines()
+            .find_map(|line| line.strip_prefix("ExecStart=quorate-registrator"))
+            .unwrap();
         let start = || {
             let mut command = shell.command(&format!("exec '{}' {arguments}", registrator_binary()));
             let service = Process::start(&mut command, shell.dir.join("unit.log"));
@@ -185,7 +187,13 @@ fn default_cluster(users: &str, names: &[&str]) -> Up {
     for name in names.iter().chain(&["coredns", "traefik"]) {
         let hosts = credentials(&up, name).join("hosts");
         until_ok(|| {
-            equal(std::fs::read_to_string(&hosts).map_err(|error| error.to_string())?.split(',').count(), 3)
+            equal(
+                std::fs::read_to_string(&hosts)
+                    .map_err(|error| error.to_string())?
+                    .split(',')
+                    .count(),
+                3,
+            )
         });
     }
     up
@@ -258,7 +266,11 @@ fn each_of_two_sidecars_registers_only_its_own_project() {
                 up.binary.path.with_file_name("etcdctl").display()
             )))
         };
-        assert!(etcdctl("shop", "put /services/blog/x y").unwrap_err().contains("permission denied"));
+        assert!(
+            etcdctl("shop", "put /services/blog/x y")
+                .unwrap_err()
+                .contains("permission denied")
+        );
         let expect = |counts: [usize; 2]| {
             let running: BTreeMap<_, _> =
                 docker.web_containers().into_iter().map(|web| (web.name, web.address)).collect();

@@ -34,7 +34,10 @@ fn request(port: u16) -> Result<String, String> {
 pub fn through_dns() -> Result<String, String> {
     let records = query(1053, "web.cluster.local", SRV).ok_or("CoreDNS does not respond")?;
     let responses = records.iter().map(|(_, data)| request(u16::from_be_bytes([data[4], data[5]])));
-    responses.collect::<Result<Vec<_>, _>>()?.pop().ok_or("there is no record".into())
+    responses
+        .collect::<Result<Vec<_>, _>>()?
+        .pop()
+        .ok_or("there is no record".into())
 }
 
 /// Starts CoreDNS and Traefik: for a Quorate cluster as in the guide, and otherwise for the stage's etcd.
@@ -70,7 +73,10 @@ pub fn consumers(dir: &Path, cluster: Option<&Up>) -> [Process; 2] {
 
 /// Returns how many RSA keys Traefik has generated. On a busy machine, each delays a change by seconds.
 pub fn generated_keys(dir: &Path) -> usize {
-    fs::read_to_string(dir.join("traefik.log")).unwrap().matches("No default certificate").count()
+    fs::read_to_string(dir.join("traefik.log"))
+        .unwrap()
+        .matches("No default certificate")
+        .count()
 }
 
 /// Sends up to 20 requests a second on each route during a deployment. Each must reach a container, and both
