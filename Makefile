@@ -31,7 +31,7 @@ test: setup ## test the main path of every feature against real etcd
 e2e: setup ## test the main path of every feature on the Kubernetes of $KUBECONFIG, with an unoptimized image
 	@exec scripts/test e2e
 
-test-all: setup ## run every suite that has not yet passed on these files, or only GROUP=NAME or SUITE=NAME of tests/suites.txt
+test-all: setup ## run every suite that has not yet passed on these files, or only GROUP=NAME or SUITE=NAME of .config/nextest.toml
 	@# Some shells export a variable GROUP of their own.
 	exec scripts/test $(or $(SUITE),all $(if $(filter command line,$(origin GROUP)),$(GROUP)))
 
@@ -59,7 +59,7 @@ lint: setup ## check formatting, versions, clippy lints, dependencies, Python an
 	  echo 'go is not installed: the formatting of the Go code was not checked' >&2
 	fi
 	if command -v shellcheck >/dev/null; then
-	  shellcheck scripts/* packaging/hosts/install.sh .ci/run tests/formats/write
+	  shellcheck $$(find scripts -type f) packaging/hosts/install.sh .ci/run tests/formats/write
 	  shellcheck --check-sourced tests/cluster/{cluster,nodes,disks,vm,lib/node-init,lib/local-provisioner}
 	else
 	  echo 'shellcheck is not installed: the shell scripts were not checked' >&2

@@ -1,23 +1,19 @@
 //! Runs the test scripts outside the repository.
 
-use std::{fs, process::Command};
+use std::process::Command;
 
 use quorate_test::tree;
 use tempfile::TempDir;
 
-/// A directory with copies of scripts, a table and a cache of its own.
+/// A directory with copies of scripts, and a cache of its own.
 pub struct Checkout(TempDir);
 
 impl Checkout {
-    pub fn new(table: &str, scripts: &[&str]) -> Self {
+    pub fn new(files: &[&str]) -> Self {
         let checkout = Self(tempfile::tempdir().unwrap());
-        for name in scripts {
-            let script = tree::path("scripts").join(name);
-            checkout
-                .sh(&format!("mkdir -p a/scripts a/tests; cp '{}' a/scripts", script.display()))
-                .unwrap();
+        for file in files {
+            checkout.sh(&format!("install -D {:?} a/{file}", tree::path(file))).unwrap();
         }
-        fs::write(checkout.0.path().join("a/tests/suites.txt"), table).unwrap();
         checkout
     }
 
@@ -33,6 +29,11 @@ impl Checkout {
     pub fn stub(&self, name: &str, script: &str) {
         self.sh(&format!("install -D /dev/stdin bin/{name} <<'END'\n#!/bin/bash\n{script}\nEND"))
             .unwrap();
+    }
+
+    /// Writes a file in the copy.
+    pub fn write(&self, file: &str, text: &str) {
+        self.run(&format!("install -D /dev/stdin {file} <<'END'\n{text}\nEND"));
     }
 
     /// Runs a script in the copy, and joins the lines of its output with commas.

@@ -4,13 +4,19 @@ use crate::checkout::Checkout;
 
 /// Packs the images for `arch` around binaries for the ELF machine `machine`.
 fn build(arch: &str, machine: &str) -> Result<String, String> {
-    let checkout =
-        Checkout::new("", &["image", "image-arch", "image-archive", "static", "compile", "version"]);
+    let checkout = Checkout::new(&[
+        "scripts/image",
+        "scripts/image-arch",
+        "scripts/image-archive",
+        "scripts/static",
+        "scripts/compile",
+        "scripts/version",
+    ]);
     checkout.sh(&format!(
         r#"cd a
         echo 'version = "1.0.0"' >Cargo.toml
         touch LICENSE
-        for script in setup notices; do ln -s /bin/true scripts/$script; done
+        for script in scripts/setup scripts/notices; do install -D /bin/true $script; done
         export CARGO_TARGET_DIR=$PWD/target TARGETARCH={arch} IMAGE_BY=files QUORATE_COMPILE=no
         for name in quorate quorate-registrator; do
           printf '\x7fELF%014d\x{machine}\x00' 0 | install -D /dev/stdin target/image/dist-static-{arch}/$name
@@ -29,7 +35,7 @@ fn both_images_are_labeled_with_the_architecture_of_their_binary() {
 #[test]
 fn dependencies_get_the_cross_linker() {
     for (host, arch, cpu) in [("x86_64", "arm64", "aarch64"), ("aarch64", "amd64", "x86_64")] {
-        let checkout = Checkout::new("", &["compile"]);
+        let checkout = Checkout::new(&["scripts/compile"]);
         checkout.stub("uname", &format!("echo {host}"));
         checkout.stub(&format!("{cpu}-linux-gnu-gcc"), "echo /dev/null");
         checkout

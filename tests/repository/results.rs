@@ -1,50 +1,86 @@
-//! How `scripts/test` records results and continues an interrupted run, with a stand-in for cargo.
+//! How `scripts/test` selects tests, records results and continues an interrupted run, with nextest on a tiny package.
+
+use std::path::Path;
 
 use quorate_test::tree;
 
 use crate::checkout::Checkout;
 
-const TABLE: &str = "
-[group one]
-first
-[group other]
-second
-[needs kubernetes]
-local::long::second::on_kubernetes
-";
+const MANIFEST: &str = r#"
+package = { name = "tiny", edition = "2024" }
+features.long = []
+test = [{ name = "kubernetes", test = false }]"#;
 
-/// Logs each test that it runs, and then runs the commands in the variable `ON_<test>`.
-const CARGO: &str = r#"#!/usr/bin/env bash
-case $* in
-  *--no-run*) echo "${@:4}" >~/compiled; eval "$ON_compile" ;;
-  *kubernetes*--list*) echo 'Running main.rs (deps/kubernetes-0a)'; echo 'permissions::audit: test' ;;
-  *--list*)
-    echo 'Running main.rs (deps/local-0a)'
-    printf '%s: test\n' short long::first::{one,two} long::second::{three,on_kubernetes} ;;
-  *--exact*)
-    arguments=$*
-    for test in ${arguments#*--exact}; do
-      echo "${test##*::}" >>~/ran
-      hook=ON_${test##*::}
-      eval "${!hook}"
-      echo 'test result: ok. 1 passed; 0 failed'
-    done ;;
-esac
-"#;
+const PROFILES: &str = r#"
+[profile.default]
+fail-fast = false
+test-threads = 1
+[profile.main]
+default-filter = 'test(short)'
+[profile.e2e]
+default-filter = 'binary(kubernetes)'
+[profile.group-one]
+[profile.first]
+inherits = "group-one"
+default-filter = 'test(first::)'
+[profile.group-other]
+[profile.second]
+inherits = "group-other"
+default-filter = 'test(second::)'"#;
 
-const EVERY_TEST: &str = "short audit one two three on_kubernetes";
+const CAPABILITIES: &str = r#"
+needs[kubernetes]='test(with_kubernetes)'
+has_kubernetes() { [ -n "$KUBECONFIG" ]; }"#;
+
+const SETUPS: &str = "
+setups=(etcd)
+tests_of[etcd]=${SELECTED:-all()}
+set_up() { :; }
+tear_down() { :; }
+run_other_checks() { :; }";
+
+/// Returns the source of a test that logs its name, and then runs the commands in the variable `ON_<name>`.
+fn test_source(name: &str) -> String {
+    let script = format!(r#"echo {name} >>~/ran; eval "$ON_{name}""#);
+    let status = format!(r#"std::process::Command::new("bash").args(["-c", {script:?}]).status().unwrap()"#);
+    format!("#[test] fn {name}() {{ assert!({status}.success()) }}")
+}
+
+const EVERY_TEST: &str = "short audit one two three with_kubernetes";
 const PASSED: &str = "main passed, e2e passed, first passed, second passed";
 
 fn checkout() -> Checkout {
-    let checkout = Checkout::new(TABLE, &["suites", "results", "test", "test-cleanup"]);
+    let checkout = Checkout::new(&["scripts/results", "scripts/test", "scripts/test-cleanup", "Makefile"]);
+    checkout.write(".config/nextest.toml", PROFILES);
+    checkout.write("scripts/lib/capabilities.bash", CAPABILITIES);
+    checkout.write("scripts/lib/setups.bash", SETUPS);
+    checkout.write("scripts/tool", &format!("echo {:?}", tree::tool("cargo-nextest")));
+    checkout.write("scripts/setup", "exit 0");
+
+    let first = ["one", "two"].map(test_source).concat();
+    let second = ["three", "with_kubernetes"].map(test_source).concat();
+    let long = format!(
+        r#"#[cfg(feature = "long")] mod long {{ mod first {{ {first} }} mod second {{ {second} }} }}"#
+    );
+    checkout.write("Cargo.toml", MANIFEST);
+    checkout.write("tests/local.rs", &(test_source("short") + &long));
+    checkout.write("tests/kubernetes.rs", &test_source("audit"));
+
+    // rustup would look for the toolchain in the new home directory.
+    let cargo = Path::new(env!("CARGO"));
+    let rustc = cargo.with_file_name("rustc");
+    checkout.stub("cargo", &format!(r#"exec {cargo:?} "$@""#));
+    checkout.stub(
+        "rustc",
+        &format!(r#"[[ $* != *tests/local.rs* ]] || eval "$ON_compile"; exec {rustc:?} "$@""#),
+    );
     checkout.stub("docker", "exit 1");
-    checkout.run(&format!(
-        "mkdir -p ~/bin tests/{{local/long/{{first,second}},kubernetes}}; touch tests/{{local,kubernetes}}/main.rs
-         cat >~/bin/cargo <<'END'\n{CARGO}END
-         echo 'exit 1' >scripts/tool; echo 'exit 0' >scripts/test-etcd; chmod +x ~/bin/* scripts/*
+
+    checkout.run(
+        "cargo generate-lockfile
          git config --global user.name Test; git config --global user.email test@example.com
-         git init; git add .; git commit --message=first"
-    ));
+         git init; git add .; git commit --message=first",
+    );
     checkout
 }
 
@@ -65,7 +101,7 @@ fn an_interrupted_run_continues_and_a_named_suite_always_runs() {
     let run = |command| run(&checkout, command);
     let interrupted = run("ON_one='kill $RUNNER; sleep 600' bash -c 'RUNNER=$$ exec scripts/test all'");
     assert_eq!(interrupted, ["143", "short audit one", ""]);
-    assert_eq!(run("scripts/test all"), ["0", "one two three on_kubernetes", PASSED]);
+    assert_eq!(run("scripts/test all"), ["0", "one two three with_kubernetes", PASSED]);
     assert_eq!(run("scripts/test all"), ["0", "", PASSED]);
     assert_eq!(run("scripts/test first"), ["0", "one two", "first passed"]);
 }
@@ -81,10 +117,7 @@ sleep 600"#;
 fn an_interrupted_make_test_leaves_nothing_running() {
     let checkout = checkout();
     checkout.stub("hanging-test", HANGING_TEST);
-    checkout.run(&format!(
-        "cp {:?} .; cp scripts/test-etcd scripts/setup; mkfifo ~/started",
-        tree::path("Makefile")
-    ));
+    checkout.run("mkfifo ~/started");
 
     for signal in ["TERM $!", "TERM -- -$!", "INT -- -$!", "HUP -- -$!"] {
         let left = checkout.run(&format!(
@@ -102,9 +135,9 @@ fn an_interrupted_make_test_leaves_nothing_running() {
 #[test]
 fn the_progress_of_the_compiler_reaches_a_pipe_at_once() {
     checkout().run(
-        "export ON_compile='echo Compiling; timeout 60 cat ~/seen'
+        "export ON_compile='timeout 60 cat ~/seen || exit'
         mkfifo ~/seen
-        scripts/test main 2>&1 | while read -r line; do [ \"$line\" != Compiling ] || timeout 60 cp /dev/null ~/seen; done",
+        scripts/test main 2>&1 | while read -r line; do [[ $line != Compiling* ]] || timeout 60 cp /dev/null ~/seen; done",
     );
 }
 
@@ -116,7 +149,7 @@ fn a_failure_replaces_a_pass_also_in_a_filtered_run() {
     assert_eq!(run("ON_two='exit 1' scripts/test all"), ["1", EVERY_TEST, &failed]);
     assert_eq!(run("scripts/test all"), ["0", "one two", PASSED]);
     assert_eq!(
-        run("ON_two='exit 1' QUORATE_TEST_FILTER=two scripts/test first"),
+        run("ON_two='exit 1' QUORATE_TEST_FILTER='test(two)' scripts/test first"),
         ["1", "two", "first failed"]
     );
     assert_eq!(run("scripts/test all"), ["0", "one two", PASSED]);
@@ -127,12 +160,12 @@ fn only_a_whole_suite_on_unchanged_files_passes() {
     let checkout = checkout();
     let run = |command| run(&checkout, command);
     assert_eq!(run("ON_short='touch new' scripts/test main"), ["0", "short", "main outdated"]);
-    assert_eq!(run("rm new; ON_audit='exit 0' scripts/test e2e"), ["1", "audit", "e2e failed"]);
-    assert_eq!(run("QUORATE_TEST_FILTER=one scripts/test first"), ["0", "one", "first filtered"]);
+    assert_eq!(run("rm new; SELECTED='none()' scripts/test e2e"), ["1", "", "e2e failed"]);
+    assert_eq!(run("QUORATE_TEST_FILTER='test(one)' scripts/test first"), ["0", "one", "first filtered"]);
     assert_eq!(run("KUBECONFIG= scripts/test second"), ["0", "three", "second incomplete"]);
     assert_eq!(run("scripts/test all"), ["0", EVERY_TEST, PASSED]);
-    assert_eq!(run("QUORATE_TEST_FILTER=one scripts/test all")[..2], ["0", "one"]);
-    assert_eq!(run("QUORATE_TEST_FILTER=typo scripts/test first")[..2], ["1", ""]);
+    assert_eq!(run("QUORATE_TEST_FILTER='test(one)' scripts/test all")[..2], ["0", "one"]);
+    assert_eq!(run("QUORATE_TEST_FILTER='test(typo)' scripts/test first")[..2], ["1", ""]);
     assert_eq!(run("scripts/test all"), ["0", "", PASSED]);
 }
 
@@ -141,7 +174,7 @@ fn a_result_belongs_to_the_files_and_the_settings() {
     let checkout = checkout();
     let run = |command| run(&checkout, command);
     for command in
-        ["scripts/test all", "QUORATE_CHAOS_SEED=2 scripts/test all", "touch new; scripts/test all"]
+        ["scripts/test all", "QUORATE_CHAOS_SEED=2 scripts/test all", "touch new.md; scripts/test all"]
     {
         assert_eq!(run(command), ["0", EVERY_TEST, PASSED], "{command}");
     }
@@ -154,28 +187,18 @@ fn a_result_belongs_to_the_files_and_the_settings() {
 }
 
 #[test]
-fn an_edited_page_outdates_only_the_suites_that_read_it() {
-    let checkout = checkout();
-    let after = |edit: &str| {
-        run(&checkout, &format!("{edit}; ON_one='echo read.md >>$QUORATE_TEST_READS' scripts/test all"))
-    };
-    assert_eq!(after("touch read.md"), ["0", EVERY_TEST, PASSED]);
-    assert_eq!(after("touch new.md"), ["0", "short", PASSED]);
-    assert_eq!(after("echo edited >read.md"), ["0", "short one two", PASSED]);
-    assert_eq!(run(&checkout, "ON_short='rm new.md' scripts/test main"), ["0", "short", "main outdated"]);
-}
-
-#[test]
 fn only_what_was_asked_for_is_compiled_and_run() {
     let checkout = checkout();
-    for (command, tests, flags) in [
-        ("scripts/test main", "short", "--lib --test=local"),
-        ("QUORATE_TEST_FILTER=^local::short scripts/test main", "short", "--test=local"),
-        ("QUORATE_TEST_FILTER='^other::a|short' scripts/test main", "short", "--lib --test=local"),
-        ("scripts/test all one", "one two", "--features long --test=local"),
-    ] {
-        assert_eq!(run(&checkout, command)[..2], ["0", tests], "{command}");
-        assert_eq!(checkout.run("cat ~/compiled"), format!("{flags} --no-run"), "{command}");
-    }
-    assert_eq!(run(&checkout, "scripts/test all typo"), ["1", "", ""]);
+    checkout.write("tests/kubernetes.rs", "does not compile");
+    let run = |command| run(&checkout, command);
+
+    assert_eq!(run("scripts/test main"), ["0", "short", "main passed"]);
+    assert_eq!(run("QUORATE_TEST_FILTER='binary(local) & test(one)' scripts/test first")[..2], ["0", "one"]);
+    assert_eq!(
+        run("QUORATE_TEST_FILTER='binary(local) & test(one) | test(two)' scripts/test first")[..2],
+        ["1", ""]
+    );
+
+    assert_eq!(run("git checkout .; scripts/test all one"), ["0", "one two", "first passed"]);
+    assert_eq!(run("scripts/test all typo"), ["1", "", ""]);
 }

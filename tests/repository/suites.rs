@@ -1,68 +1,25 @@
-//! Tests of `scripts/suites`, which assigns tests to suites, and suites to groups.
+//! Every test belongs to a suite, and every suite to a group that a release requires.
 
-use quorate_test::tree;
+use std::fs;
+
+use quorate_test::{source, tree};
 use quorate_util::yaml;
 use serde_json::{Value, json};
 
-use crate::checkout::Checkout;
-
-const TABLE: &str = "
-[group first]
-hosts # A comment.
-mixed-versions
-[group second]
-versions
-disk
-[repeat disk]
-local::tls::renew
-[needs root]
-hosts::
-";
-
+/// nextest accepts a filter that matches nothing, so a renamed test would silently leave its suite.
 #[test]
-fn the_module_assigns_a_test_and_every_pattern_must_match() {
-    let checkout = Checkout::new(TABLE, &["suites"]);
-    let list = |local: &str| {
-        format!(
-            "binary() {{ echo \"Running $1 (deps/$2-0a1b)\"; printf '%s: test\\n' \"${{@:3}}\"; }}
-             {{ binary 'unittests lib.rs' quorate v3_5; binary main.rs hosts first long::hosts::v3_5
-                binary main.rs kubernetes v3_7 long::mixed_versions::old; binary main.rs local {local}
-             }} | scripts/suites tests"
-        )
-    };
-    let all = list("first tls::renew::v3_5 tls::renew::v3_6");
-    let tests = |suite| checkout.run(&format!("{all} {suite}"));
-    assert_eq!(tests("main"), "quorate::v3_5, hosts::first root, local::first, local::tls::renew::v3_6");
-    assert_eq!(tests("e2e"), "kubernetes::v3_7");
-    assert_eq!(tests("hosts"), "hosts::long::hosts::v3_5 root");
-    assert_eq!(tests("mixed-versions"), "kubernetes::long::mixed_versions::old");
-    assert_eq!(tests("versions"), "local::tls::renew::v3_5");
-    assert_eq!(tests("disk"), "local::tls::renew::v3_5, local::tls::renew::v3_6");
+fn the_filtersets_name_only_existing_modules_and_tests() {
+    let files = ["tests", "crates/quorate-plan/tests"]
+        .map(|dir| source::files(&tree::path(dir)))
+        .concat();
+    let sources: String = files.iter().map(|file| fs::read_to_string(file).unwrap()).collect();
 
-    let error = |local| checkout.sh(&format!("cd a; {} main", list(local))).unwrap_err();
-    assert_eq!(error("tls::renewal long::hosts::a"), "tests/suites.txt: no test matches local::tls::renew\n");
-    assert_eq!(
-        error("tls::renew long::new::a"),
-        "tests/suites.txt: no group has the suite new of local::long::new::a\n"
-    );
-}
-
-#[test]
-fn a_suite_needs_only_the_binaries_that_have_its_module_or_a_repeated_test() {
-    let checkout = Checkout::new(TABLE, &["suites"]);
-    checkout.run(
-        "mkdir -p tests/{formats/long/{hosts,mixed_versions},hosts/long/hosts,kubernetes/long} crates/plan/tests/simulator
-         touch tests/kubernetes/long/mixed_versions.rs {tests/{formats,hosts,kubernetes},crates/plan/tests/simulator}/main.rs",
-    );
-    for (suite, expected) in [
-        ("main", "formats, hosts, lib, simulator"),
-        ("versions", "formats, hosts, simulator"),
-        ("e2e", "kubernetes"),
-        ("hosts", "formats, hosts"),
-        ("mixed-versions", "formats, kubernetes"),
-        ("disk", "local"),
-    ] {
-        assert_eq!(checkout.run(&format!("scripts/suites binaries {suite}")), expected, "{suite}");
+    for file in [".config/nextest.toml", "scripts/lib/capabilities.bash", "scripts/lib/setups.bash"] {
+        let text = tree::read(file).replace(r"\b", "");
+        let patterns = text.split("test(").skip(1).filter_map(|rest| rest.split_whitespace().next());
+        for name in patterns.flat_map(|pattern| pattern.split(|c: char| !c.is_alphanumeric() && c != '_')) {
+            assert!(sources.contains(name), "{file}: no test or module is named {name}");
+        }
     }
 }
 
@@ -78,7 +35,7 @@ fn a_release_requires_every_long_suite() {
     assert_eq!(release["publish"]["needs"], "build");
 
     let list =
-        |group: &str| tree::output_text(&tree::run(&tree::path("scripts/suites"), &["list", group])).unwrap();
+        |group: &str| tree::output_text(&tree::run(&tree::path("scripts/test"), &["--list", group])).unwrap();
     let groups = jobs("long")["group"]["strategy"]["matrix"]["group"].take();
     let suites: String = groups
         .as_array()
@@ -88,12 +45,24 @@ fn a_release_requires_every_long_suite() {
         .collect();
     assert_eq!(suites, list(""));
 
-    let binaries = std::fs::read_dir(tree::path("tests")).unwrap();
+    let profiles = tree::read(".config/nextest.toml");
+    let binaries = fs::read_dir(tree::path("tests")).unwrap();
     for module in binaries
         .flat_map(|binary| binary.unwrap().path().join("long").read_dir())
         .flatten()
     {
-        let name = module.unwrap().path().file_stem().unwrap().to_str().unwrap().replace('_', "-");
-        assert!(name == "mod" || suites.lines().any(|suite| suite == name), "no group has the suite {name}");
+        let module = module.unwrap().path().file_stem().unwrap().to_str().unwrap().to_owned();
+        if module == "mod" {
+            continue;
+        }
+
+        let name = module.replace('_', "-");
+        assert!(suites.lines().any(|suite| suite == name), "no group has the suite {name}");
+
+        let profile = profiles
+            .split("\n\n")
+            .find(|table| table.contains(&format!("[profile.{name}]")))
+            .unwrap();
+        assert!(profile.contains(&format!("long::{module}")), "the suite {name} leaves out its module");
     }
 }

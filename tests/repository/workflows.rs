@@ -53,7 +53,7 @@ fn a_test_or_the_rehearsal_runs_every_step_for_linux() {
 
 #[test]
 fn a_runner_gets_the_oldest_rust_and_trusts_the_checkout() {
-    let checkout = Checkout::new("", &["runner"]);
+    let checkout = Checkout::new(&["scripts/runner"]);
     checkout.stub("rustup", r#"echo "$*""#);
     let output = checkout.run(
         r#"
@@ -66,7 +66,7 @@ fn a_runner_gets_the_oldest_rust_and_trusts_the_checkout() {
 
 #[test]
 fn ci_ignores_cached_results_and_returns_all_files_but_system_images_even_after_a_failure() {
-    let checkout = Checkout::new("", &["runner"]);
+    let checkout = Checkout::new(&["scripts/runner"]);
     checkout.stub("sudo", r#"[ "$1" != --preserve-env ] || shift; "$@""#);
     checkout.stub("chown", r#"printf '%s\n' "$@" | grep -o 'quorate/.*/file$'"#);
     checkout.stub("run", r#"ls ~/.cache/quorate | grep results; echo "$#:$*"; exit $#"#);
@@ -85,7 +85,7 @@ fn ci_ignores_cached_results_and_returns_all_files_but_system_images_even_after_
 
 #[test]
 fn what_was_pushed_is_signed_and_announced() {
-    let checkout = Checkout::new("", &["release", "version"]);
+    let checkout = Checkout::new(&["scripts/release", "scripts/version"]);
     for program in ["cosign", "gh"] {
         checkout.stub(program, r#"echo "$*""#);
     }
@@ -116,7 +116,7 @@ fn etcd_is_installed_from_the_release_archive_of_each_runner() {
         ("Linux", "x86_64", "linux-amd64"),
         ("Linux", "aarch64", "linux-arm64"),
     ] {
-        let checkout = Checkout::new("", &["etcd"]);
+        let checkout = Checkout::new(&["scripts/etcd"]);
         checkout.stub("uname", &format!("case $1 in -s) echo {os} ;; -m) echo {cpu} ;; esac"));
         checkout.stub("go", "exit 1");
         checkout.stub("placeholder", "echo 'etcd Version: 9.9.9'");

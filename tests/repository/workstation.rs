@@ -4,7 +4,7 @@ use crate::checkout::Checkout;
 
 #[test]
 fn a_binary_runs_without_capabilities_below_a_closed_home() {
-    let output = Checkout::new("", &["workstation", "open-home"]).run(
+    let output = Checkout::new(&["scripts/workstation", "scripts/open-home"]).run(
         r#"binary=~/.cache/quorate/target/debug/grep
         install -D "$(type -P grep)" "$binary"
         chown -R 12345:12345 ~

@@ -3,7 +3,6 @@
 use std::{
     collections::BTreeMap,
     fs,
-    io::Write,
     path::{Path, PathBuf},
     process::{Command, Output},
 };
@@ -25,12 +24,8 @@ pub fn path(relative: &str) -> PathBuf {
     Path::new(ROOT).join(relative)
 }
 
-/// Reads a file in the repository. Tells `scripts/test`, for which a suite's result depends only on the pages that it read.
+/// Reads a file in the repository.
 pub fn read(relative: &str) -> String {
-    if let Some(list) = std::env::var_os("QUORATE_TEST_READS") {
-        let mut list = fs::File::options().append(true).open(list).unwrap();
-        list.write_all(format!("{relative}\n").as_bytes()).unwrap();
-    }
     fs::read_to_string(path(relative)).unwrap_or_else(|error| panic!("{relative}: {error}"))
 }
 
@@ -42,9 +37,10 @@ pub fn run(binary: &Path, arguments: &[&str]) -> Output {
 
 /// Returns the stdout of a successful command, or the stderr of a failed command as the error.
 pub fn output_text(output: &Output) -> Result<String, String> {
-    match output.status.success() {
-        true => Ok(String::from_utf8(output.stdout.clone()).unwrap()),
-        false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
+    if output.status.success() {
+        Ok(String::from_utf8(output.stdout.clone()).unwrap())
+    } else {
+        Err(String::from_utf8_lossy(&output.stderr).into_owned())
     }
 }
 
@@ -62,6 +58,7 @@ pub fn objects(manifest: &str) -> Objects {
         if object.is_null() {
             continue;
         }
+
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let metadata = &object["metadata"];
         let key = (text(&object["kind"]), text(&metadata["namespace"]), text(&metadata["name"]));
@@ -72,7 +69,7 @@ pub fn objects(manifest: &str) -> Objects {
 
 /// Returns the object of a kind. Panics unless there is exactly one.
 pub fn only<'a>(objects: &'a Objects, kind: &str) -> &'a Value {
-    let found: Vec<_> = objects.iter().filter(|((one, ..), _)| one == kind).collect();
+    let found: Vec<_> = objects.iter().filter(|((other, ..), _)| other == kind).collect();
     assert_eq!(found.len(), 1, "objects of kind {kind}");
     found[0].1
 }

@@ -1,4 +1,4 @@
-//! Each module holds this binary's tests of the long suite with the same name. See `tests/suites.txt`.
+//! Each module holds this binary's tests of the long suite with the same name. See `.config/nextest.toml`.
 
 mod simulation;
 mod stores;

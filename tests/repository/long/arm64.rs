@@ -36,7 +36,7 @@ fn a_program_always_starts_under_an_emulated_watchdog() {
 /// An arm64 machine has amd64's C library only from libc6-dev-amd64-cross, so the test hides this machine's libm.
 #[test]
 fn a_static_binary_for_amd64_links_with_the_cross_libraries() {
-    let checkout = Checkout::new("", &["compile"]);
+    let checkout = Checkout::new(&["scripts/compile"]);
     checkout.stub("uname", "echo aarch64");
     checkout.stub("x86_64-linux-gnu-gcc", r#"exec gcc -B/usr/x86_64-linux-gnu/lib "$@""#);
     let sine = checkout.run(&format!(

@@ -1,0 +1,54 @@
+# What a machine may lack, for scripts/test. `needs[NAME]` is the filterset of the tests that are skipped unless `has_NAME` succeeds.
+# shellcheck shell=bash disable=SC2034,SC2154 # the variables are shared with scripts/test
+
+# Succeeds if the programs are installed. As root, installs those that are missing.
+are_installed() { # PROGRAM[:PACKAGE]...
+  if [ "$(id -u)" = 0 ]; then scripts/setup "$@" || return; fi
+  PATH=$PATH:/usr/sbin hash "${@%:*}"
+}
+
+# Root with the privilege to create namespaces and mounts, which a container usually lacks.
+needs[root]='binary(hosts) | test(/marked_peers_as_inactive$/)
+  | binary(formats) & test(/^long::(hosts|mixed_versions)::/)
+  | binary(kubernetes) & test(/^long::e2e_sweep::|::storage::a_full_volume_is_reported/)
+  | binary(local) & test(/^long::(administrator::|sweep::|slow::a_frozen|stores::damage::(a_full_store|a_small_scratch))/)
+  | binary(local) & test(/^backup::(replay::a_replay_that_would_fill_the_disk|stores::a_directory_that_is_full)/)
+  | binary(local) & test(/^bad_input::(disk::|cluster_dir::a_read_only_directory)/)
+  | binary(registrator) & test(/^long::registrator::outages::|^scenarios::in_a_namespace/)
+  | binary(repository) & test(/^(long::arm64|workstation)::/)'
+has_root() {
+  [ "$(id -u)" = 0 ] && unshare --mount --net --pid --fork mount -t tmpfs tmpfs /tmp &&
+    are_installed ip:iproute2 nft:nftables pgrep:procps ssh:openssh-client sshd:openssh-server
+}
+
+needs[ordinary_user]='binary(repository) & test(/^workstation::/)
+  | binary(local) & test(/^(long::scenarios::)?scenario::|^long::isolation::a_read_only_store/)'
+has_ordinary_user() { [ "$(id -u)" != 0 ] || unshare --mount unshare --user --map-user=65534 true; }
+
+needs[docker]='binary(registrator) & test(/^(long::clients::)?real::/)'
+has_docker() { docker --host unix:///var/run/docker.sock version; }
+
+needs[default_route]='binary(registrator) & test(/^hosts::the_address_of_a_container_is_not_mistaken/)'
+has_default_route() { awk '$2 == "00000000" { found = 1 } END { exit !found }' /proc/net/route; }
+
+needs[programs]='binary(local) & test(/^(commands::live|old_kernel)::/)
+  | binary(repository) & test(/^(results::|purity::clippy_|workflows::(etcd_|a_runner_))/)'
+has_programs() { are_installed git python3 strace tmux unzip && strace -o /dev/null true && clippy-driver --version; }
+
+needs[go_tools]='binary(local) & test(/^(backup::encryption|passwords::advisories)::/)
+  | binary(operator) & test(/^chart::(cluster|generated|render)::/)
+  | binary(repository) & test(/^release::/)'
+has_go_tools() { install_tools age helm helm-docs vulnerable-etcd; }
+
+needs[kubectl]='binary(operator) & test(/^chart::manifests::the_\w+_overlay_/)'
+has_kubectl() { [ -x "$cache/bin/kubectl" ] || type -P kubectl; }
+
+needs[kubernetes]='binary(kubernetes)'
+has_kubernetes() { [ -n "${KUBECONFIG:-}" ]; }
+
+# The cluster of tests/cluster, whose nodes the tests may add and turn off.
+needs[test_cluster]='binary(kubernetes) & test(/^long::(e2e_cloud|e2e_drains|e2e_nodes|e2e_oldest|e2e_vm)::/)'
+has_test_cluster() { tests/cluster/cluster active && [ -n "${QUORATE_LOAD_IMAGE:-}" ]; }
+
+needs[audit_log]='binary(kubernetes) & test(/^(long::e2e_permissions|permissions)::/)'
+has_audit_log() { [ -f "${QUORATE_AUDIT_LOG:-}" ]; }
