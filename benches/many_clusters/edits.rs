@@ -1,7 +1,8 @@
-//! Measures the time from an edit to the operator's first resulting write.
+//! Measures the time from an edit to the operator's first resulting write, or to the end of the operation.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use futures::future::join_all;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use kube::{
     Api, Client, ResourceExt,
@@ -20,10 +21,12 @@ use crate::{
 const EDITS: usize = 100;
 /// The number of times that a single cluster is scaled up and down. Each round takes several seconds.
 const ROUNDS: usize = 5;
+/// The number of clusters that are edited at once.
+const CONCURRENT_EDITS: usize = 10;
 /// The pause between edits, so that the effects of one edit do not overlap with the next.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Edits the clusters one at a time.
+/// Edits the clusters.
 pub struct Edits<'a> {
     pub client: &'a Client,
     pub watches: &'a Watches,
@@ -125,6 +128,19 @@ impl Edits<'_> {
             self.settled(name, 5).await;
         }
         times
+    }
+
+    /// Sets `spec.size` of several clusters at once, and measures the time until each is Ready with that size.
+    pub async fn scaled_concurrently(&self, size: i64) -> Vec<Duration> {
+        let api = self.api::<EtcdCluster>();
+        let scale = async |name: &String| {
+            let start = Instant::now();
+            merge(&api, name, json!({ "spec": { "size": size } })).await.unwrap();
+            self.settled(name, size).await;
+            start.elapsed()
+        };
+
+        join_all(self.clusters.iter().take(CONCURRENT_EDITS).map(scale)).await
     }
 
     async fn grow(&self, name: &str) -> Option<Duration> {

@@ -21,9 +21,9 @@ pub fn write_tables(report: &mut Report, all: &[Measured]) {
          resident memory.",
         IDLE.as_secs()
     ));
-    report.table(&head("from an edit to the first write, p50 / p99 (n)"), &edits(all));
+    report.table(&head("from an edit to its effect, p50 / p99 (n)"), &edits(all));
     report.paragraph(
-        "Edits are made one at a time. Each is timed from before it is sent until the benchmark's watch \
+        "Except in the last row, edits are made one at a time. Each is timed from before it is sent until the benchmark's watch \
          sees the operator's write, which includes the API server's latency for both writes. The first row \
          is the latency of a single write.",
     );
@@ -93,7 +93,9 @@ fn budget(all: &[Measured]) -> Vec<Vec<String>> {
         let (memory, reaction) = (memory * 1024, Duration::from_millis(reaction));
         let ratio = result.edited_kib as f64 / memory as f64;
         row(format!("memory (VmHWM), {clusters} cluster(s)"), mib(memory), mib(result.edited_kib), ratio);
-        for (name, times) in &result.edits[1..] {
+
+        let [_baseline, first_writes @ .., _whole_operation] = &result.edits;
+        for (name, times) in first_writes {
             let slow = quantile(times, 0.99);
             let ratio = slow.as_secs_f64() / reaction.as_secs_f64();
             row(format!("{name}, p99, {clusters} cluster(s)"), ms(reaction), ms(slow), ratio);

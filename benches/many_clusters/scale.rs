@@ -49,8 +49,8 @@ pub struct Measured {
     pub resident_kib: u64,
     pub peak_kib: u64,
     pub open_files: usize,
-    /// The times from an edit to the first write, for each kind of edit.
-    pub edits: [(&'static str, Vec<Duration>); 4],
+    /// The times from an edit to its effect, for each kind of edit.
+    pub edits: [(&'static str, Vec<Duration>); 5],
     pub edited_kib: u64,
 }
 
@@ -110,6 +110,7 @@ pub async fn measure(binaries: &ServerBinaries, count: usize) -> Measured {
         ("Pod deleted: Pod recreated", edits.pod_deleted().await),
         ("`spec.paused` set or unset: status written", edits.paused().await),
         ("`spec.size` 3 → 5: EtcdMember created", edits.grown().await),
+        ("`spec.size` set to 7 in up to ten clusters at once: Ready", edits.scaled_concurrently(7).await),
     ];
     let edited_kib = operator.peak_kib();
     eprintln!("edited: {edited_kib} KiB");
