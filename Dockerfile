@@ -35,10 +35,11 @@ RUN packages="ca-certificates gcc libc6-dev python3"; \
 COPY --from=manifests /quorate ./
 COPY LICENSE ./
 COPY packaging packaging
-COPY scripts/compile scripts/notices scripts/static scripts/
+COPY scripts/build/binaries scripts/build/
+COPY scripts/generate/notices scripts/generate/
 
 # The files that both images have.
-RUN scripts/notices "${TARGETARCH:-$(dpkg --print-architecture)}" image >NOTICES.txt && \
+RUN scripts/generate/notices "${TARGETARCH:-$(dpkg --print-architecture)}" image >NOTICES.txt && \
     install -D -m 644 -t /image/licenses LICENSE NOTICES.txt && \
     install -D -m 644 -t /image/etc/ssl/certs /etc/ssl/certs/ca-certificates.crt && \
     install -d -m 1777 /image/tmp
@@ -48,12 +49,12 @@ RUN scripts/notices "${TARGETARCH:-$(dpkg --print-architecture)}" image >NOTICES
 FROM toolchain AS build-registrator
 ARG TARGETARCH
 ARG PROFILE
-RUN scripts/static quorate-registrator
+RUN scripts/build/binaries static quorate-registrator
 COPY src src
 COPY crates crates
 ARG COMMIT
 RUN find src crates -exec touch {} + && \
-    programs=$(QUORATE_COMMIT=${COMMIT} scripts/static quorate-registrator) && \
+    programs=$(QUORATE_COMMIT=${COMMIT} scripts/build/binaries static quorate-registrator) && \
     install -m 755 "$programs/quorate-registrator" /image/ && \
     find /image -exec touch --date=@0 {} +
 
@@ -78,12 +79,12 @@ ENTRYPOINT ["/quorate-registrator"]
 FROM toolchain AS build-quorate
 ARG TARGETARCH
 ARG PROFILE
-RUN scripts/static quorate
+RUN scripts/build/binaries static quorate
 COPY src src
 COPY crates crates
 ARG COMMIT
 RUN find src crates -exec touch {} + && \
-    programs=$(QUORATE_COMMIT=${COMMIT} scripts/static quorate) && \
+    programs=$(QUORATE_COMMIT=${COMMIT} scripts/build/binaries static quorate) && \
     install -m 755 "$programs/quorate" /image/ && \
     find /image -exec touch --date=@0 {} +
 

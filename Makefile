@@ -22,7 +22,7 @@ demo: setup ## run a three-member etcd cluster in local mode, in ./demo (Ctrl-C 
 	exec 3< <(scripts/etcd $(ETCD))
 	cargo build --locked --features quorate-util/dev --bin quorate
 	read -r etcd <&3
-	exec scripts/demo "$$CARGO_TARGET_DIR/debug/quorate" "$$etcd"
+	exec scripts/demo/run-local "$$CARGO_TARGET_DIR/debug/quorate" "$$etcd"
 
 # make passes SIGTERM only to the recipe's own process, hence `exec`.
 test: setup ## test the main path of every feature against real etcd
@@ -36,24 +36,24 @@ test-all: setup ## run every suite that has not yet passed on these files, or on
 	exec scripts/test $(or $(SUITE),all $(if $(filter command line,$(origin GROUP)),$(GROUP)))
 
 robustness: setup ## check linearizability and watches during every operation with etcd's validator, or one with SCENARIO=NAME
-	@exec $(if $(SCENARIO),scripts/robustness $(SCENARIO),scripts/test robustness e2e-robustness)
+	@exec $(if $(SCENARIO),scripts/check/robustness $(SCENARIO),scripts/test robustness e2e-robustness)
 
 lint: setup ## check formatting, versions, clippy lints, dependencies, Python and shell scripts, workflows and alert rules
 	@cargo fmt --all --check
-	scripts/release check "v$$(scripts/version)"
+	scripts/release/run-step check "v$$(scripts/release/print-version)"
 	cargo clippy --locked --workspace --all-features --all-targets -- -D warnings
 	# --all-targets leaves out the end-to-end tests.
 	cargo clippy --locked --workspace --all-features --test kubernetes -- -D warnings
 	# This is a separate statement, because a failed substitution inside a command does not stop the recipe.
-	deny=$$(scripts/tool cargo-deny)
+	deny=$$(scripts/install-tool cargo-deny)
 	"$$deny" --locked --workspace check --hide-inclusion-graph bans licenses sources
-	ruff=$$(scripts/tool ruff)
-	mypy=$$(scripts/tool mypy)
+	ruff=$$(scripts/install-tool ruff)
+	mypy=$$(scripts/install-tool mypy)
 	"$$ruff" check --no-cache tests/interface tests/hosts/*.py tests/cluster/lib
 	"$$ruff" format --no-cache --line-length 130 --check tests/interface tests/hosts/*.py tests/cluster/lib
 	"$$mypy" --strict --cache-dir /dev/null tests/interface tests/hosts/*.py tests/cluster/lib
 	if command -v gofmt >/dev/null; then
-	  # scripts/robustness runs go vet, which needs the modules' dependencies.
+	  # scripts/check/robustness runs go vet, which needs the modules' dependencies.
 	  gofmt -d tests | awk '{ print } END { exit NR > 0 }'
 	else
 	  echo 'go is not installed: the formatting of the Go code was not checked' >&2
@@ -64,7 +64,7 @@ lint: setup ## check formatting, versions, clippy lints, dependencies, Python an
 	else
 	  echo 'shellcheck is not installed: the shell scripts were not checked' >&2
 	fi
-	if actionlint=$$(scripts/tool actionlint); then
+	if actionlint=$$(scripts/install-tool actionlint); then
 	  # actionlint also runs shellcheck on the shell steps, if shellcheck is installed.
 	  "$$actionlint"
 	else
@@ -78,7 +78,7 @@ lint: setup ## check formatting, versions, clippy lints, dependencies, Python an
 	fi
 
 bench: setup ## run the benchmarks and print the results
-	@QUORATE_TEST_ETCD=$$(scripts/test-etcd)
+	@QUORATE_TEST_ETCD=$$(scripts/testbed/install-etcd)
 	export QUORATE_TEST_ETCD
 	# Each benchmark appends to the file QUORATE_BENCH_REPORT, if the variable is set.
 	if [ -n "$${QUORATE_BENCH_REPORT:-}" ]; then rm -f "$$QUORATE_BENCH_REPORT"; fi
@@ -104,31 +104,31 @@ crds: setup ## generate the CRDs from the Rust types
 	done
 
 deploy: ## generate deploy/*.yaml, the chart's README and the golden files from the chart and the CRDs
-	@scripts/chart
+	@scripts/generate/manifests
 
 docs: setup ## generate the reference pages from the source code
 	@QUORATE_WRITE_DOCS=1 cargo test --locked --workspace --test repository -- docs::reference::
 
 site: ## build the manual as a website with search, in target/site
-	@scripts/site
+	@scripts/build/site
 
 image: ## build the container images, target/images/quorate.tar and registrator.tar (Docker is optional)
-	@scripts/image
+	@scripts/build/images
 
 push: setup ## build the container images and push them to REGISTRY=registry.example.com/you, optionally with TAG=NAME
-	@scripts/push "$${REGISTRY:-}"
+	@scripts/release/push-images "$${REGISTRY:-}"
 
 package: setup ## build a Debian package, an archive for other Linux distributions and the chart, in target/package
-	@scripts/package
+	@scripts/build/packages
 
 sbom: setup ## generate a CycloneDX SBOM for the binary in each image, in target/sbom
-	@scripts/sbom
+	@scripts/generate/sbom
 
 rehearse: setup ## publish a release to a registry on loopback, and install it on Kubernetes, Docker and hosts
-	@scripts/rehearse
+	@scripts/release/rehearse
 
 tour: setup ## demonstrate the operator and the registrator on the Kubernetes of $KUBECONFIG and Docker, then clean up
-	@scripts/tour
+	@scripts/demo/run-tour
 
 setup: ## install missing build dependencies
 	@scripts/setup

@@ -1,5 +1,5 @@
 /*
- * Keeps a static glibc from loading shared libraries. scripts/compile links this file with --wrap=__libc_dlopen_mode.
+ * Keeps a static glibc from loading shared libraries. scripts/build/binaries links this file with --wrap=__libc_dlopen_mode.
  *
  * Even a static glibc loads the NSS modules that /etc/nsswitch.conf names, to look up hosts and users. Those modules
  * need the glibc that they were built with, and crash under any other. With this file they count as unavailable, so

@@ -21,7 +21,7 @@ jobs:
       - uses: actions/checkout@v7
       - uses: ./.github/actions/ci
 
-  # Each runner cross-compiles the images for the other architecture. scripts/image checks their labels and sizes.
+  # Each runner cross-compiles the images for the other architecture. scripts/build/images checks their labels and sizes.
   images:
     strategy:
       matrix:
@@ -32,7 +32,7 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v7
-      - run: scripts/image
+      - run: scripts/build/images
         env:
           TARGETARCH: ${{ matrix.arch }}
 
@@ -47,8 +47,8 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v7
-      - run: scripts/runner rust
-      - run: scripts/macos build target/build/${{ matrix.arch }}/assets
+      - run: scripts/ci/run-step rust
+      - run: scripts/build/macos build target/build/${{ matrix.arch }}/assets
         env:
           PROFILE: ${{ github.ref_type == 'tag' && 'dist' || 'dev' }}
       - uses: actions/upload-artifact@v7

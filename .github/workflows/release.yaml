@@ -13,7 +13,7 @@ jobs:
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v7
-      - run: scripts/release check "$GITHUB_REF_NAME"
+      - run: scripts/release/run-step check "$GITHUB_REF_NAME"
 
   check:
     needs: version
@@ -35,8 +35,8 @@ jobs:
     steps:
       - uses: actions/checkout@v7
       # The checkout belongs to another user than the container's, and the build reads its commit.
-      - run: scripts/runner trust
-      - run: scripts/release build
+      - run: scripts/ci/run-step trust
+      - run: scripts/release/run-step build
       - uses: actions/upload-artifact@v7
         with:
           name: build-${{ matrix.runner }}
@@ -54,7 +54,7 @@ jobs:
       attestations: write
     steps:
       - uses: actions/checkout@v7
-      # scripts/tool installs Helm with micromamba.
+      # scripts/install-tool installs Helm with micromamba.
       - uses: mamba-org/setup-micromamba@v3
         with: { init-shell: none }
       - uses: sigstore/cosign-installer@v3
@@ -70,8 +70,8 @@ jobs:
           path: ${{ env.RELEASE_DIR }}/build
           merge-multiple: true
       - id: publish
-        run: scripts/release publish "ghcr.io/$GITHUB_REPOSITORY_OWNER"
-      - run: scripts/release sign
+        run: scripts/release/run-step publish "ghcr.io/$GITHUB_REPOSITORY_OWNER"
+      - run: scripts/release/run-step sign
       - uses: actions/attest-build-provenance@v3
         with:
           subject-name: ${{ steps.publish.outputs.registry }}/quorate
@@ -85,6 +85,6 @@ jobs:
       - uses: actions/attest-build-provenance@v3
         with:
           subject-path: ${{ env.RELEASE_DIR }}/assets/*
-      - run: scripts/release announce
+      - run: scripts/release/run-step announce
         env:
           GH_TOKEN: ${{ github.token }}

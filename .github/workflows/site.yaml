@@ -22,10 +22,10 @@ jobs:
       url: ${{ steps.deploy.outputs.page_url }}
     steps:
       - uses: actions/checkout@v7
-      # scripts/tool installs mdBook with micromamba.
+      # scripts/install-tool installs mdBook with micromamba.
       - uses: mamba-org/setup-micromamba@v3
         with: { init-shell: none }
-      - run: scripts/site
+      - run: scripts/build/site
         env:
           MDBOOK_OUTPUT__HTML__GIT_REPOSITORY_URL: ${{ github.server_url }}/${{ github.repository }}
           # The page for a missing URL needs the site's path to find its style sheets.

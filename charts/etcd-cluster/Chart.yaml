@@ -8,7 +8,7 @@ appVersion: 0.1.0
 # The same range as in the operator's chart.
 kubeVersion: ">=1.33.0-0"
 keywords: [etcd, quorate]
-# scripts/release appends the annotations and fields that need the repository's URL.
+# scripts/release/run-step appends the annotations and fields that need the repository's URL.
 annotations:
   artifacthub.io/category: database
   artifacthub.io/license: Apache-2.0

@@ -8,7 +8,7 @@ appVersion: 0.1.0
 # The oldest version that upstream Kubernetes supports, and the first that can resize running Pods by default.
 kubeVersion: ">=1.33.0-0"
 keywords: [etcd, operator]
-# scripts/release appends the annotations and fields that need the repository's URL.
+# scripts/release/run-step appends the annotations and fields that need the repository's URL.
 annotations:
   artifacthub.io/category: database
   artifacthub.io/license: Apache-2.0

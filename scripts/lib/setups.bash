@@ -11,7 +11,7 @@ tests_of[operator]="binary(kubernetes) - (${tests_of[no-operator]}) - (${tests_o
 
 install_tools() { # NAME...
   local name
-  for name; do scripts/tool "$name" || return; done
+  for name; do scripts/install-tool "$name" || return; done
 }
 
 install_container_engine() {
@@ -22,7 +22,7 @@ install_container_engine() {
 build_releases() { # COMMIT...
   local commit dir
   for commit; do
-    dir=$(PROFILE=dev scripts/released "$commit") || return
+    dir=$(PROFILE=dev scripts/build/earlier-release "$commit") || return
     export "QUORATE_${commit^^}=$dir/quorate"
   done
 }
@@ -31,15 +31,15 @@ build_releases() { # COMMIT...
 install_dependencies() { # SUITE
   case $1 in
     administrator | failures | restores) scripts/setup faketime zstd ;;
-    arm64) install_container_engine && scripts/setup zstd && scripts/arm64 build ;;
+    arm64) install_container_engine && scripts/setup zstd && scripts/check/arm64 build ;;
     clients) scripts/setup pg_ctlcluster:postgresql && tests/cluster/cluster build ;;
     crashes | slow) scripts/setup strace python3 mkfs.ext4:e2fsprogs ;;
     hosts) install_container_engine && scripts/setup faketime fio fish jq sudo tcsh && scripts/etcd 3.6.16 ;;
     mixed-versions) build_releases cfcb24f 08effe3 a7114d8 ;;
     monitoring) scripts/setup prometheus ;;
     registrator) install_container_engine && scripts/setup haproxy strace && tests/cluster/cluster build ;;
-    systemd) scripts/systemd-hosts install && build_releases 08effe3 ;;
-    upgrades) QUORATE_RELEASED=$(scripts/released) && export QUORATE_RELEASED ;;
+    systemd) scripts/testbed/manage-systemd-hosts install && build_releases 08effe3 ;;
+    upgrades) QUORATE_RELEASED=$(scripts/build/earlier-release) && export QUORATE_RELEASED ;;
     versions) scripts/etcd 3.6.16 ;;
     stores | e2e-changes | e2e-cloud | e2e-recovery) install_tools versitygw ;;
     e2e-cert-manager) install_tools cert-manager ;;
@@ -56,7 +56,7 @@ load_image() { [ -z "${QUORATE_LOAD_IMAGE:-}" ] || $QUORATE_LOAD_IMAGE "$1"; }
 install_operator() {
   [ "${installed:-}" != "$1" ] || return 0
   if [ -n "${QUORATE_LOAD_IMAGE:-}" ]; then
-    IMAGE_BY=files PROFILE=$1 scripts/image "$work/images" && load_image "$work/images/quorate.tar" || return
+    IMAGE_BY=files PROFILE=$1 scripts/build/images "$work/images" && load_image "$work/images/quorate.tar" || return
   fi
   kubectl apply --server-side --force-conflicts -f deploy/crds.yaml -f deploy/quorate.yaml &&
     kubectl wait --for=condition=Established -f deploy/crds.yaml &&
@@ -83,7 +83,7 @@ set_up() { # SUITE SETUP
 
   # The manual's pages run etcd's programs on this machine.
   if [[ $2 = etcd || $1 =~ ^e2e-(procedures|cloud|charts)$ ]]; then
-    QUORATE_TEST_ETCD=$(scripts/test-etcd) || return
+    QUORATE_TEST_ETCD=$(scripts/testbed/install-etcd) || return
     export QUORATE_TEST_ETCD
   fi
   if [ "$1" = e2e-oldest ] && has test_cluster; then recreate_cluster 1.33 || return; fi
@@ -120,13 +120,13 @@ run_other_checks() { # SUITE
   case $1 in
     main) logged cargo test "${build[@]}" --doc --no-fail-fast ;;
     dist)
-      scripts/package "$work/package" && IMAGE_BY=files scripts/image "$work/images" &&
-        scripts/nss-check "$work"/package/*.deb "$work"/images/*.tar
+      scripts/build/packages "$work/package" && IMAGE_BY=files scripts/build/images "$work/images" &&
+        scripts/check/name-resolution "$work"/package/*.deb "$work"/images/*.tar
       ;;
-    robustness) logged scripts/robustness ;;
+    robustness) logged scripts/check/robustness ;;
     e2e-robustness)
       if has test_cluster; then
-        with_setup "$1" operator scripts/robustness kubernetes
+        with_setup "$1" operator scripts/check/robustness kubernetes
       else
         echo 'test_cluster robustness kubernetes' >>"$work/skipped"
       fi

@@ -34,7 +34,7 @@ use serde::Deserialize;
 /// Returns the directory with the binaries of 38b947e.
 fn released() -> PathBuf {
     env::var_os("QUORATE_RELEASED")
-        .expect("set QUORATE_RELEASED to the output of scripts/released")
+        .expect("set QUORATE_RELEASED to the output of scripts/build/earlier-release")
         .into()
 }
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Replaces the bridge of the test hosts with a switch that delays and loses frames. `scripts/hosts slow` runs it.
+"""Replaces the bridge of the test hosts with a switch that delays and loses frames. `scripts/testbed/manage-hosts slow` runs it.
 
 Not every kernel has netem, so the frames pass through packet sockets. The switch ends when its standard input is closed.
 """

@@ -13,7 +13,7 @@ mod reconciler;
 
 /// A program that uses the whole released library. The test is that it compiles.
 ///
-/// `scripts/interface` generates the program from the documentation of the latest release.
+/// `scripts/generate/interface` generates the program from the documentation of the latest release.
 #[allow(warnings, clippy::all, reason = "generated code that never runs")]
 mod released {
     /// A value of any type.

@@ -21,7 +21,7 @@ pub fn docker(arguments: &[&str]) -> Result<String, String> {
     }
 }
 
-/// Returns the label by which `scripts/test-cleanup` finds a network, or an image and its containers.
+/// Returns the label by which `scripts/testbed/clean-up` finds a network, or an image and its containers.
 fn run_label() -> String {
     format!("quorate-test-run={}", std::env::var("QUORATE_TEST_RUN").as_deref().unwrap_or("none"))
 }

@@ -176,7 +176,7 @@ fn namespace(interface: &str, address: &str) -> Vec<String> {
     let script = "ip link set lo up && ip link add $1 type veth peer name peer && ip link set peer up && \
                   ip link set $1 up && ip address add $2/24 dev $1 && ip route add default dev $1 && \
                   shift 2 && exec \"$@\"";
-    let open_home = quorate_test::tree::path("scripts/open-home");
+    let open_home = quorate_test::tree::path("scripts/testbed/run-with-open-home");
     [
         open_home.to_str().unwrap(),
         "unshare",

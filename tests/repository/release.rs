@@ -1,4 +1,4 @@
-//! The files of the release page, which `scripts/release collect` makes from the builds.
+//! The files of the release page, which `scripts/release/run-step collect` makes from the builds.
 
 use std::{fs, process::Command};
 
@@ -19,11 +19,11 @@ fn the_charts_and_the_krew_manifest_link_to_the_repository() {
         let assets = dir.path().join(format!("build/{arch}/assets"));
         let (platform, file) = (format!("{os}-{arch}"), dir.path().join("placeholder"));
         fs::write(&file, &platform).unwrap();
-        let mut pack = Command::new(tree::path("scripts/krew"));
+        let mut pack = Command::new(tree::path("scripts/build/krew-plugin"));
         pack.arg("pack").arg(assets).arg(platform).args([&file, &file]);
         output_text(&pack.output().unwrap()).unwrap();
     }
-    let mut collect = Command::new(tree::path("scripts/release"));
+    let mut collect = Command::new(tree::path("scripts/release/run-step"));
     collect
         .args(["collect", "registry.example.com/you"])
         .env("RELEASE_DIR", dir.path())

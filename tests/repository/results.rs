@@ -50,11 +50,11 @@ const EVERY_TEST: &str = "short audit one two three with_kubernetes";
 const PASSED: &str = "main passed, e2e passed, first passed, second passed";
 
 fn checkout() -> Checkout {
-    let checkout = Checkout::new(&["scripts/results", "scripts/test", "scripts/test-cleanup", "Makefile"]);
+    let checkout = Checkout::new(&["scripts/testbed/track-results", "scripts/test", "scripts/testbed/clean-up", "Makefile"]);
     checkout.write(".config/nextest.toml", PROFILES);
     checkout.write("scripts/lib/capabilities.bash", CAPABILITIES);
     checkout.write("scripts/lib/setups.bash", SETUPS);
-    checkout.write("scripts/tool", &format!("echo {:?}", tree::tool("cargo-nextest")));
+    checkout.write("scripts/install-tool", &format!("echo {:?}", tree::tool("cargo-nextest")));
     checkout.write("scripts/setup", "exit 0");
 
     let first = ["one", "two"].map(test_source).concat();

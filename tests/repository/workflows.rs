@@ -10,7 +10,7 @@ use crate::checkout::Checkout;
 
 /// The files that run the steps. Each call has a line of its own.
 const CALLERS: [&str; 3] =
-    ["scripts/rehearse", "tests/repository/images.rs", "tests/repository/workflows.rs"];
+    ["scripts/release/rehearse", "tests/repository/images.rs", "tests/repository/workflows.rs"];
 
 /// Returns the words of a command, with `*` for each argument that contains a variable.
 fn words(command: &str) -> Vec<String> {
@@ -48,17 +48,17 @@ fn a_test_or_the_rehearsal_runs_every_step_for_linux() {
             }
         }
     }
-    assert_eq!(untested, ["scripts/macos build target/build/${{ matrix.arch }}/assets"]);
+    assert_eq!(untested, ["scripts/build/macos build target/build/${{ matrix.arch }}/assets"]);
 }
 
 #[test]
 fn a_runner_gets_the_oldest_rust_and_trusts_the_checkout() {
-    let checkout = Checkout::new(&["scripts/runner"]);
+    let checkout = Checkout::new(&["scripts/ci/run-step"]);
     checkout.stub("rustup", r#"echo "$*""#);
     let output = checkout.run(
         r#"
-        scripts/runner rust
-        scripts/runner trust
+        scripts/ci/run-step rust
+        scripts/ci/run-step trust
         test "$(git config --global safe.directory)" = "$PWD""#,
     );
     assert!(output.ends_with(concat!(", default ", env!("CARGO_PKG_RUST_VERSION"))), "{output}");
@@ -66,7 +66,7 @@ fn a_runner_gets_the_oldest_rust_and_trusts_the_checkout() {
 
 #[test]
 fn ci_ignores_cached_results_and_returns_all_files_but_system_images_even_after_a_failure() {
-    let checkout = Checkout::new(&["scripts/runner"]);
+    let checkout = Checkout::new(&["scripts/ci/run-step"]);
     checkout.stub("sudo", r#"[ "$1" != --preserve-env ] || shift; "$@""#);
     checkout.stub("chown", r#"printf '%s\n' "$@" | grep -o 'quorate/.*/file$'"#);
     checkout.stub("run", r#"ls ~/.cache/quorate | grep results; echo "$#:$*"; exit $#"#);
@@ -76,7 +76,7 @@ fn ci_ignores_cached_results_and_returns_all_files_but_system_images_even_after_
         touch ~/.cache/quorate/{target,debian,vm-node}/file
         set +e
         for GROUP in '' hosts; do
-          scripts/runner ci "$GROUP"
+          scripts/ci/run-step ci "$GROUP"
           echo "exit $?"
         done"#,
     );
@@ -85,7 +85,7 @@ fn ci_ignores_cached_results_and_returns_all_files_but_system_images_even_after_
 
 #[test]
 fn what_was_pushed_is_signed_and_announced() {
-    let checkout = Checkout::new(&["scripts/release", "scripts/version"]);
+    let checkout = Checkout::new(&["scripts/release/run-step", "scripts/release/print-version"]);
     for program in ["cosign", "gh"] {
         checkout.stub(program, r#"echo "$*""#);
     }
@@ -94,8 +94,8 @@ fn what_was_pushed_is_signed_and_announced() {
         export RELEASE_DIR=out
         install -D /dev/null out/assets/SHA256SUMS
         printf '%s\n' r/quorate:1.0.0-arm64@a r/quorate:1.0.0@b r/charts/quorate:1.0.0@c >out/pushed
-        scripts/release sign
-        scripts/release announce
+        scripts/release/run-step sign
+        scripts/release/run-step announce
         "#,
     );
     let expected = [

@@ -1,5 +1,5 @@
 // Command robustness runs the traffic of etcd's robustness framework while Quorate changes a cluster, and gives the
-// recorded history to etcd's validator. scripts/robustness builds and runs it. See docs/development/robustness.md.
+// recorded history to etcd's validator. scripts/check/robustness builds and runs it. See docs/development/robustness.md.
 //
 // An operation ends when Quorate reports that it has finished and the driver has found this evidence:
 //

@@ -1,5 +1,5 @@
 name: ci
-description: Installs Rust and the installers that scripts/tool uses, restores the build cache, and runs .ci/run
+description: Installs Rust and the installers that scripts/install-tool uses, restores the build cache, and runs .ci/run
 inputs:
   group:
     description: The group of long suites to run instead of the checks of every change
@@ -11,7 +11,7 @@ runs:
       with: { go-version: stable, cache: false }
     - uses: mamba-org/setup-micromamba@v3
       with: { init-shell: none }
-    - run: scripts/runner rust
+    - run: scripts/ci/run-step rust
       shell: bash
     - uses: actions/cache@v5
       with:
@@ -22,8 +22,8 @@ runs:
           ~/.cache/quorate/target
           ~/.cache/quorate/tools
           ~/.cargo/registry
-        key: quorate-${{ inputs.group }}-${{ hashFiles('Cargo.lock', 'scripts/tool', 'tests/cluster/**') }}
-    - run: scripts/runner ci "$GROUP"
+        key: quorate-${{ inputs.group }}-${{ hashFiles('Cargo.lock', 'scripts/install-tool', 'tests/cluster/**') }}
+    - run: scripts/ci/run-step ci "$GROUP"
       shell: bash
       env:
         GROUP: ${{ inputs.group }}

@@ -13,7 +13,7 @@ load_binaries() { # IMAGE BINARY... : loads an image with static binaries in /us
   install -d -m 755 "$root"/{etc,usr/local/bin}
   install -d -m 1777 "$root/tmp"
   install -m 755 -t "$root/usr/local/bin" "${@:2}"
-  "$repository/scripts/image-archive" "$root.tar" "$root" "$arch" "$1" <<END
+  "$repository/scripts/build/image-archive" "$root.tar" "$root" "$arch" "$1" <<END
 {"Env": ["PATH=/usr/local/bin:/usr/bin:/bin"], "Cmd": ["/usr/local/bin/${2##*/}"]}
 END
   load_images "$root.tar"

@@ -15,7 +15,7 @@ fn stdout(command: &mut Command) -> Result<String, String> {
 /// Returns the path of the helm binary.
 pub fn helm() -> PathBuf {
     PathBuf::from(
-        stdout(Command::new("scripts/tool").arg("helm"))
+        stdout(Command::new("scripts/install-tool").arg("helm"))
             .expect("this test needs helm")
             .trim(),
     )
@@ -41,7 +41,7 @@ impl OlderChart {
     /// nodes need that build's image, `quorate:BUILD`.
     pub fn find() -> Self {
         let released = std::env::var_os("QUORATE_RELEASED");
-        let dir = PathBuf::from(released.expect("set QUORATE_RELEASED to the output of scripts/released"));
+        let dir = PathBuf::from(released.expect("set QUORATE_RELEASED to the output of scripts/build/earlier-release"));
         let build = dir
             .file_name()
             .and_then(|name| name.to_str())

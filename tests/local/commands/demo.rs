@@ -15,7 +15,7 @@ use quorate_test::{
 };
 use rustix::process::{Pid, Signal, kill_process};
 
-/// A running `scripts/demo`, which stops its members on drop.
+/// A running `scripts/demo/run-local`, which stops its members on drop.
 struct Demo(Child);
 
 impl Drop for Demo {
@@ -41,7 +41,7 @@ fn the_printed_commands_work_in_a_second_terminal() {
     let dir = tempfile::Builder::new().prefix("a user's clone").tempdir().unwrap();
     let ports = PortRange::claim();
     let stdout = dir.path().join("stdout");
-    let mut command = Command::new(tree::path("scripts/demo"));
+    let mut command = Command::new(tree::path("scripts/demo/run-local"));
     command
         .args([quorate_path(), binary(Minor::V3_6).path])
         .arg(format!("--port={}", ports.first));

@@ -17,7 +17,7 @@ fn files(dir: &Path, root: &Path, found: &mut Vec<String>) {
 #[test]
 fn generated_files_are_up_to_date() {
     let output = tempfile::tempdir().unwrap();
-    output_text(&run(&path("scripts/chart"), &[output.path().to_str().unwrap()])).unwrap();
+    output_text(&run(&path("scripts/generate/manifests"), &[output.path().to_str().unwrap()])).unwrap();
     let mut names = Vec::new();
     files(output.path(), output.path(), &mut names);
     assert!(names.len() >= 7, "{names:?}");

@@ -1,4 +1,4 @@
-//! The release files for arm64, which `scripts/test` has built with `scripts/arm64 build`, run under emulation.
+//! The release files for arm64, which `scripts/test` has built with `scripts/check/arm64 build`, run under emulation.
 
 use std::path::Path;
 
@@ -8,12 +8,12 @@ use crate::checkout::Checkout;
 
 #[test]
 fn the_images_scale_back_up_restore_and_register() {
-    tree::output_text(&tree::run(&tree::path("scripts/arm64"), &["run", "images"])).unwrap();
+    tree::output_text(&tree::run(&tree::path("scripts/check/arm64"), &["run", "images"])).unwrap();
 }
 
 #[test]
 fn the_package_scales_backs_up_restores_and_registers() {
-    tree::output_text(&tree::run(&tree::path("scripts/arm64"), &["run", "deb"])).unwrap();
+    tree::output_text(&tree::run(&tree::path("scripts/check/arm64"), &["run", "deb"])).unwrap();
 }
 
 /// QEMU emulates `vfork` with `fork`, so a parent does not wait until its child has started.
@@ -36,7 +36,7 @@ fn a_program_always_starts_under_an_emulated_watchdog() {
 /// An arm64 machine has amd64's C library only from libc6-dev-amd64-cross, so the test hides this machine's libm.
 #[test]
 fn a_static_binary_for_amd64_links_with_the_cross_libraries() {
-    let checkout = Checkout::new(&["scripts/compile"]);
+    let checkout = Checkout::new(&["scripts/build/binaries"]);
     checkout.stub("uname", "echo aarch64");
     checkout.stub("x86_64-linux-gnu-gcc", r#"exec gcc -B/usr/x86_64-linux-gnu/lib "$@""#);
     let sine = checkout.run(&format!(
@@ -49,7 +49,7 @@ fn a_static_binary_for_amd64_links_with_the_cross_libraries() {
         cargo generate-lockfile
         export CARGO_TARGET_DIR=$PWD/target TARGETARCH=amd64
         hide='mount --bind /dev/null /usr/lib/x86_64-linux-gnu/libm-*.a'
-        "$(unshare --mount sh -c "$hide && scripts/compile static sine")/sine""#,
+        "$(unshare --mount sh -c "$hide && scripts/build/binaries static sine")/sine""#,
         Path::new(env!("CARGO")).parent().unwrap().display(),
         tree::path("packaging").display()
     ));

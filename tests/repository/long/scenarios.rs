@@ -7,7 +7,7 @@ use quorate_test::{ports::PortRange, tree};
 #[test]
 fn the_recording_shows_a_scale_out_and_a_repair() {
     let (file, ports) = (tempfile::NamedTempFile::new().unwrap(), PortRange::claim());
-    let mut record = Command::new(tree::path("scripts/recording"));
+    let mut record = Command::new(tree::path("scripts/generate/recording"));
     record
         .arg(file.path())
         .env("QUORATE", env!("CARGO_BIN_EXE_quorate"))

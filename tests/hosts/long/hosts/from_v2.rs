@@ -22,7 +22,7 @@ const REMOVE: &str = "guides/from-v2#4-remove-the-v2-data";
 const ADOPT: &str = "guides/from-v2#5-adopt-the-cluster";
 const ALL: [usize; 4] = [1, 2, 3, 4];
 
-/// Starts a host's own engine as `scripts/private-host` prepares it, with the registrator's image and one service.
+/// Starts a host's own engine as `scripts/testbed/run-on-private-host` prepares it, with the registrator's image and one service.
 const START_DOCKER: &str = r#"
 for directory in /etc/docker /var/lib/docker /var/lib/containerd; do
   mkdir -p $directory; mount -t tmpfs tmpfs $directory

@@ -15,7 +15,7 @@ spec:
 
 #[test]
 fn helm_waits_until_a_cluster_is_ready() {
-    let helm = succeeded(Command::new(tree::path("scripts/tool")).arg("helm").output().unwrap());
+    let helm = succeeded(Command::new(tree::path("scripts/install-tool")).arg("helm").output().unwrap());
     let (namespace, chart) = (TestNamespace::new("quorate-gitops"), tempfile::tempdir().unwrap());
     fs::create_dir(chart.path().join("templates")).unwrap();
     fs::write(chart.path().join("Chart.yaml"), CHART).unwrap();

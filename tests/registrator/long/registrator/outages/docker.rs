@@ -13,16 +13,16 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
 
-/// The host's address, which `scripts/private-host` assigns.
+/// The host's address, which `scripts/testbed/run-on-private-host` assigns.
 pub const ADDRESS: &str = "10.9.17.201";
 pub const IMAGE: &str = "localhost/web";
 
-/// Runs the current test again inside `scripts/private-host`, and calls `test` there.
+/// Runs the current test again inside `scripts/testbed/run-on-private-host`, and calls `test` there.
 pub fn on_private_host(test: impl FnOnce(Docker)) {
     if env::var_os("QUORATE_PRIVATE_HOST").is_some() {
         return test(Docker::new());
     }
-    let mut command = Command::new(tree::path("scripts/private-host"));
+    let mut command = Command::new(tree::path("scripts/testbed/run-on-private-host"));
     command.arg(env::current_exe().unwrap());
     command.args(["--exact", std::thread::current().name().unwrap(), "--nocapture"]);
     let output = command.stderr(std::io::stderr()).output().unwrap();
