@@ -6,7 +6,7 @@ use crate::{
     changes::{stall, start},
     decision::{Decision, WaitingOn},
     evidence, space,
-    view::View,
+    view::{ListedMember, View},
     world::{Blocker, Contents, Incarnation, PlatformKind, Process, Stall, World, elapsed},
 };
 
@@ -31,6 +31,7 @@ pub fn add(world: &World, view: Option<&View<'_>>, decision: &mut Decision) {
     let Decision::Wait { on, reason, .. } = decision else {
         return;
     };
+
     let advice = match remedy(world, view) {
         Some(Remedy::Machine(message)) => Some(message.to_owned()),
         Some(Remedy::Replace(_)) if *on == WaitingOn::Backoff => None,
@@ -52,35 +53,42 @@ pub fn add(world: &World, view: Option<&View<'_>>, decision: &mut Decision) {
             .map(|obstacle| format!("{obstacle}; fix that, or revert a change of the spec that caused it")),
         None => None,
     };
+
     // A rule that waits for a silent machine has quoted the same message.
-    if let Some(advice) = advice.filter(|advice| !reason.contains(advice)) {
+    if let Some(advice) = advice
+        && !reason.contains(&advice)
+    {
         *reason = format!("{reason}; {advice}");
     }
 }
 
 fn remedy<'a>(world: &'a World, view: Option<&View<'a>>) -> Option<Remedy<'a>> {
     // Without a quorum, no single member can be given up, and the reason describes the outage as a whole.
-    let outage = world.record.cluster_id.is_some() && view.is_none_or(View::majority_data_lost);
-    if outage || world.desired.paused || world.is_abandoned() {
+    let is_outage = world.record.cluster_id.is_some() && view.is_none_or(View::majority_data_lost);
+    if is_outage || world.desired.paused || world.is_abandoned() {
         return None;
     }
+
     if let Some(message) = world.incarnations.iter().find_map(|member| world.silence(member)) {
         return Some(Remedy::Machine(message));
     }
-    let member = overdue(view.filter(|view| replacement_helps(view))?)?;
-    // The member may hold one of the last copies that can be read again.
-    if world
-        .incarnations
-        .iter()
-        .any(|other| other.name != member.name && other.data.is_unreadable())
-    {
+
+    let view = view?;
+    if !replacement_helps(view) {
         return None;
     }
-    Some(if member.replace_requested {
-        Remedy::Fix(member)
+    let member = overdue_member(view)?;
+
+    // The member may hold one of the last copies that can be read again.
+    if world.others(Some(member)).any(|other| other.data.is_unreadable()) {
+        return None;
+    }
+
+    if member.replace_requested {
+        Some(Remedy::Fix(member))
     } else {
-        Remedy::Replace(member)
-    })
+        Some(Remedy::Replace(member))
+    }
 }
 
 /// Returns whether a stopped member's PVC returns I/O errors. A file system does so until it is unmounted, even if the disk
@@ -91,6 +99,7 @@ fn needs_new_mount(world: &World, member: &Incarnation) -> bool {
         (_, Contents::Unreadable(error))
         | (Process::Exited { last_words: error, .. } | Process::Blocked { why: error, .. }, _) => error,
     };
+
     world.platform == PlatformKind::Kubernetes && !member.ephemeral && evidence::reports_io_error(error)
 }
 
@@ -105,23 +114,36 @@ fn replacement_helps(view: &View<'_>) -> bool {
 }
 
 /// Returns a member that has been out of service for too long.
-fn overdue<'a>(view: &View<'a>) -> Option<&'a Incarnation> {
-    let out = |member: &Incarnation| view.world.findings.defragmenting.as_ref() != Some(&member.name);
-    let voters = view.voters.iter().filter_map(|entry| {
-        entry
-            .incarnation
-            .filter(|member| out(member) && (!entry.healthy(view.world) || member.closed.is_some()))
-    });
+fn overdue_member<'a>(view: &View<'a>) -> Option<&'a Incarnation> {
+    let voters = view
+        .voters
+        .iter()
+        .filter(|entry| is_out_of_service(view.world, entry))
+        .filter_map(|entry| entry.incarnation);
     let reserved = view.unlisted().filter(|member| member.admission.is_none());
+
     let overdue = voters.chain(reserved).filter(|member| is_overdue(view, member));
     overdue.min_by_key(|member| member.replace_requested)
 }
 
+/// Returns whether a voter serves no clients, for a reason other than its defragmentation.
+fn is_out_of_service(world: &World, entry: &ListedMember<'_>) -> bool {
+    let Some(member) = entry.incarnation else {
+        return false;
+    };
+
+    let is_defragmenting = world.findings.defragmenting.as_ref() == Some(&member.name);
+    !is_defragmenting && (!entry.healthy(world) || member.closed.is_some())
+}
+
 fn is_overdue(view: &View<'_>, member: &Incarnation) -> bool {
+    if needs_new_mount(view.world, member) {
+        return true;
+    }
+
     // Outside Kubernetes, a failed start is retried and gets a new time at each attempt.
-    let retried = view.world.platform != PlatformKind::Kubernetes && member.admission.is_some();
+    let is_retried = view.world.platform != PlatformKind::Kubernetes && member.admission.is_some();
     match member.process {
-        _ if needs_new_mount(view.world, member) => true,
         Process::Running { since: at } => elapsed(at, view.now) >= START_GRACE_PERIOD,
         Process::Blocked { .. } if matches!(member.blocker, Some(Blocker::Manual | Blocker::Stopped)) => {
             false
@@ -129,7 +151,7 @@ fn is_overdue(view: &View<'_>, member: &Incarnation) -> bool {
         Process::Blocked { at, .. } if member.blocker == Some(Blocker::Infrastructure) => {
             elapsed(at, view.now) >= INFRASTRUCTURE_GRACE_PERIOD
         }
-        Process::Blocked { at, .. } => retried || elapsed(at, view.now) >= START_GRACE_PERIOD,
+        Process::Blocked { at, .. } => is_retried || elapsed(at, view.now) >= START_GRACE_PERIOD,
         Process::Exited { .. } => member.crash_loop_log().is_some(),
         Process::NotStarted => false,
     }

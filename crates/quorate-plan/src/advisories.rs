@@ -89,6 +89,10 @@ impl Advisory {
             .copied()
             .find(|fixed| fixed.minor() == version.minor() && version < *fixed)
     }
+
+    fn bypasses_auth(&self) -> bool {
+        matches!(self.threat, Threat::AnonymousAccess | Threat::ExcessAccess)
+    }
 }
 
 /// Returns the advisories that affect `version`, each with the release that fixes it.
@@ -113,23 +117,23 @@ pub fn release(reported: &str) -> Option<EtcdVersion> {
 /// Describes the advisories that affect the given versions, or returns `None` if there are none. Of several affected
 /// versions, the oldest is described. Without authentication, the ways to bypass it do not count.
 pub fn warning(versions: impl IntoIterator<Item = EtcdVersion>, has_auth: bool) -> Option<String> {
-    let is_bypass = |(advisory, _): &(&Advisory, EtcdVersion)| {
-        matches!(advisory.threat, Threat::AnonymousAccess | Threat::ExcessAccess)
-    };
-    let relevant = |version| affecting(version).filter(|found| has_auth || !is_bypass(found));
+    let relevant = |version| affecting(version).filter(|(advisory, _)| has_auth || !advisory.bypasses_auth());
     let version = versions
         .into_iter()
         .filter(|version| relevant(*version).next().is_some())
         .min()?;
-    let found = Vec::from_iter(relevant(version));
-    let problem = match found.iter().any(is_bypass) {
-        true => format!("authentication in etcd {version} can be bypassed"),
-        false => format!("etcd {version} can damage a member's data"),
+    let advisories = Vec::from_iter(relevant(version));
+
+    let problem = if advisories.iter().any(|(advisory, _)| advisory.bypasses_auth()) {
+        format!("authentication in etcd {version} can be bypassed")
+    } else {
+        format!("etcd {version} can damage a member's data")
     };
-    let all: Vec<_> = found
+    let details: Vec<_> = advisories
         .iter()
         .map(|(Advisory { ids, effect, .. }, fixed)| format!("{ids} ({effect}, fixed in {fixed})"))
         .collect();
-    let safe = found.iter().map(|(_, fixed)| fixed).max()?;
-    Some(format!("{problem}, so upgrade to {safe} or later: {}", all.join(", ")))
+    let safe_version = advisories.iter().map(|(_, fixed)| fixed).max()?;
+
+    Some(format!("{problem}, so upgrade to {safe_version} or later: {}", details.join(", ")))
 }

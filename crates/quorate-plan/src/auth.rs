@@ -79,13 +79,16 @@ impl Permission {
 
     /// Returns whether both permissions cover the same key range.
     pub fn has_range_of(&self, other: &Self) -> bool {
-        (&self.from, &self.to) == (&other.from, &other.to)
+        self.from == other.from && self.to == other.to
     }
 
     /// Returns whether this permission grants read access to every key in the range of `other`.
     pub(super) fn reads(&self, other: &Self) -> bool {
-        let as_far = self.to == [0] || (other.to != [0] && !other.to.is_empty() && self.to >= other.to);
-        self.may != AccessLevel::Write && self.from <= other.from && as_far
+        let is_unbounded = self.to == [0];
+        let other_has_end = other.to != [0] && !other.to.is_empty();
+        let covers_end = is_unbounded || (other_has_end && self.to >= other.to);
+
+        self.may != AccessLevel::Write && self.from <= other.from && covers_end
     }
 }
 
@@ -175,17 +178,24 @@ pub(super) fn password_marks(permissions: &[Permission]) -> Vec<&Permission> {
 impl AuthStore {
     /// Returns the state of a user that should have the permissions `desired`.
     pub fn state(&self, user: &str, desired: &[Permission]) -> UserState {
+        if user == self.operator {
+            return UserState::Taken;
+        }
+
         let role = role_of(user);
-        let same = |granted| BTreeSet::from_iter(granted) == BTreeSet::from_iter(desired);
-        match (self.users.get(user), self.roles.get(&role)) {
-            _ if user == self.operator => UserState::Taken,
-            (Some(_), None) => UserState::Taken,
-            (Some(roles), Some(granted))
-                if roles.contains(&role) && same(granted) && !self.lacks_password(user) =>
-            {
-                UserState::Ready
-            }
-            _ => UserState::Pending,
+        let Some(roles) = self.users.get(user) else {
+            return UserState::Pending;
+        };
+        let Some(granted) = self.roles.get(&role) else {
+            return UserState::Taken;
+        };
+
+        let has_permissions =
+            roles.contains(&role) && BTreeSet::from_iter(granted) == BTreeSet::from_iter(desired);
+        if has_permissions && !self.lacks_password(user) {
+            UserState::Ready
+        } else {
+            UserState::Pending
         }
     }
 
@@ -206,9 +216,14 @@ impl AuthStore {
 
     /// Applies a change that etcd has accepted, which avoids reading all users again.
     pub fn apply(&mut self, change: &AuthChange) {
-        self.revision += u64::from(*change != AuthChange::Switch(true));
+        if *change != AuthChange::Switch(true) {
+            self.revision += 1;
+        }
+
         match change.clone() {
-            AuthChange::RoleAdd(role) => _ = self.roles.entry(role).or_default(),
+            AuthChange::RoleAdd(role) => {
+                self.roles.entry(role).or_default();
+            }
             AuthChange::RoleGrant(role, permission) => {
                 let granted = self.roles.entry(role).or_default();
                 granted.retain(|existing| !existing.has_range_of(&permission));
@@ -222,14 +237,18 @@ impl AuthStore {
             }
             AuthChange::RoleDelete(role) => {
                 self.roles.remove(&role);
-                self.users.values_mut().for_each(|roles| roles.retain(|name| *name != role));
+                for roles in self.users.values_mut() {
+                    roles.retain(|name| *name != role);
+                }
             }
             AuthChange::UserAdd(user) | AuthChange::UserAddWithPassword(user) => {
-                _ = self.users.entry(user).or_default()
+                self.users.entry(user).or_default();
             }
             AuthChange::UserGrant(user, role) => self.users.entry(user).or_default().push(role),
-            AuthChange::UserDelete(user) => _ = self.users.remove(&user),
-            AuthChange::Switch(on) => self.enabled = on,
+            AuthChange::UserDelete(user) => {
+                self.users.remove(&user);
+            }
+            AuthChange::Switch(enabled) => self.enabled = enabled,
         }
     }
 }

@@ -60,13 +60,16 @@ impl Backlog {
         let Some(base) = backup.filter(|base| base.revision > self.base.revision) else {
             return self;
         };
+
         let rest = Self { base, ..self };
-        Self {
-            bytes: self
-                .bytes
-                .map(|bytes| (bytes / self.revisions().max(1)).saturating_mul(rest.revisions())),
-            ..rest
-        }
+        let bytes_per_revision = self.bytes.map(|bytes| bytes / self.revisions().max(1));
+        Self { bytes: bytes_per_revision.map(|bytes| bytes.saturating_mul(rest.revisions())), ..rest }
+    }
+
+    /// Scales a default limit to the size of the backup.
+    fn scale(&self, limit: u64) -> u64 {
+        let snapshot_mib = self.base.bytes.max(SNAPSHOT_BYTES) >> 20;
+        limit.saturating_mul(snapshot_mib) / (SNAPSHOT_BYTES >> 20)
     }
 }
 
@@ -96,21 +99,23 @@ impl ExtraBackups {
     /// Returns whether to take an extra backup now. Failures lengthen the interval, because each may leave a snapshot
     /// in the store.
     pub fn is_due(&self, backlog: &Backlog, attempts: Attempts, now: Timestamp) -> bool {
-        let scaled = |limit: u64| {
-            limit.saturating_mul(backlog.base.bytes.max(SNAPSHOT_BYTES) >> 20) / (SNAPSHOT_BYTES >> 20)
-        };
-        let is_long = backlog.revisions() >= self.revisions.unwrap_or(scaled(REVISIONS))
-            || backlog.bytes >= Some(self.bytes.unwrap_or(scaled(BYTES)));
+        let max_revisions = self.revisions.unwrap_or(backlog.scale(REVISIONS));
+        let max_bytes = self.bytes.unwrap_or(backlog.scale(BYTES));
+        let is_long = backlog.revisions() >= max_revisions || backlog.bytes >= Some(max_bytes);
+        if !is_long || backlog.revisions() == 0 {
+            return false;
+        }
+
         // A time that is still to come was read from a clock that has jumped.
         let times = attempts
             .ended
             .into_iter()
             .chain([backlog.base.time])
             .filter(|time| elapsed(now, *time) < self.interval);
-        let last = times.max().unwrap_or(Timestamp::MIN);
-        is_long
-            && backlog.revisions() > 0
-            && elapsed(last, now) >= self.interval * 3_u32.pow(attempts.failures.min(3))
+        let last_attempt = times.max().unwrap_or(Timestamp::MIN);
+
+        let backoff = self.interval * 3_u32.pow(attempts.failures.min(3));
+        elapsed(last_attempt, now) >= backoff
     }
 }
 

@@ -79,23 +79,31 @@ impl Backups {
     /// Drops a backup of the data that a restore has replaced, and adds the result of a check of the store.
     #[must_use]
     pub fn checked(self, cluster_id: Option<ClusterId>, check: Option<&StoreCheck>) -> Self {
-        let current = |backup: &VerifiedBackup| cluster_id.is_none_or(|id| backup.is_of(id));
-        let known = self.newest.filter(current);
+        let is_current = |backup: &VerifiedBackup| cluster_id.is_none_or(|id| backup.is_of(id));
+        let known = self.newest.filter(is_current);
         let Some(check) = check else {
             return Self { newest: known, ..self };
         };
-        let found = check.newest.clone().filter(current);
+
+        let found = check.newest.clone().filter(is_current);
         let restorable = found.as_ref().and_then(|backup| backup.restorable.clone());
+
         // A backup that finished after the check began supersedes the check's complaint.
         // It does not settle a choice among several histories.
-        let outdated = known
+        let has_later_backup = known
             .as_ref()
-            .is_some_and(|backup| Some(&backup.place) != check.expected.as_ref())
-            && restorable.as_ref().is_none_or(|range| range.other_timelines.is_empty());
+            .is_some_and(|backup| Some(&backup.place) != check.expected.as_ref());
+        let has_one_history = restorable.as_ref().is_none_or(|range| range.other_timelines.is_empty());
+        let problem = if has_later_backup && has_one_history {
+            None
+        } else {
+            check.problem.clone()
+        };
+
         let newest = newest(known.into_iter().chain(found));
         Self {
             newest: newest.map(|backup| VerifiedBackup { restorable, ..backup }),
-            failure: self.failure.or_else(|| check.problem.clone().filter(|_| !outdated)),
+            failure: self.failure.or(problem),
             recording: self.recording,
         }
     }
@@ -104,17 +112,20 @@ impl Backups {
 /// Returns the most recent of some backups. Within a timeline, revisions give the order, because a clock may have jumped.
 pub fn newest(backups: impl IntoIterator<Item = VerifiedBackup>) -> Option<VerifiedBackup> {
     let mut backups: Vec<_> = backups.into_iter().collect();
-    backups.sort_by(|one, other| one.time.cmp(&other.time));
-    let position = |backup: &VerifiedBackup| {
-        let timeline = backup.place.rsplit('/').nth(1).unwrap_or_default();
-        let (cluster_id, number) = timeline.split_once('-').unwrap_or((timeline, "1"));
-        (cluster_id.to_owned(), number.parse::<u64>().ok(), backup.revision)
-    };
+    backups.sort_by(|a, b| a.time.cmp(&b.time));
+
     let (cluster_id, ..) = position(backups.last()?);
     backups
         .into_iter()
         .filter(|backup| position(backup).0 == cluster_id)
         .max_by_key(position)
+}
+
+/// Returns the cluster ID, the number of the timeline, and the revision of a backup.
+fn position(backup: &VerifiedBackup) -> (String, Option<u64>, i64) {
+    let timeline = backup.place.rsplit('/').nth(1).unwrap_or_default();
+    let (cluster_id, number) = timeline.split_once('-').unwrap_or((timeline, "1"));
+    (cluster_id.to_owned(), number.parse().ok(), backup.revision)
 }
 
 impl VerifiedBackup {

@@ -37,12 +37,12 @@ impl Source {
     /// Leftover volumes that used TLS override the spec until the cluster has formed on them. Their member
     /// list has `https` URLs, and the members must listen there before the URLs can be changed.
     pub fn of(requested: Option<Self>, formed: bool, members: &[Listen], left: &[Listen]) -> Self {
-        let under_tls = |all: &[Listen]| all.iter().any(|listen| *listen != Listen::Plain);
+        let uses_tls = |listeners: &[Listen]| listeners.iter().any(|listen| *listen != Listen::Plain);
         match requested {
-            Some(Self::None) | None if !formed && under_tls(left) => Self::Managed,
+            Some(Self::None) | None if !formed && uses_tls(left) => Self::Managed,
             Some(requested) => requested,
             None if !formed && members.is_empty() && left.is_empty() => Self::Managed,
-            None if under_tls(members) || under_tls(left) => Self::Managed,
+            None if uses_tls(members) || uses_tls(left) => Self::Managed,
             None => Self::None,
         }
     }
@@ -93,11 +93,14 @@ impl Certificates {
     /// Returns the expiry time of the issuing CA or, if certificates are issued externally, the earliest
     /// expiry time of the CAs that have issued them.
     pub fn authority_expires(&self) -> Option<Timestamp> {
-        let signs = |ca: &&Authority| match &self.issuer {
+        self.authorities.iter().filter(|ca| self.is_issuer(ca)).map(|ca| ca.until).min()
+    }
+
+    fn is_issuer(&self, ca: &Authority) -> bool {
+        match &self.issuer {
             Some(issuer) => *issuer == ca.id,
             None => self.leaves.is_empty() || self.leaves.iter().any(|leaf| leaf.issuer == ca.id),
-        };
-        self.authorities.iter().filter(signs).map(|ca| ca.until).min()
+        }
     }
 }
 
@@ -134,7 +137,7 @@ impl CaChange {
             issuer,
             retiring,
             is_switched,
-            since: (!is_switched).then_some(added),
+            since: if is_switched { None } else { Some(added) },
             operator: None,
             replaces_managed_ca: false,
             ends_user_certificates: false,
@@ -238,6 +241,7 @@ pub fn leaf_due(stored: &StoredCertificate, desired: &DesiredLeaf, now: Timestam
         }
         StoredCertificate::Leaf(leaf) => leaf,
     };
+
     let missing: Vec<_> = desired.names.difference(&leaf.names).map(String::as_str).collect();
     if leaf.issuer != desired.issuer {
         Some(format!(

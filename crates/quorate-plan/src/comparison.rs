@@ -92,10 +92,10 @@ fn takes_down_healthy_voter(view: &View<'_>, step: &Step) -> bool {
 
 /// Returns whether a member is about to be taken down, or is on its way back.
 fn is_in_planned_stop(view: &View<'_>, member: &Incarnation) -> bool {
-    let Some(drained) = member.draining_since() else {
+    let Some(drained_at) = member.draining_since() else {
         return false;
     };
-    if waited(drained, view.now) >= MAX_POSTPONEMENT {
+    if waited(drained_at, view.now) >= MAX_POSTPONEMENT {
         return false;
     }
 
@@ -158,10 +158,11 @@ pub fn last_match(world: &World) -> Option<Timestamp> {
         return None;
     };
     let last = world.divergence.as_ref().filter(|last| last.outcome == Outcome::Agree)?;
-    let all = View::new(world, list, last.at)
+
+    let covers_all_voters = View::new(world, list, last.at)
         .managed_voters()
         .all(|entry| last.voters.contains(&entry.listed.id));
-    all.then_some(last.at)
+    covers_all_voters.then_some(last.at)
 }
 
 /// Returns the minimum delay until the next comparison. Regardless of the database size, a member spends at

@@ -176,7 +176,8 @@ impl Decision {
 
     /// Returns the wait that the status shows after a step of this decision has failed with `error`.
     pub fn after_failure(&self, error: &str, again: Duration) -> Self {
-        let (operation, reason) = (self.operation().cloned(), format!("{}; {error}", self.reason()));
+        let operation = self.operation().cloned();
+        let reason = format!("{}; {error}", self.reason());
         Self::Wait { on: WaitingOn::Retry, operation, reason, again }
     }
 

@@ -27,14 +27,13 @@ pub fn is_due(world: &World, member: &Incarnation, now: Timestamp) -> bool {
 
 /// Returns whether a member has enough free space for a routine defragmentation.
 pub(crate) fn is_fragmented(world: &World, member: &Incarnation, report: &Report, now: Timestamp) -> bool {
+    let last_run = world.findings.defragmented.get(&member.name);
+    let is_pause_over = last_run.is_none_or(|(at, _)| waited(*at, now) >= PAUSE);
+
     world.desired.maintenance.defragment
         && report.db_size >= MIN_FILE_SIZE
         && free(report) >= MIN_FREE_PERCENT
-        && world
-            .findings
-            .defragmented
-            .get(&member.name)
-            .is_none_or(|(at, _)| waited(*at, now) >= PAUSE)
+        && is_pause_over
 }
 
 /// Returns whether defragmenting a member may help to clear the NOSPACE alarm.
@@ -50,14 +49,14 @@ pub(crate) fn may_reclaim_space(
         Some((at, Some(_failure))) => waited(*at, now) >= PAUSE,
         Some((_, None)) => free(report) >= MIN_FREE_PERCENT_WHEN_FULL,
     };
+
     world.desired.maintenance.make_space && world.is_full() && is_near_quota(member, report) && may_help
 }
 
 /// Returns the percentage of the database file that is not in use.
 pub(crate) fn free(report: &Report) -> i64 {
-    ((report.db_size - report.db_size_in_use) * 100)
-        .checked_div(report.db_size)
-        .unwrap_or_default()
+    let unused = report.db_size - report.db_size_in_use;
+    (unused * 100).checked_div(report.db_size).unwrap_or_default()
 }
 
 /// Returns whether the database file has reached 90% of the member's quota.

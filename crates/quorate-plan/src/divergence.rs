@@ -29,16 +29,17 @@ impl Divergence {
     /// Combines this result with the previous one. An inconclusive comparison keeps an earlier mismatch and
     /// its duration, because the diverged member still has different data and may only be down.
     pub fn after(self, last: Option<&Self>) -> Self {
-        let differed = |last: &&Self| match last.outcome {
-            Outcome::Differ(_) => last.voters.is_subset(&self.voters),
-            Outcome::Agree | Outcome::Unclear(_) | Outcome::Forbidden => false,
+        let Some(last) = last else {
+            return self;
         };
-        match (&self.outcome, last.filter(differed)) {
-            (Outcome::Unclear(_) | Outcome::Forbidden, Some(last)) => {
-                Self { outcome: last.outcome.clone(), took: last.took, ..self }
-            }
-            _ => self,
+
+        let is_inconclusive = matches!(self.outcome, Outcome::Unclear(_) | Outcome::Forbidden);
+        let had_mismatch = matches!(last.outcome, Outcome::Differ(_)) && last.voters.is_subset(&self.voters);
+        if is_inconclusive && had_mismatch {
+            return Self { outcome: last.outcome.clone(), took: last.took, ..self };
         }
+
+        self
     }
 }
 
@@ -89,18 +90,21 @@ impl Comparison {
 /// Compares the hashes from a cluster of `expected` voters. Any two different hashes prove a mismatch, but
 /// agreement requires a hash from every voter.
 pub fn compare(hashes: &[Hash], expected: usize) -> Outcome {
-    let differ =
-        |by: fn(&Hash) -> i64| hashes.windows(2).any(|pair| matches!(pair, [a, b] if by(a) != by(b)));
-    if differ(|entry| entry.compact_revision) {
+    if differ_in(hashes, |entry| entry.compact_revision) {
         return Outcome::Unclear("the voters have not compacted to the same revision yet".into());
     }
-    if differ(|entry| entry.hash.into()) {
+    if differ_in(hashes, |entry| entry.hash.into()) {
         return Outcome::Differ(hashes.iter().map(|entry| (entry.name.clone(), entry.hash)).collect());
     }
-    match hashes.len() < expected {
-        true => Outcome::Unclear(format!("only {} of {expected} voters returned a hash", hashes.len())),
-        false => Outcome::Agree,
+    if hashes.len() < expected {
+        return Outcome::Unclear(format!("only {} of {expected} voters returned a hash", hashes.len()));
     }
+
+    Outcome::Agree
+}
+
+fn differ_in(hashes: &[Hash], field: fn(&Hash) -> i64) -> bool {
+    hashes.windows(2).any(|pair| matches!(pair, [a, b] if field(a) != field(b)))
 }
 
 /// Describes a mismatch by grouping the members by hash, smallest group first. The majority is not always
@@ -112,6 +116,7 @@ pub fn describe(hashes: &[(MemberName, u32)]) -> String {
     }
     let mut groups: Vec<_> = groups.into_iter().collect();
     groups.sort_by_key(|(_, names)| names.len());
+
     let parts: Vec<_> = groups
         .iter()
         .map(|(hash, names)| format!("{} ({hash:08x})", names.join(", ")))

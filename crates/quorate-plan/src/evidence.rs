@@ -34,9 +34,10 @@ pub const V2_DATA: &str = "etcd 3.6 cannot start on v2 data; to discard it, run 
 pub(crate) fn of_damage(is_truncated: bool, integrity: Option<Integrity>, log: &str) -> Option<String> {
     match damage_in_files(is_truncated, integrity) {
         Some(damage) => {
-            Some(format!("{damage} (last log line: {})", shorten(exit_cause(log).unwrap_or("none"))))
+            let last_line = shorten(exit_cause(log).unwrap_or("none"));
+            Some(format!("{damage} (last log line: {last_line})"))
         }
-        None if integrity.is_some() => of_lost_entries(log),
+        None if integrity.is_some() => describe_lost_entries(log),
         None => of_corruption(log),
     }
 }
@@ -58,7 +59,7 @@ pub(crate) fn damage_in_files(is_truncated: bool, integrity: Option<Integrity>) 
 
 /// Describes the one loss that the files cannot show. A log that has lost its end is a valid, shorter log. Only the leader
 /// knows that the member had acknowledged more, and raft panics when the leader refers to those entries.
-fn of_lost_entries(log: &str) -> Option<String> {
+fn describe_lost_entries(log: &str) -> Option<String> {
     let line = log
         .lines()
         .rfind(|line| is_fatal(line) && line.contains("is out of range [lastIndex("))?;
@@ -108,33 +109,43 @@ pub fn is_fatal(line: &str) -> bool {
     const MARKERS: [&str; 4] =
         ["panic: ", "\"level\":\"panic\"", "\"level\":\"fatal\"", "flag provided but not defined"];
     const FROM_RUNTIME: [&str; 2] = ["fatal error: ", "[signal SIGBUS"];
+
     // Go prints the original panic first, and indents the panics that were raised while handling it.
-    !line.starts_with("\tpanic: ")
-        && (MARKERS.iter().any(|text| line.contains(text))
-            || FROM_RUNTIME.iter().any(|text| line.starts_with(text)))
+    if line.starts_with("\tpanic: ") {
+        return false;
+    }
+
+    MARKERS.iter().any(|text| line.contains(text)) || FROM_RUNTIME.iter().any(|text| line.starts_with(text))
 }
 
 fn fatal_line(log: &str) -> Option<&str> {
     let mut lines = log.lines().rev().filter(|line| is_fatal(line));
     let last = lines.next()?;
+
     // A panic of etcd's logger repeats the message of the log entry, but not its error.
-    let repeated = |entry: &&str| {
-        field(entry, "error").is_some()
-            && field(entry, "msg").is_some_and(|message| last.starts_with(&format!("panic: {message}")))
-    };
-    Some(lines.next().filter(repeated).unwrap_or(last))
+    match lines.next() {
+        Some(entry) if field(entry, "error").is_some() && is_repeated_by(entry, last) => Some(entry),
+        _ => Some(last),
+    }
+}
+
+fn is_repeated_by(entry: &str, panic_line: &str) -> bool {
+    field(entry, "msg").is_some_and(|message| panic_line.starts_with(&format!("panic: {message}")))
 }
 
 /// Returns a string field of a JSON log entry, still escaped. The entry may be cut off at either end.
 fn field<'l>(entry: &'l str, name: &str) -> Option<&'l str> {
     let (_, rest) = entry.split_once(&format!("\"{name}\":\""))?;
-    let mut escaped = false;
-    let is_end = |next: char| {
-        let ends = next == '"' && !escaped;
-        escaped = next == '\\' && !escaped;
-        ends
-    };
-    rest.split(is_end).next()
+
+    let mut is_escaped = false;
+    for (index, character) in rest.char_indices() {
+        if character == '"' && !is_escaped {
+            return rest.get(..index);
+        }
+        is_escaped = character == '\\' && !is_escaped;
+    }
+
+    Some(rest)
 }
 
 fn last_relevant_line(log: &str) -> Option<&str> {
@@ -146,6 +157,7 @@ pub fn lines_before(log: &str) -> Vec<&str> {
     let Some(cause) = last_relevant_line(log) else {
         return Vec::new();
     };
+
     let lines: Vec<_> = log.lines().filter(|line| !line.trim().is_empty()).collect();
     let index = lines.iter().rposition(|line| *line == cause).unwrap_or_default();
     lines.into_iter().take(index).skip(index.saturating_sub(2)).collect()
@@ -154,9 +166,10 @@ pub fn lines_before(log: &str) -> Vec<&str> {
 /// Shortens a log line, to keep the status readable. A JSON entry with an error is reduced to its message and that
 /// error. Any other line is truncated to 200 characters.
 pub fn shorten(line: &str) -> String {
-    let (Some(message), Some(error)) = (field(line, "msg"), field(line, "error")) else {
+    let Some((message, error)) = field(line, "msg").zip(field(line, "error")) else {
         return truncate(line);
     };
+
     // Go puts the cause at the end of an error.
     let error = match error.rsplit_once(": ") {
         Some((context, cause)) => format!("{}: {}", truncate(context), truncate(cause)),
@@ -167,10 +180,12 @@ pub fn shorten(line: &str) -> String {
 
 fn truncate(line: &str) -> String {
     const LIMIT: usize = 200;
+
     let line = line.trim();
     if line.chars().count() <= LIMIT {
         return line.to_owned();
     }
+
     let mut short: String = line.chars().take(LIMIT).collect();
     short.push('…');
     short

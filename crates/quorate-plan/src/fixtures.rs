@@ -66,6 +66,7 @@ pub fn reserved_member(serial: u64) -> Incarnation {
     };
     let created = ago(1000 - serial.cast_signed());
     let data = Data::known(false, false);
+
     Incarnation {
         peer_url: url(serial),
         node: format!("node{serial}"),
@@ -94,14 +95,15 @@ pub fn learner(serial: u64) -> (Listed, Incarnation) {
     let mut admission = admission(ClusterState::Existing, 1..=serial);
     admission.initial_cluster.sort();
     admission.id = Some(MemberId(serial));
-    let one = Incarnation {
+
+    let learner = Incarnation {
         admission: Some(admission),
         created: ago(10),
         process: Process::Running { since: ago(5) },
         report: Some(Report { learner: true, ready: false, ..report(serial, Some(1)) }),
         ..member(serial, 1)
     };
-    (Listed { learner: true, ..listed(serial) }, one)
+    (Listed { learner: true, ..listed(serial) }, learner)
 }
 
 pub fn listed(serial: u64) -> Listed {

@@ -27,35 +27,47 @@ pub fn choose(hosts: &[Host]) -> Result<&Host, String> {
     let chosen = spares()
         .filter(|host| host.trouble.is_none())
         .min_by_key(|host| members_in(hosts, &host.zone));
-    chosen.ok_or_else(|| {
-        let problems: String = spares()
-            .filter_map(|host| Some(format!(" ({})", host.trouble.as_ref()?)))
-            .collect();
-        format!("no spare host is available{problems}; add a host with `quorate host add NAME=ADDRESS`")
-    })
+    if let Some(host) = chosen {
+        return Ok(host);
+    }
+
+    let problems: String = spares()
+        .filter_map(|host| Some(format!(" ({})", host.trouble.as_ref()?)))
+        .collect();
+    Err(format!("no spare host is available{problems}; add a host with `quorate host add NAME=ADDRESS`"))
 }
 
 /// Returns the hosts as [`choose`] should see them for the successor of the member on `host`. That member no longer
 /// counts toward its zone, but its host is not free yet.
 pub fn vacating(hosts: &[Host], host: &str) -> Vec<Host> {
-    let vacate = |other: &Host| match other.name == host {
-        true => Host { occupied: false, leaving: true, ..other.clone() },
-        false => other.clone(),
-    };
-    hosts.iter().map(vacate).collect()
+    let mut hosts = hosts.to_vec();
+    for vacated in hosts.iter_mut().filter(|other| other.name == host) {
+        vacated.occupied = false;
+        vacated.leaving = true;
+    }
+
+    hosts
 }
 
 /// Returns a warning if losing a single zone would cost the cluster its quorum. Returns `None` if all hosts
 /// are in the same zone.
 pub fn zone_warning(hosts: &[Host]) -> Option<String> {
     let fullest = &hosts.iter().max_by_key(|host| members_in(hosts, &host.zone))?.zone;
-    let (there, all) = (members_in(hosts, fullest), hosts.iter().filter(|host| host.occupied).count());
-    (there > 0 && all - there < quorum(all) && hosts.iter().any(|host| host.zone != *fullest)).then(|| {
-        format!(
-            "zone {fullest:?} has {there} of {all} members, so losing it causes quorum loss: use three \
-             zones to tolerate a zone failure"
-        )
-    })
+    let has_other_zone = hosts.iter().any(|host| host.zone != *fullest);
+    if !has_other_zone {
+        return None;
+    }
+
+    let in_zone = members_in(hosts, fullest);
+    let total = hosts.iter().filter(|host| host.occupied).count();
+    if in_zone == 0 || total - in_zone >= quorum(total) {
+        return None;
+    }
+
+    Some(format!(
+        "zone {fullest:?} has {in_zone} of {total} members, so losing it causes quorum loss: use three \
+         zones to tolerate a zone failure"
+    ))
 }
 
 /// Returns the command that gives up Kubernetes nodes. After `kubectl delete node`, their disks would stay attached for six

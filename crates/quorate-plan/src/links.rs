@@ -35,13 +35,16 @@ pub fn due(world: &World, now: Timestamp) -> Vec<MemberName> {
     let Some(view) = view_of(world, now) else {
         return Vec::new();
     };
-    let matters = |entry: &ListedMember<'_>| {
-        (entry.is_drained() && is_leader(&view, entry))
-            || (entry.serving(world) && is_returning(&view, entry))
-    };
-    if !view.voters.iter().any(matters) {
+
+    let is_leader_leaving = view.voters.iter().any(|entry| entry.is_drained() && is_leader(&view, entry));
+    let has_returning_voter = view
+        .voters
+        .iter()
+        .any(|entry| entry.serving(world) && is_returning(&view, entry));
+    if !is_leader_leaving && !has_returning_voter {
         return Vec::new();
     }
+
     followers(&view)
         .filter_map(|entry| Some(entry.incarnation?.name.clone()))
         .collect()
@@ -52,12 +55,11 @@ pub fn withheld(world: &World, now: Timestamp) -> Vec<MemberName> {
     let Some(view) = view_of(world, now) else {
         return Vec::new();
     };
-    let waits = |entry: &&ListedMember<'_>| {
-        is_returning(&view, entry) && (!entry.serving(world) || missing(&view, entry).is_some())
-    };
+
     view.voters
         .iter()
-        .filter(waits)
+        .filter(|entry| is_returning(&view, entry))
+        .filter(|entry| !entry.serving(world) || missing(&view, entry).is_some())
         .filter_map(|entry| Some(entry.incarnation?.name.clone()))
         .collect()
 }
@@ -68,10 +70,13 @@ pub const RECONNECT: &str = "reconnect";
 /// Returns the step that reconnects a serving follower, if the member that deferred a membership change has marked one as
 /// inactive. The leader is never reconnected, because that would interrupt the replication.
 pub fn reconnection(world: &World, now: Timestamp) -> Option<Step> {
-    let (Deferral { by, active_peers }, view) = (world.deferral.as_ref()?, view_of(world, now)?);
-    let mut inactive =
-        followers(&view).filter(|entry| entry.listed.id != *by && !active_peers.contains(&entry.listed.id));
-    inactive.find_map(|entry| Some(Step::Reconnect { name: entry.incarnation?.name.clone(), peer: *by }))
+    let Deferral { by, active_peers } = world.deferral.as_ref()?;
+    let view = view_of(world, now)?;
+
+    let inactive = followers(&view)
+        .filter(|entry| entry.listed.id != *by && !active_peers.contains(&entry.listed.id))
+        .find_map(|entry| entry.incarnation)?;
+    Some(Step::Reconnect { name: inactive.name.clone(), peer: *by })
 }
 
 /// Puts a [`reconnection`] before the next attempt at a membership change.
@@ -79,6 +84,7 @@ pub(crate) fn reconnect(view: &View<'_>, decision: &Decision) -> Option<Decision
     let [Step::AddLearner { .. } | Step::Remove { .. } | Step::Retire { .. }] = decision.steps() else {
         return None;
     };
+
     let step = reconnection(view.world, view.now)?;
     let reason = format!(
         "{}; reconnecting {} first, which is serving although etcd has marked it as inactive",
@@ -105,39 +111,60 @@ pub(crate) fn wait(view: &View<'_>) -> Option<Decision> {
 
 /// Returns why no follower could lead all the others.
 pub(crate) fn obstacle_to_transfer(view: &View<'_>) -> Option<String> {
-    let causes: Option<Vec<_>> = followers(view).map(|entry| missing(view, entry)).collect();
-    causes?.into_iter().next()
+    let has_connected_follower = followers(view).any(|entry| missing(view, entry).is_none());
+    if has_connected_follower {
+        return None;
+    }
+
+    missing(view, followers(view).next()?)
 }
 
 /// Names the followers to which a voter has no connection, if there are any.
 pub(crate) fn missing(view: &View<'_>, entry: &ListedMember<'_>) -> Option<String> {
-    let is_cut_off =
-        |other: &&ListedMember<'_>| other.listed.id != entry.listed.id && !are_linked(view, entry, other);
-    let names: Vec<_> = followers(view).filter(is_cut_off).map(ListedMember::label).collect();
-    (!names.is_empty() && !is_leader(view, entry)).then(|| {
-        format!(
-            "{} has no connection to {}; a DNS cache that has their previous addresses expires on its own, and \
-             otherwise the network must allow their peer ports",
-            entry.label(),
-            names.join(", ")
-        )
-    })
+    if is_leader(view, entry) {
+        return None;
+    }
+
+    let names: Vec<_> = followers(view)
+        .filter(|other| other.listed.id != entry.listed.id && !are_linked(view, entry, other))
+        .map(ListedMember::label)
+        .collect();
+    if names.is_empty() {
+        return None;
+    }
+
+    Some(format!(
+        "{} has no connection to {}; a DNS cache that has their previous addresses expires on its own, and \
+         otherwise the network must allow their peer ports",
+        entry.label(),
+        names.join(", ")
+    ))
 }
 
-/// One direction is enough for a new member, which its peers cannot dial yet. Between older members it means a fault in the
-/// network, where etcd may keep writing to a connection that no longer delivers.
-fn are_linked(view: &View<'_>, one: &ListedMember<'_>, other: &ListedMember<'_>) -> bool {
-    let proves = |from: &ListedMember<'_>, to: &ListedMember<'_>| {
-        let may_be_stale =
-            age(view, to).is_some_and(|young| young < DISCONNECT_TIMEOUT && Some(young) < age(view, from));
-        let is_contradicted =
-            peers(to).is_some_and(|peers| !peers.is_empty() && !peers.contains(&from.listed.id));
-        peers(from).is_some_and(|peers| peers.contains(&to.listed.id))
-            && !may_be_stale
-            && (!is_contradicted || is_new(view, from))
-    };
-    let has_waited = !is_new(view, one) && !is_new(view, other) && has_leader_waited(view);
-    proves(one, other) || proves(other, one) || peers(one).or(peers(other)).is_none() || has_waited
+fn are_linked(view: &View<'_>, a: &ListedMember<'_>, b: &ListedMember<'_>) -> bool {
+    if proves_link(view, a, b) || proves_link(view, b, a) {
+        return true;
+    }
+
+    let is_unobserved = peers(a).is_none() && peers(b).is_none();
+    let has_waited = !is_new(view, a) && !is_new(view, b) && has_leader_waited(view);
+    is_unobserved || has_waited
+}
+
+/// Returns whether the report of `from` proves a connection to `to`.
+fn proves_link(view: &View<'_>, from: &ListedMember<'_>, to: &ListedMember<'_>) -> bool {
+    let is_reported = peers(from).is_some_and(|peers| peers.contains(&to.listed.id));
+    let may_be_stale =
+        age(view, to).is_some_and(|uptime| uptime < DISCONNECT_TIMEOUT && Some(uptime) < age(view, from));
+    if !is_reported || may_be_stale {
+        return false;
+    }
+
+    // One direction is enough for a new member, which its peers cannot dial yet. Between older members it means a
+    // fault in the network, where etcd may keep writing to a connection that no longer delivers.
+    let is_contradicted =
+        peers(to).is_some_and(|peers| !peers.is_empty() && !peers.contains(&from.listed.id));
+    !is_contradicted || is_new(view, from)
 }
 
 fn has_leader_waited(view: &View<'_>) -> bool {
@@ -175,12 +202,14 @@ fn followers<'v, 'a>(view: &'v View<'a>) -> impl Iterator<Item = &'v ListedMembe
 
 /// Returns whether a voter is about to enter service while both its address and that of another voter may be new.
 fn is_returning(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
-    entry
+    let awaits_service = entry
         .incarnation
-        .is_some_and(|member| member.awaits_service && member.draining.is_none())
-        && is_new(view, entry)
-        && view
-            .voters
-            .iter()
-            .any(|other| other.listed.id != entry.listed.id && is_new(view, other))
+        .is_some_and(|member| member.awaits_service && member.draining.is_none());
+    if !awaits_service || !is_new(view, entry) {
+        return false;
+    }
+
+    view.voters
+        .iter()
+        .any(|other| other.listed.id != entry.listed.id && is_new(view, other))
 }

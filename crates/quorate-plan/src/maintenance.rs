@@ -80,7 +80,8 @@ impl Syncs {
 pub fn quota(options: &EtcdOptions) -> Option<i64> {
     match options.quota_backend_bytes {
         None | Some(0) => Some(DEFAULT_QUOTA),
-        Some(bytes) => (bytes > 0).then_some(bytes),
+        Some(bytes) if bytes > 0 => Some(bytes),
+        Some(_) => None,
     }
 }
 
@@ -110,8 +111,15 @@ impl Findings {
         if options.auto_compaction_mode.as_deref() == Some("revision") {
             return number.filter(|retained| *retained > 0).map(|retained| revision - retained);
         }
-        let hours = number.map(|hours| SignedDuration::from_secs(hours.saturating_mul(3600)));
-        let retained = hours.or_else(|| retention.parse().ok()).filter(SignedDuration::is_positive)?;
+
+        let retained = match number {
+            Some(hours) => SignedDuration::from_secs(hours.saturating_mul(3600)),
+            None => retention.parse().ok()?,
+        };
+        if !retained.is_positive() {
+            return None;
+        }
+
         self.samples
             .iter()
             .rev()
@@ -122,18 +130,23 @@ impl Findings {
     /// Returns the growth of the data in bytes per day, and the time until it reaches `limit` bytes.
     pub(super) fn growth(&self, limit: i64) -> Option<(i64, Duration)> {
         const DAY: i64 = 24 * 3600;
+
         let (early, late) = self.samples.split_at(self.samples.len() / 2);
-        let (first, middle, last) = (early.first()?, late.first()?, late.last()?);
+        let first = early.first()?;
+        let middle = late.first()?;
+        let last = late.last()?;
         if last.at.duration_since(first.at) < MIN_GROWTH_SPAN {
             return None;
         }
+
         // The minimum of each half approximates the size that remains after compaction.
-        let least = |half: &[Sample]| half.iter().map(|sample| sample.in_use).min();
-        let grown = least(late)? - least(early)?;
-        let daily = grown
-            .saturating_mul(DAY)
-            .checked_div(middle.at.duration_since(first.at).as_secs())?;
-        let left = (limit - last.in_use).max(0).saturating_mul(DAY).checked_div(daily.max(0))?;
-        Some((daily, Duration::from_secs(left.cast_unsigned())))
+        let min_size = |half: &[Sample]| half.iter().map(|sample| sample.in_use).min();
+        let growth = min_size(late)? - min_size(early)?;
+        let seconds = middle.at.duration_since(first.at).as_secs();
+        let daily_growth = growth.saturating_mul(DAY).checked_div(seconds)?;
+
+        let bytes_left = (limit - last.in_use).max(0);
+        let seconds_left = bytes_left.saturating_mul(DAY).checked_div(daily_growth.max(0))?;
+        Some((daily_growth, Duration::from_secs(seconds_left.cast_unsigned())))
     }
 }

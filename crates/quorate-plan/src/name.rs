@@ -36,6 +36,7 @@ impl MemberName {
             suffix.push(char::from(letter));
             rest /= 27;
         }
+
         Self(format!("{cluster}-{suffix}"))
     }
 

@@ -210,9 +210,11 @@ etcd_options! {
 /// they are equal.
 pub fn difference(running: &EtcdOptions, desired: &EtcdOptions) -> Option<String> {
     let changed = OPTIONS.iter().find(|option| (option.value)(running) != (option.value)(desired));
-    changed
-        .map(|option| format!("{}: {} → {}", option.field, option.said(running), option.said(desired)))
-        .or_else(|| changed_key("extraArgs", &running.extra_args, &desired.extra_args))
+    if let Some(option) = changed {
+        return Some(format!("{}: {} → {}", option.field, option.said(running), option.said(desired)));
+    }
+
+    changed_key("extraArgs", &running.extra_args, &desired.extra_args)
         .or_else(|| changed_key("extraEnv", &running.extra_env, &desired.extra_env))
 }
 

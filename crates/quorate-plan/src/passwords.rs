@@ -26,11 +26,11 @@ pub fn has_server_only_member(world: &World) -> bool {
 
 /// Returns whether the admin user can take over from the operator's certificate, provided that its password works.
 pub fn admin_is_ready(store: &AuthStore) -> bool {
-    store.enabled
-        && store
-            .users
-            .get(ADMIN)
-            .is_some_and(|roles| roles.iter().any(|role| role == ROOT))
+    let is_root = store
+        .users
+        .get(ADMIN)
+        .is_some_and(|roles| roles.iter().any(|role| role == ROOT));
+    store.enabled && is_root
 }
 
 /// Returns why a certificate without a common name would give access to a client that has not logged in.
@@ -43,6 +43,7 @@ pub(crate) fn gateway_hazard(world: &World, store: &AuthStore) -> Option<String>
             foreign.name
         ));
     }
+
     // An earlier release created managed users for members, and those are deleted before any user is added.
     let is_managed = |user: &str| store.roles.contains_key(&format!("{ROLE_PREFIX}{user}"));
     let (user, _) = store
@@ -58,24 +59,30 @@ pub(crate) fn gateway_hazard(world: &World, store: &AuthStore) -> Option<String>
 /// Returns the users to reconcile. A user whose password is unknown, is too long or cannot be set safely keeps the
 /// password that it has, and is left out if it does not exist.
 pub(crate) fn feasible<'u>(world: &World, store: &AuthStore, users: &'u Users) -> Cow<'u, Users> {
-    let mut feasible = Cow::Borrowed(users);
-    let unusable = [Permission::unknown_password(), Permission::overlong_password()];
-    let is_unusable = |desired: &[Permission]| unusable.iter().any(|mark| desired.contains(mark));
-    let mut with_password = users
+    let with_password: Vec<_> = users
         .iter()
         .filter(|(_, desired)| !password_marks(desired).is_empty())
-        .peekable();
-    let is_hazardous = with_password.peek().is_some() && gateway_hazard(world, store).is_some();
-    for (user, desired) in with_password.filter(|(_, desired)| is_hazardous || is_unusable(desired)) {
-        match store.roles.get(&role_of(user)).filter(|_| store.users.contains_key(user)) {
-            Some(granted) => {
-                let access = desired.iter().filter(|permission| !permission.is_password_mark());
-                feasible
-                    .to_mut()
-                    .insert(user.clone(), access.chain(password_marks(granted)).cloned().collect())
-            }
-            None => feasible.to_mut().remove(user),
-        };
+        .collect();
+    let is_hazardous = !with_password.is_empty() && gateway_hazard(world, store).is_some();
+    let unusable_marks = [Permission::unknown_password(), Permission::overlong_password()];
+
+    let mut feasible = Cow::Borrowed(users);
+    for (user, desired) in with_password {
+        let is_unusable = unusable_marks.iter().any(|mark| desired.contains(mark));
+        if !is_hazardous && !is_unusable {
+            continue;
+        }
+
+        if store.users.contains_key(user)
+            && let Some(granted) = store.roles.get(&role_of(user))
+        {
+            let access = desired.iter().filter(|permission| !permission.is_password_mark());
+            let permissions = access.chain(password_marks(granted)).cloned().collect();
+            feasible.to_mut().insert(user.clone(), permissions);
+        } else {
+            feasible.to_mut().remove(user);
+        }
     }
+
     feasible
 }

@@ -14,7 +14,7 @@ pub struct Policy {
     /// vote in the first election alone takes 3 s.
     pub bootstrap: Duration,
     /// How long a learner may take to catch up before it is removed, because it occupies the only learner
-    /// slot. The limit grows with the database size (see `learner::limit`).
+    /// slot. The limit grows with the database size (see `learners::catch_up_timeout`).
     pub learner: Duration,
     /// The delay between detecting data loss and removing the member. Several volumes are usually deleted one
     /// after another, and after the first removal, one more loss would cost the quorum.
@@ -105,7 +105,10 @@ impl Policy {
     pub fn restart_after(&self, failures: u32) -> Duration {
         match failures {
             0 | 1 => Duration::ZERO,
-            more => Duration::from_secs(1 << (more - 2).min(10)).min(self.back_off),
+            _ => {
+                let doublings = (failures - 2).min(10);
+                Duration::from_secs(1 << doublings).min(self.back_off)
+            }
         }
     }
 }

@@ -19,8 +19,10 @@ pub enum Presence {
 impl World {
     /// Returns what is known about a member's process.
     pub fn presence(&self, member: &Incarnation) -> Presence {
-        let doubtful = self.silence(member).is_some() || (member.supervised && member.running());
-        if doubtful && member.report.is_none() && !member.supervisor_responded {
+        let may_be_stale = self.silence(member).is_some() || (member.supervised && member.running());
+        let is_confirmed = member.report.is_some() || member.supervisor_responded;
+
+        if may_be_stale && !is_confirmed {
             Presence::Unobserved
         } else if member.running() {
             Presence::Running
@@ -41,12 +43,19 @@ impl World {
         members: impl Iterator<Item = &'m Incarnation>,
     ) -> (usize, usize) {
         let zone = |member| self.host_of(member).map(|host| host.zone.as_str());
-        members.fold((0, 0), |(in_zone, on_node), other| {
-            (
-                in_zone + usize::from(zone(other) == zone(member)),
-                on_node + usize::from(other.node == member.node),
-            )
-        })
+
+        let mut in_zone = 0;
+        let mut on_node = 0;
+        for other in members {
+            if zone(other) == zone(member) {
+                in_zone += 1;
+            }
+            if other.node == member.node {
+                on_node += 1;
+            }
+        }
+
+        (in_zone, on_node)
     }
 
     /// Returns whether the planner chooses the host of a new member. On Kubernetes, the scheduler does.
@@ -57,20 +66,31 @@ impl World {
     /// Returns the platform's message if it has lost contact with a member's machine, so that it can neither
     /// stop nor start the member. The message names the command that gives up the machine.
     pub(crate) fn silence(&self, member: &Incarnation) -> Option<&str> {
-        // An agent that responds may report other trouble.
-        let responds = self.assigns_hosts() && member.supervisor_responded;
-        self.host_of(member)?.trouble.as_deref().filter(|_| !responds)
+        // An agent that responds may report other problems.
+        if self.assigns_hosts() && member.supervisor_responded {
+            return None;
+        }
+
+        self.host_of(member)?.trouble.as_deref()
     }
 
     /// Like [`Self::silence`], but only for a Kubernetes node. A node is not ready only after a grace period, and
     /// may stop its Pods when it returns. An agent is silent after a single missed response, and stops nothing.
     pub(crate) fn lost_node(&self, member: &Incarnation) -> Option<&str> {
-        self.silence(member).filter(|_| !self.assigns_hosts())
+        if self.assigns_hosts() {
+            return None;
+        }
+
+        self.silence(member)
     }
 
     /// Describes why a member cannot be observed, or returns `None` if it can.
     pub(crate) fn unobserved(&self, member: &Incarnation) -> Option<String> {
-        (self.presence(member) == Presence::Unobserved).then(|| match self.silence(member) {
+        if self.presence(member) != Presence::Unobserved {
+            return None;
+        }
+
+        Some(match self.silence(member) {
             Some(reason) => reason.to_owned(),
             None if member.node.is_empty() => "it cannot be reached".to_owned(),
             None => format!("it cannot be reached on {}", member.node),

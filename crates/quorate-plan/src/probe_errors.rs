@@ -29,10 +29,11 @@ impl fmt::Display for MissingRole {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let user = self.user.as_deref().unwrap_or(OPERATOR);
         let password = if user == ADMIN { "" } else { " --no-password" };
+
         f.write_str("etcd authentication is enabled, and the operator ")?;
         match &self.user {
             Some(_) if user == ADMIN => {
-                f.write_str("cannot log in with the cluster's admin credentials (a Secret or a directory)")?
+                f.write_str("cannot log in with the cluster's admin credentials (a Secret or a directory)")?;
             }
             Some(user) => write!(f, "connects as user {user}, which does not have the root role")?,
             None => write!(
@@ -41,6 +42,7 @@ impl fmt::Display for MissingRole {
                  {user}, which needs the root role"
             )?,
         }
+
         write!(
             f,
             " (run `etcdctl user add {user}{password}` and `etcdctl user grant-role {user} root`). Until \

@@ -35,6 +35,7 @@ impl ClusterSize {
     /// Returns an error that suggests valid sizes if `specified` is even or outside 3 to 9.
     pub fn new(specified: i64) -> Result<Self, SizeError> {
         let refuse = |reason: String| Err(SizeError { given: specified, why: reason });
+
         if specified < Self::MIN {
             return refuse("fewer than 3 members cannot tolerate a failure; use 3, 5, 7 or 9".into());
         }
@@ -49,6 +50,7 @@ impl ClusterSize {
                 specified + 1
             ));
         }
+
         u8::try_from(specified).map(Self).or_else(|_| refuse("use 3, 5, 7 or 9".into()))
     }
 

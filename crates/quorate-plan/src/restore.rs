@@ -12,7 +12,7 @@ use crate::{
     name::MemberName,
     quorum::quorum,
     voters::{Voters, voters},
-    world::{Contents, Incarnation, Membership, PlatformKind, World},
+    world::{Contents, Incarnation, Listed, Membership, PlatformKind, World},
 };
 
 /// The next stage of a restore or recovery.
@@ -76,14 +76,21 @@ pub struct Losses {
 /// # Errors
 /// Refuses a recovery at every stage, because lost members can return while the data is loading.
 pub fn next(recovered: Option<&World>, usable: bool) -> Result<Next, Refusal> {
-    recovered.map(losses).transpose()?;
+    if let Some(world) = recovered {
+        losses(world)?;
+    }
+
     Ok(if usable { Next::Switch } else { Next::Load })
 }
 
 /// Returns why the request in [`World::successor`] is refused as a recovery.
 pub fn refusal(world: &World) -> Option<Refusal> {
-    let successor = world.successor.as_ref().filter(|_| !world.desired.paused)?;
-    next(successor.waits_for_volume.then_some(world), false).err()
+    let is_recovery = world.successor.as_ref()?.waits_for_volume;
+    if !is_recovery || world.desired.paused {
+        return None;
+    }
+
+    losses(world).err()
 }
 
 /// Returns the survivors and the lost voters of a cluster that can be recovered.
@@ -113,14 +120,7 @@ pub fn losses(world: &World) -> Result<Losses, Refusal> {
         }
     }
 
-    // In local mode, a member whose whole directory was deleted leaves no trace unless another member lists it.
-    let local = world.platform == PlatformKind::Local;
-    let created = usize::try_from(world.record.serial).unwrap_or(usize::MAX);
-    let voters = if local && unconfirmed_members.is_empty() {
-        count.max(world.desired.size.get().min(created))
-    } else {
-        count
-    };
+    let voters = voter_count(world, count, unconfirmed_members);
     if survivors.len() >= quorum(voters) {
         let advice = match world.platform {
             PlatformKind::Kubernetes => "fix what keeps them from running, which loses no writes",
@@ -143,20 +143,34 @@ pub fn losses(world: &World) -> Result<Losses, Refusal> {
     }
 
     // A recovery removes the survivor's Pod before it reads the volume, which would complete the deletion of the PVC.
-    for member in world
-        .incarnations
-        .iter()
-        .filter(|member| member.data.contents == Contents::Terminating)
-    {
-        let terminating = survivors.extract_if(.., |name| *name == member.name);
-        lost.extend(terminating.map(|name| format!("{name} (its PVC is being deleted)")));
+    for member in &world.incarnations {
+        if member.data.contents == Contents::Terminating {
+            for name in survivors.extract_if(.., |name| *name == member.name) {
+                lost.push(format!("{name} (its PVC is being deleted)"));
+            }
+        }
     }
     if survivors.is_empty() {
         return Err(Refusal::NoData(cluster));
     }
 
-    lost.extend((unknown > 0).then(|| format!("{unknown} unknown (member directory missing)")));
+    if unknown > 0 {
+        lost.push(format!("{unknown} unknown (member directory missing)"));
+    }
+
     Ok(Losses { survivors, lost })
+}
+
+/// Corrects the number of observed voters. In local mode, a member whose whole directory was deleted leaves no trace
+/// unless another member lists it.
+fn voter_count(world: &World, observed: usize, unconfirmed_members: &[Listed]) -> usize {
+    if world.platform != PlatformKind::Local || !unconfirmed_members.is_empty() {
+        return observed;
+    }
+
+    let created = usize::try_from(world.record.serial).unwrap_or(usize::MAX);
+    let expected = world.desired.size.get().min(created);
+    observed.max(expected)
 }
 
 /// Returns the revision that a recovery gets from a member's database alone, if nothing shows that file to be unusable.
@@ -195,20 +209,21 @@ fn loss_without_crash(world: &World, member: &Incarnation) -> Option<String> {
 /// requesting a recovery an administrator declares such hosts lost. A Kubernetes node is declared lost by deleting
 /// it, because its volumes may be usable elsewhere.
 fn unreachable_host(world: &World, member: &Incarnation) -> Option<String> {
-    let silent = world.assigns_hosts() && world.silence(member).is_some();
-    silent.then(|| format!("its host {} is silent", member.node))
+    let is_silent = world.assigns_hosts() && world.silence(member).is_some();
+    is_silent.then(|| format!("its host {} is silent", member.node))
 }
 
 /// Returns a sentence that tells how to return to the data that a restore has moved aside. It is empty if there
 /// is no such data.
 pub(crate) fn rollback_advice(world: &World) -> String {
-    let names: Vec<_> = world.orphaned_volumes.iter().map(|name| name.0.as_str()).collect();
-    match names.is_empty() {
-        true => String::new(),
-        false => format!(
-            ". A restore has moved earlier data aside; to return to it, run `quorate restore --claim PVC` with \
-             one of {}",
-            names.join(", ")
-        ),
+    if world.orphaned_volumes.is_empty() {
+        return String::new();
     }
+
+    let names: Vec<_> = world.orphaned_volumes.iter().map(|name| name.0.as_str()).collect();
+    format!(
+        ". A restore has moved earlier data aside; to return to it, run `quorate restore --claim PVC` with \
+         one of {}",
+        names.join(", ")
+    )
 }

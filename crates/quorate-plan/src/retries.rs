@@ -23,17 +23,17 @@ pub const MAX_ATTEMPTS: u32 = 8;
 /// The time between the first two attempts. It triples with each further attempt.
 const FIRST_DELAY: Duration = Duration::from_secs(5);
 /// A repair has helped if the cluster matches the spec after this time.
-const PROVEN: Duration = Duration::from_secs(600);
+const RESET_AFTER: Duration = Duration::from_secs(600);
 
 /// Returns the value of [`World::attempts`] for the pass after `decision`.
 pub fn after(world: &World, decision: &Decision, now: Timestamp) -> Option<Attempts> {
     match (decision, world.attempts.clone()) {
-        (Decision::Settled, Some(attempts)) if waited(attempts.at, now) >= PROVEN => None,
+        (Decision::Settled, Some(attempts)) if waited(attempts.at, now) >= RESET_AFTER => None,
         (Decision::Act { gives_up: Some(failed), .. }, None) => {
             Some(Attempts { serial: world.record.serial, count: 1, last: failed.clone(), at: now })
         }
         (Decision::Act { gives_up: Some(failed), .. }, Some(attempts))
-            if is_next(world, &attempts, &failed.name) =>
+            if is_further_attempt(world, &attempts, &failed.name) =>
         {
             Some(Attempts {
                 count: attempts.count.saturating_add(1),
@@ -48,17 +48,18 @@ pub fn after(world: &World, decision: &Decision, now: Timestamp) -> Option<Attem
 
 /// Returns why a failed member is kept and what ends that, or `None` if the member may be given up.
 pub(crate) fn hold(world: &World, member: &Incarnation, failure: Failure, now: Timestamp) -> Option<String> {
-    let attempts = world
-        .attempts
-        .as_ref()
-        .filter(|attempts| is_next(world, attempts, &member.name))?;
+    let attempts = world.attempts.as_ref()?;
+    if !is_further_attempt(world, attempts, &member.name) {
+        return None;
+    }
+
     // An ephemeral member loses its data with every Pod, and has no volume.
     if member.replace_requested || (member.ephemeral && failure == Failure::Data) {
         return None;
     }
-    let next = if attempts.count >= MAX_ATTEMPTS
-        || (failure == Failure::Timeout && attempts.last.failure == failure)
-    {
+
+    let has_timed_out_again = failure == Failure::Timeout && attempts.last.failure == Failure::Timeout;
+    let next = if attempts.count >= MAX_ATTEMPTS || has_timed_out_again {
         "there is no further attempt".to_owned()
     } else {
         let delay = FIRST_DELAY * 3_u32.pow(attempts.count.saturating_sub(1));
@@ -67,6 +68,7 @@ pub(crate) fn hold(world: &World, member: &Incarnation, failure: Failure, now: T
         }
         format!("the next attempt is at {:.0}", attempts.at.checked_add(delay).ok()?)
     };
+
     Some(format!(
         "{} attempts in a row have failed, so {name} is kept for inspection, and {next}; fix the cause, and if {name} \
          does not recover, run `quorate replace {name}`",
@@ -77,8 +79,8 @@ pub(crate) fn hold(world: &World, member: &Incarnation, failure: Failure, now: T
 
 /// Returns whether giving up a member would be a further attempt: the member is a successor, and is not already being
 /// given up.
-fn is_next(world: &World, attempts: &Attempts, name: &MemberName) -> bool {
-    let mut later = attempts.serial + 1..=world.record.serial;
+fn is_further_attempt(world: &World, attempts: &Attempts, name: &MemberName) -> bool {
+    let mut later_serials = attempts.serial + 1..=world.record.serial;
     attempts.last.name != *name
-        && later.any(|serial| MemberName::nth(&world.cluster, &world.uid, serial) == *name)
+        && later_serials.any(|serial| MemberName::nth(&world.cluster, &world.uid, serial) == *name)
 }

@@ -76,14 +76,10 @@ pub fn review(world: &World, now: Timestamp) -> Review {
 /// The known-good configuration changes when no member has it anymore, and none may still have to return to it.
 fn next_known_good(world: &World) -> Option<Box<Configuration>> {
     let recorded = world.configurations.known_good.clone();
-    if let Some(recorded) = &recorded {
-        // A recreated member stays drained until it serves.
-        let needs_it = |member: &Incarnation| {
-            member.configuration() == **recorded || member.draining.is_some() || member.closed.is_some()
-        };
-        if admitted(world).any(needs_it) {
-            return Some(recorded.clone());
-        }
+    if let Some(known_good) = &recorded
+        && admitted(world).any(|member| may_need(member, known_good))
+    {
+        return recorded;
     }
 
     match best_proven_member(world) {
@@ -92,6 +88,11 @@ fn next_known_good(world: &World) -> Option<Box<Configuration>> {
         Some(member) if recorded.is_none() && member.data.started => Some(Box::new(member.configuration())),
         _ => recorded,
     }
+}
+
+fn may_need(member: &Incarnation, known_good: &Configuration) -> bool {
+    // A recreated member stays drained until it serves.
+    member.configuration() == *known_good || member.draining.is_some() || member.closed.is_some()
 }
 
 /// Rejects the candidate if a member has failed with it, or if any trial has, also one that a rule asked for.
@@ -163,9 +164,8 @@ fn has_other_cause(world: &World, member: &Incarnation) -> bool {
 
 /// A failed trial rejects the candidate only if the member's own configuration passes. Otherwise, the member is at fault.
 fn trial_failure(world: &World, member: &Incarnation, now: Timestamp) -> Option<Review> {
-    let Err(TrialError::Rejected(message)) =
-        world.trials.result(&member.name, &with_candidate(world, member))?
-    else {
+    let result = world.trials.result(&member.name, &with_candidate(world, member))?;
+    let Err(TrialError::Rejected(message)) = result else {
         return None;
     };
 
@@ -202,11 +202,13 @@ fn reconsider(world: &World, now: Timestamp) -> Option<Review> {
             }
         }
     }
+
     if fails_without_candidate(world, failure, now) {
         let backoff = failure.backoff.min(LONG_BACKOFF.first);
         let failure = CandidateFailure { kind: FailureKind::Inconclusive, backoff, ..failure.clone() };
         return Some(store(world, false, Some(failure)));
     }
+
     if waited(failure.at, now) < failure.backoff {
         return None;
     }
@@ -234,18 +236,21 @@ fn reconsider(world: &World, now: Timestamp) -> Option<Review> {
 /// fails without the candidate may need it, and overrides this.
 fn would_delay_repair(world: &World, now: Timestamp) -> bool {
     let members = &world.incarnations;
-    if members
+    let may_need_candidate = members
         .iter()
-        .any(|member| member.data_loss_evidence().is_none() && has_failed(world, member, now))
-    {
+        .any(|member| member.data_loss_evidence().is_none() && has_failed(world, member, now));
+    if may_need_candidate {
         return false;
     }
 
-    let is_changing = |member: &Incarnation| {
+    if members.len() < world.desired_size() {
+        return true;
+    }
+
+    members.iter().any(|member| {
         let is_joining = !is_open(member) && waited(member.created, now) < world.policy.learner;
         is_joining || member.data_loss_evidence().is_some()
-    };
-    members.len() < world.desired_size() || members.iter().any(is_changing)
+    })
 }
 
 /// Returns whether the member that has returned to the known-good configuration has not come to serve with it either.
@@ -265,15 +270,17 @@ fn fails_without_candidate(world: &World, failure: &CandidateFailure, now: Times
 /// Returns the member beside which the candidate is tried. A retry repeats the trial that has failed, if possible.
 fn member_for_trial(world: &World, now: Timestamp) -> Option<&Incarnation> {
     let last_failed = last_failure(world).map(|failure| &failure.member);
-    let is_available = |member: &&Incarnation| {
-        world.silence(member).is_none()
-            && member.data_loss_evidence().is_none()
-            && (is_open(member) || has_failed(world, member, now))
-    };
+    let available = admitted(world).filter(|member| can_host_trial(world, member, now));
 
-    admitted(world).filter(is_available).min_by_key(|member| {
+    available.min_by_key(|member| {
         (!is_open(member), has_candidate(world, member), Some(&member.name) != last_failed, member.created)
     })
+}
+
+fn can_host_trial(world: &World, member: &Incarnation, now: Timestamp) -> bool {
+    world.silence(member).is_none()
+        && member.data_loss_evidence().is_none()
+        && (is_open(member) || has_failed(world, member, now))
 }
 
 /// On Kubernetes, etcd is tried only inside a Pod that serves.
@@ -298,11 +305,8 @@ fn reject(world: &World, kind: FailureKind, member: &Incarnation, message: Strin
     let previous = last_failure(world).map_or(Duration::ZERO, |failure| failure.backoff);
     let backoff = previous.saturating_mul(factor).clamp(first, limit);
 
-    store(
-        world,
-        false,
-        Some(CandidateFailure { kind, member: member.name.clone(), message, at: now, backoff }),
-    )
+    let failure = CandidateFailure { kind, member: member.name.clone(), message, at: now, backoff };
+    store(world, false, Some(failure))
 }
 
 fn store(world: &World, has_passed_trial: bool, failure: Option<CandidateFailure>) -> Review {

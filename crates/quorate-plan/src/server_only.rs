@@ -26,19 +26,20 @@ pub fn is_exposed(version: EtcdVersion, server_only: bool) -> bool {
 
 /// Returns whether [`is_exposed`] holds for all members, or `None` if no member has data.
 pub fn is_cluster_exposed(world: &World) -> Option<bool> {
-    members(world).next()?;
-    Some(
-        members(world)
-            .all(|member| is_exposed(reported(member).unwrap_or(member.version), member.server_only)),
-    )
+    let has_data = members(world).next().is_some();
+    if !has_data {
+        return None;
+    }
+
+    Some(members(world).all(|member| is_exposed(effective_version(member), member.server_only)))
 }
 
 /// Defers or refuses the parts of the desired state that would expose a member.
 pub fn restrict(world: &mut World) {
-    match verdict(world) {
-        Verdict::Allow => {}
-        Verdict::Defer => world.desired.server_only = false,
-        Verdict::Refuse(reason) => {
+    match restriction(world) {
+        Restriction::Allow => {}
+        Restriction::Defer => world.desired.server_only = false,
+        Restriction::Refuse(reason) => {
             world.desired.server_only = false;
             world.desired.rejected.push(reason.clone());
             world
@@ -46,7 +47,7 @@ pub fn restrict(world: &mut World) {
                 .not_applied
                 .push(format!("{reason}, so members require client certificates"));
         }
-        Verdict::KeepVersion(reason) => {
+        Restriction::KeepVersion(reason) => {
             let reason = format!("spec.version is not applied: {reason}");
             world.desired.unfit.push(reason.clone());
             world.desired.not_applied.push(reason);
@@ -54,7 +55,7 @@ pub fn restrict(world: &mut World) {
     }
 }
 
-enum Verdict {
+enum Restriction {
     Allow,
     /// Members require certificates until it is known which version they run.
     Defer,
@@ -64,51 +65,71 @@ enum Verdict {
     KeepVersion(String),
 }
 
-fn verdict(world: &World) -> Verdict {
+fn restriction(world: &World) -> Restriction {
     let desired = &world.desired;
     if !desired.server_only {
-        return Verdict::Allow;
+        return Restriction::Allow;
     }
-    let members = || members(world);
-    let is_updated = |member: &Incarnation| member.version == desired.version && member.drift.is_none();
-    let is_affected = |version: EtcdVersion| anonymous_access(version).is_some();
-    // What an updated member reports is what the spec's image contains.
-    let found = members()
-        .filter(|member| is_updated(member))
-        .filter_map(reported)
-        .find_map(refusal);
-    let open = members().filter(|member| member.server_only).count();
-    if open > 0 && open == members().count() {
-        let is_safe = |member: &Incarnation| reported(member).is_some_and(|version| !is_affected(version));
-        let is_downgrade = members().all(|member| !is_affected(reported(member).unwrap_or(member.version)))
-            && members().any(|member| member.version != desired.version);
-        // A new image reveals its version only when the first member has started from it.
-        let is_new_image = members().any(|member| member.drift.is_some() && is_safe(member));
-        return match (found, refusal(desired.version)) {
-            (Some(reason), _) if is_new_image => Verdict::Refuse(reason),
-            (_, Some(reason)) if is_downgrade => Verdict::KeepVersion(reason),
-            _ => Verdict::Allow,
-        };
+
+    let has_begun = members(world).any(|member| member.server_only);
+    if has_begun && members(world).all(|member| member.server_only) {
+        return restriction_when_enabled(world);
     }
-    if let Some(reason) = refusal(desired.version).or(found) {
-        return Verdict::Refuse(reason);
+
+    if let Some(reason) = refusal(desired.version).or_else(|| image_refusal(world)) {
+        return Restriction::Refuse(reason);
     }
-    // Once the rolling update has begun, one member after the other is down.
-    let is_safe = |member: &Incarnation| {
-        template::drift(world, member).is_none()
-            && reported(member).map_or(open > 0, |version| !is_affected(version))
-    };
-    if members().all(is_safe) {
-        Verdict::Allow
+
+    let are_all_safe = members(world).all(|member| {
+        // Once the rolling update has begun, one member after the other is down.
+        let has_safe_version = reported_version(member).map_or(has_begun, is_safe);
+        template::drift(world, member).is_none() && has_safe_version
+    });
+    if are_all_safe {
+        Restriction::Allow
     } else {
-        Verdict::Defer
+        Restriction::Defer
     }
+}
+
+/// Keeps a cluster whose members all have `serverOnly` from moving to an affected version.
+fn restriction_when_enabled(world: &World) -> Restriction {
+    // A new image reveals its version only when the first member has started from it.
+    let is_leaving_safe_image =
+        members(world).any(|member| member.drift.is_some() && reported_version(member).is_some_and(is_safe));
+    if is_leaving_safe_image && let Some(reason) = image_refusal(world) {
+        return Restriction::Refuse(reason);
+    }
+
+    let is_leaving_safe_version = members(world).map(effective_version).all(is_safe)
+        && members(world).any(|member| member.version != world.desired.version);
+    if is_leaving_safe_version && let Some(reason) = refusal(world.desired.version) {
+        return Restriction::KeepVersion(reason);
+    }
+
+    Restriction::Allow
+}
+
+/// Returns the [`refusal`] for the version in the spec's image, which the updated members report.
+fn image_refusal(world: &World) -> Option<String> {
+    members(world)
+        .filter(|member| member.version == world.desired.version && member.drift.is_none())
+        .filter_map(reported_version)
+        .find_map(refusal)
+}
+
+fn is_safe(version: EtcdVersion) -> bool {
+    anonymous_access(version).is_none()
 }
 
 fn members(world: &World) -> impl Iterator<Item = &Incarnation> {
     world.incarnations.iter().filter(|member| !member.data.is_absent())
 }
 
-fn reported(member: &Incarnation) -> Option<EtcdVersion> {
+fn reported_version(member: &Incarnation) -> Option<EtcdVersion> {
     release(&member.report.as_ref()?.version)
+}
+
+fn effective_version(member: &Incarnation) -> EtcdVersion {
+    reported_version(member).unwrap_or(member.version)
 }

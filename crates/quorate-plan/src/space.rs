@@ -16,21 +16,22 @@ pub fn is_full(member: &Incarnation) -> bool {
 
 /// Returns whether a fifth of the volume or less is left, and etcd could use that up before it reaches its quota.
 fn is_nearly_full(member: &Incarnation) -> bool {
+    let Some(Space { total, available }) = member.resources.space else {
+        return false;
+    };
+
     let needed = quota(&member.options).map_or(u64::MAX, |quota| quota.cast_unsigned() + VOLUME_OVERHEAD);
-    member
-        .resources
-        .space
-        .is_some_and(|Space { total, available }| available <= total / 5 && available < needed)
+    available <= total / 5 && available < needed
 }
 
 /// Returns the warning for the `AtRisk` condition. It has no measurements, which would cause status updates.
 pub fn warning(world: &World) -> Option<String> {
-    let affected = Vec::from_iter(
-        world
-            .incarnations
-            .iter()
-            .filter(|member| is_full(member) || is_nearly_full(member)),
-    );
+    let affected: Vec<_> = world
+        .incarnations
+        .iter()
+        .filter(|member| is_full(member) || is_nearly_full(member))
+        .collect();
+
     let remedy = remedy(world, affected.first()?);
     let names = Vec::from_iter(affected.iter().map(|member| member.name.0.as_str())).join(", ");
     Some(format!("the volume of {names} is at least 80% full, and etcd exits on a full volume: {remedy}"))

@@ -21,7 +21,7 @@ struct Timing {
 }
 
 impl Timing {
-    fn of(options: &EtcdOptions) -> Self {
+    fn from_options(options: &EtcdOptions) -> Self {
         Self {
             heartbeat: options.heartbeat_interval.unwrap_or(DEFAULT_HEARTBEAT),
             election: options.election_timeout.unwrap_or(DEFAULT_ELECTION),
@@ -37,7 +37,10 @@ impl Timing {
 /// Returns how long the members may need to elect a leader. An election takes up to two timeouts, and is
 /// repeated after a split vote.
 pub fn elections<'a>(members: impl Iterator<Item = &'a EtcdOptions>) -> Duration {
-    let longest = members.map(|member| Timing::of(member).election).max().unwrap_or_default();
+    let longest = members
+        .map(|member| Timing::from_options(member).election)
+        .max()
+        .unwrap_or_default();
     Duration::from_millis(longest.unsigned_abs()) * 6
 }
 
@@ -48,10 +51,12 @@ pub fn next<'a>(
     mut others: impl Iterator<Item = &'a EtcdOptions>,
     desired: &EtcdOptions,
 ) -> EtcdOptions {
-    let (old, new) = (Timing::of(current), Timing::of(desired));
-    if others.all(|other| Timing::of(other).is_compatible_with(new)) {
+    let old = Timing::from_options(current);
+    let new = Timing::from_options(desired);
+    if others.all(|other| Timing::from_options(other).is_compatible_with(new)) {
         return desired.clone();
     }
+
     EtcdOptions {
         heartbeat_interval: Some(old.heartbeat.min(new.heartbeat)),
         election_timeout: Some(old.election.max(new.election)),
@@ -62,18 +67,19 @@ pub fn next<'a>(
 /// Returns the options for a joining member: the desired options, with timing that is compatible with all
 /// existing members. The rolling update later gives it the desired timing, like every other member.
 pub fn joining<'a>(present: impl Iterator<Item = &'a EtcdOptions>, desired: &EtcdOptions) -> EtcdOptions {
-    let new = Timing::of(desired);
-    let existing: Vec<_> = present.map(Timing::of).collect();
+    let new = Timing::from_options(desired);
+    let existing: Vec<_> = present.map(Timing::from_options).collect();
     if existing.iter().all(|timing| timing.is_compatible_with(new)) {
         return desired.clone();
     }
-    let times = existing.into_iter().fold(new, |times, timing| Timing {
-        heartbeat: times.heartbeat.min(timing.heartbeat),
-        election: times.election.max(timing.election),
+
+    let compatible = existing.into_iter().fold(new, |compatible, timing| Timing {
+        heartbeat: compatible.heartbeat.min(timing.heartbeat),
+        election: compatible.election.max(timing.election),
     });
     EtcdOptions {
-        heartbeat_interval: Some(times.heartbeat),
-        election_timeout: Some(times.election),
+        heartbeat_interval: Some(compatible.heartbeat),
+        election_timeout: Some(compatible.election),
         ..desired.clone()
     }
 }
@@ -102,7 +108,7 @@ mod tests {
 
     /// Returns whether every member can be the leader of every other member.
     fn all_compatible(members: &[EtcdOptions]) -> bool {
-        let times: Vec<_> = members.iter().map(Timing::of).collect();
+        let times: Vec<_> = members.iter().map(Timing::from_options).collect();
         times
             .iter()
             .all(|timing| times.iter().all(|other| timing.is_compatible_with(*other)))

@@ -27,8 +27,11 @@ fn goal(world: &World, side: Side) -> Option<Channel> {
         (_, Side::Client) if world.desired.client_plaintext => Listen::Both,
         _ => Listen::Tls,
     };
-    let trust = world.certificates.get(side).trusted();
-    trust::obstacle(world, side).is_none().then_some(Channel { listen, trust })
+    if trust::obstacle(world, side).is_some() {
+        return None;
+    }
+
+    Some(Channel { listen, trust: world.certificates.get(side).trusted() })
 }
 
 /// Returns the final scheme of the peer URLs, or `None` while a certificate problem blocks changes to them.
@@ -51,6 +54,7 @@ pub fn returning(world: &World) -> Transport {
     if transport.peer.listen == Listen::Tls {
         transport.peer.listen = Listen::Both;
     }
+
     transport
 }
 
@@ -59,39 +63,45 @@ pub fn next(world: &World, member: &Incarnation) -> Transport {
     if world.record.cluster_id.is_none() {
         return initial_transport(world).unwrap_or_else(|| member.transport.clone());
     }
-    let listed_members = ListedMembers::of(world);
+
+    let listed_members = ListedMembers::new(world);
     let current = &member.transport;
+
     let peer_goal = goal(world, Side::Peer);
     let peer = match &peer_goal {
         Some(goal) => stage(&current.peer, goal, listed_members.urls_are(scheme(goal.listen))),
         None => current.peer.clone(),
     };
+
     // Peer and client TLS change in the same round.
-    let arrived = peer_goal.is_none_or(|goal| goal.listen == peer.listen);
+    let has_peer_goal = peer_goal.is_none_or(|goal| goal.listen == peer.listen);
     let client = match goal(world, Side::Client) {
         Some(goal) => {
-            stage(&current.client, &goal, arrived && listed_members.clients_have(scheme(goal.listen)))
+            let is_old_scheme_unused = has_peer_goal && listed_members.clients_have(scheme(goal.listen));
+            stage(&current.client, &goal, is_old_scheme_unused)
         }
         None => current.client.clone(),
     };
+
     Transport { peer, client }
 }
 
-/// Returns the next stage of the peer or client settings. `free` is whether the old scheme is no longer in
-/// use.
-fn stage(own: &Channel, goal: &Channel, free: bool) -> Channel {
-    let listen = match (own.listen, goal.listen) {
+/// Returns the next stage of the peer or client settings.
+fn stage(current: &Channel, goal: &Channel, is_old_scheme_unused: bool) -> Channel {
+    let listen = match (current.listen, goal.listen) {
         (_, Listen::Both) => Listen::Both,
         (from, to) if from == to => to,
-        (Listen::Both, to) if free => to,
+        (Listen::Both, to) if is_old_scheme_unused => to,
         _ => Listen::Both,
     };
+
     let trust = match (listen, goal.listen) {
         (Listen::Plain, _) => Default::default(),
         // The trusted CAs stay unchanged while TLS is being disabled.
-        (_, Listen::Plain) => own.trust.clone(),
+        (_, Listen::Plain) => current.trust.clone(),
         _ => goal.trust.clone(),
     };
+
     Channel { listen, trust }
 }
 
@@ -99,36 +109,38 @@ fn stage(own: &Channel, goal: &Channel, free: bool) -> Channel {
 /// spec, and otherwise on both plaintext and TLS. It trusts the CAs that the spec selects, or else the CAs
 /// that the existing members trust.
 pub fn joining(world: &World) -> Transport {
-    let listed_members = ListedMembers::of(world);
-    let side = |side: Side| {
-        let goal = goal(world, side);
-        let mut others = listed_members.members.iter().map(|member| member.transport.get(side));
-        let desired = goal.as_ref().map(|goal| goal.listen);
-        let first = others.next().map(|member| member.listen).or(desired).unwrap_or_default();
-        let alike =
-            others.all(|member| member.listen == first) && desired.is_none_or(|desired| desired == first);
-        let listen = if alike { first } else { Listen::Both };
-        let trust = match goal {
-            _ if listen == Listen::Plain => Default::default(),
-            Some(goal) if goal.listen != Listen::Plain => goal.trust,
-            _ => listed_members
-                .members
-                .iter()
-                .flat_map(|member| member.transport.get(side).trust.clone())
-                .collect(),
-        };
-        Channel { listen, trust }
+    let listed_members = ListedMembers::new(world);
+    Transport::each(|side| joining_channel(world, &listed_members.members, side))
+}
+
+fn joining_channel(world: &World, members: &[&Incarnation], side: Side) -> Channel {
+    let goal = goal(world, side);
+    let channels = || members.iter().map(|member| member.transport.get(side));
+
+    let desired = goal.as_ref().map(|goal| goal.listen);
+    let mut listeners = channels().map(|channel| channel.listen).chain(desired);
+    let first = listeners.next().unwrap_or_default();
+    let are_all_alike = listeners.all(|listen| listen == first);
+    let listen = if are_all_alike { first } else { Listen::Both };
+    if listen == Listen::Plain {
+        return Channel::default();
+    }
+
+    let trust = match goal {
+        Some(goal) if goal.listen != Listen::Plain => goal.trust,
+        _ => channels().flat_map(|channel| channel.trust.clone()).collect(),
     };
-    Transport { peer: side(Side::Peer), client: side(Side::Client) }
+    Channel { listen, trust }
 }
 
 /// Returns the peer URL to register for a joining member, with a scheme that every listed member can dial.
 pub fn joining_url<'a>(world: &World, member: &'a Incarnation) -> &'a str {
-    let listed_members = ListedMembers::of(world);
+    let listed_members = ListedMembers::new(world);
     let desired = match goal(world, Side::Peer) {
         Some(goal) => scheme(goal.listen),
         None => listed_members.urls.first().copied().unwrap_or(Scheme::Http),
     };
+
     let chosen = if listed_members.peers_have(desired) {
         desired
     } else {
@@ -139,21 +151,28 @@ pub fn joining_url<'a>(world: &World, member: &'a Incarnation) -> &'a str {
 
 /// Describes the first difference between two transports, or returns `None` if they are equal.
 pub fn difference(running: &Transport, desired: &Transport) -> Option<String> {
-    Side::ALL.into_iter().find_map(|side| {
-        let (own, next) = (running.get(side), desired.get(side));
-        if own.listen != next.listen {
-            return Some(format!("{side} TLS: {} → {}", own.listen.label(), next.listen.label()));
+    for side in Side::ALL {
+        let current = running.get(side);
+        let next = desired.get(side);
+
+        if current.listen != next.listen {
+            return Some(format!("{side} TLS: {} → {}", current.listen.label(), next.listen.label()));
         }
-        let names = |channel: &Channel| {
-            let names: Vec<_> = channel.trust.iter().map(|id| id.0.as_str()).collect();
-            if names.is_empty() {
-                "none".to_owned()
-            } else {
-                names.join(" + ")
-            }
-        };
-        (own.trust != next.trust).then(|| format!("trusted {side} CAs: {} → {}", names(own), names(next)))
-    })
+        if current.trust != next.trust {
+            return Some(format!("trusted {side} CAs: {} → {}", ca_names(current), ca_names(next)));
+        }
+    }
+
+    None
+}
+
+fn ca_names(channel: &Channel) -> String {
+    let names: Vec<_> = channel.trust.iter().map(|id| id.0.as_str()).collect();
+    if names.is_empty() {
+        "none".to_owned()
+    } else {
+        names.join(" + ")
+    }
 }
 
 /// Returns the URL scheme to use once all members listen as `listen`.
@@ -173,11 +192,12 @@ struct ListedMembers<'a> {
 }
 
 impl<'a> ListedMembers<'a> {
-    fn of(world: &'a World) -> Self {
+    fn new(world: &'a World) -> Self {
         let list = match &world.membership {
             Membership::Known(list) => list.as_slice(),
             Membership::Unknown { .. } => &[],
         };
+
         Self {
             members: list.iter().filter_map(|listed| member_for(world, listed)).collect(),
             urls: list

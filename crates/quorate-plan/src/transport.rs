@@ -24,9 +24,9 @@ impl<T: Default + PartialEq> Sides<T> {
 }
 
 impl<T> Sides<T> {
-    /// Creates a pair by calling `of` for each side.
-    pub fn each(of: impl Fn(Side) -> T) -> Self {
-        Self { peer: of(Side::Peer), client: of(Side::Client) }
+    /// Creates a pair by calling `value_for` for each side.
+    pub fn each(value_for: impl Fn(Side) -> T) -> Self {
+        Self { peer: value_for(Side::Peer), client: value_for(Side::Client) }
     }
 
     /// Returns the value for `side`.

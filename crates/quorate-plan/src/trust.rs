@@ -19,6 +19,13 @@ pub struct Obstacle {
     pub passes: bool,
 }
 
+impl Obstacle {
+    /// Creates an obstacle that stays until an administrator removes it.
+    fn lasting(reason: Reason, message: String) -> Self {
+        Self { reason, message, passes: false }
+    }
+}
+
 /// Returns the problem with the peer or client certificates, or `None` if there is none.
 ///
 /// While there is a problem, the corresponding TLS settings of members are not changed. A restart reloads the
@@ -26,52 +33,60 @@ pub struct Obstacle {
 pub fn obstacle(world: &World, side: Side) -> Option<Obstacle> {
     let source = *world.desired.tls.get(side);
     let certificates = world.certificates.get(side);
-    let stands = |reason, message| Some(Obstacle { reason, message, passes: false });
+
     if let Some(message) = lost_secrets(world, side) {
-        return stands(Reason::AuthorityLost, message);
+        return Some(Obstacle::lasting(Reason::AuthorityLost, message));
     }
     if source == Source::None {
         return None;
     }
+
     if let Some(problem) = &certificates.problem {
-        return stands(Reason::NotUsable, format!("{side} certificates: {problem}"));
+        return Some(Obstacle::lasting(Reason::NotUsable, format!("{side} certificates: {problem}")));
     }
-    let ends_user_certificates = world
-        .desired
-        .ca_changes
-        .get(side)
-        .as_ref()
-        .is_some_and(|change| change.ends_user_certificates);
-    if ends_user_certificates
-        && !world.desired.server_only
-        && world.desired.users.as_ref().is_none_or(|users| !users.is_empty())
-    {
+    if would_lock_out_users(world, side) {
         let message = "the new source of client certificates cannot issue certificates for EtcdUsers, so the previous source \
                        stays in use; set spec.tls.client.serverOnly so that users log in with passwords, provide a CA in \
                        the mode Secret, or delete the EtcdUsers";
-        return stands(Reason::NotUsable, message.into());
+        return Some(Obstacle::lasting(Reason::NotUsable, message.into()));
     }
     if certificates.authorities.is_empty() {
-        let known = trust(world, side);
-        return match source {
-            Source::Managed if known.is_empty() => Some(Obstacle {
-                reason: Reason::Waiting,
-                message: format!("waiting for the {side} CA to be created"),
-                passes: true,
-            }),
-            Source::Managed => stands(
-                Reason::AuthorityLost,
-                format!(
-                    "the {side} CA is missing, and members still trust {}; restore the CA from a copy, or \
-                     create a new CA: set spec.tls.{side}.mode to Disabled, wait until no member uses {side} \
-                     TLS, and then set it to Managed",
-                    names(&known)
-                ),
-            ),
-            _ => stands(Reason::NotUsable, format!("{side} certificates: no trusted CA is configured")),
-        };
+        return Some(missing_ca(world, side, source));
     }
-    untrusted(world, side).and_then(|message| stands(Reason::Untrusted, message))
+
+    untrusted(world, side).map(|message| Obstacle::lasting(Reason::Untrusted, message))
+}
+
+/// Returns whether a change of CA would leave EtcdUsers without the certificates that they need.
+fn would_lock_out_users(world: &World, side: Side) -> bool {
+    let desired = &world.desired;
+    let Some(change) = desired.ca_changes.get(side) else {
+        return false;
+    };
+
+    let may_have_users = desired.users.as_ref().is_none_or(|users| !users.is_empty());
+    change.ends_user_certificates && !desired.server_only && may_have_users
+}
+
+fn missing_ca(world: &World, side: Side, source: Source) -> Obstacle {
+    if source != Source::Managed {
+        let message = format!("{side} certificates: no trusted CA is configured");
+        return Obstacle::lasting(Reason::NotUsable, message);
+    }
+
+    let trusted = trust(world, side);
+    if trusted.is_empty() {
+        let message = format!("waiting for the {side} CA to be created");
+        return Obstacle { reason: Reason::Waiting, message, passes: true };
+    }
+
+    let message = format!(
+        "the {side} CA is missing, and members still trust {}; restore the CA from a copy, or \
+         create a new CA: set spec.tls.{side}.mode to Disabled, wait until no member uses {side} \
+         TLS, and then set it to Managed",
+        names(&trusted)
+    );
+    Obstacle::lasting(Reason::AuthorityLost, message)
 }
 
 /// Describes members that have lost their Secrets together with the CA. They cannot restart, so TLS cannot be disabled
@@ -82,25 +97,24 @@ fn lost_secrets(world: &World, side: Side) -> Option<String> {
     if world.platform != PlatformKind::Kubernetes || !is_lost {
         return None;
     }
-    let lacks_leaf =
-        |member: &&Incarnation| certificates.leaves.iter().all(|leaf| leaf.holder != member.name.0);
+
     let secrets: Vec<_> = listeners(world, side)
-        .filter(lacks_leaf)
+        .filter(|member| certificates.leaves.iter().all(|leaf| leaf.holder != member.name.0))
         .map(|member| format!("{}-tls", member.name))
         .collect();
     if secrets.is_empty() {
         return None;
     }
-    let otherwise = match world.incarnations.iter().any(|member| member.ephemeral) {
-        true => "copy the keys to a new cluster",
-        false => {
-            "interrupt the clients for new CAs: set spec.deletionPolicy to Retain, delete the EtcdCluster, and create \
-             it again with spec.bootstrap.adopt: true"
-        }
+
+    let alternative = if world.incarnations.iter().any(|member| member.ephemeral) {
+        "copy the keys to a new cluster"
+    } else {
+        "interrupt the clients for new CAs: set spec.deletionPolicy to Retain, delete the EtcdCluster, and create \
+         it again with spec.bootstrap.adopt: true"
     };
     Some(format!(
         "the {side} CA is missing, so Secret {} cannot be recreated, and a deleted Pod would not start again; restore \
-         Secret {}-{side}-ca from a copy, or {otherwise}",
+         Secret {}-{side}-ca from a copy, or {alternative}",
         secrets.join(", "),
         world.cluster
     ))
@@ -111,8 +125,10 @@ fn lost_secrets(world: &World, side: Side) -> Option<String> {
 fn untrusted(world: &World, side: Side) -> Option<String> {
     let certificates = world.certificates.get(side);
     let trusted = certificates.trusted();
-    let issuers = || certificates.leaves.iter().map(|leaf| (&leaf.issuer, leaf));
-    if let Some((issuer, leaf)) = issuers().find(|(issuer, _)| !trusted.contains(issuer)) {
+    let leaves = &certificates.leaves;
+
+    if let Some(leaf) = leaves.iter().find(|leaf| !trusted.contains(&leaf.issuer)) {
+        let issuer = &leaf.issuer;
         return Some(format!(
             "the {side} certificate of {} is issued by CA {issuer}, which is not among the trusted CAs \
              ({}); add that CA to the trusted CAs, or reissue the certificate from a trusted CA",
@@ -120,12 +136,22 @@ fn untrusted(world: &World, side: Side) -> Option<String> {
             names(&trusted)
         ));
     }
+
     // Only peer trust is checked here. Clients decide for themselves whether to trust a member's certificate.
-    let members = listeners(world, Side::Peer).filter(|_| side == Side::Peer);
+    if side != Side::Peer {
+        return None;
+    }
+
     // There are only one or two issuers, so check each issuer instead of each certificate.
-    let used: Vec<_> = trusted.iter().filter(|id| issuers().any(|(issuer, _)| issuer == *id)).collect();
-    let strangers = |member: &Incarnation| used.iter().find(|id| !member.transport.peer.trust.contains(id));
-    let (member, issuer) = members.filter_map(|member| Some((member, strangers(member)?))).next()?;
+    let issuers: Vec<_> = trusted
+        .iter()
+        .filter(|id| leaves.iter().any(|leaf| leaf.issuer == **id))
+        .collect();
+    let (member, issuer) = listeners(world, Side::Peer).find_map(|member| {
+        let untrusted = issuers.iter().find(|id| !member.transport.peer.trust.contains(id))?;
+        Some((member, untrusted))
+    })?;
+
     Some(format!(
         "peer certificates issued by CA {issuer} are in use, but {} was started without trusting that CA; \
          restore the certificates of the previous CA until every member trusts both CAs",

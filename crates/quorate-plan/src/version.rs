@@ -39,7 +39,9 @@ impl Minor {
     /// supported.
     pub fn of(text: &str) -> Option<Self> {
         let mut parts = text.splitn(3, '.');
-        let (major, minor) = (parts.next()?, parts.next()?);
+        let major = parts.next()?;
+        let minor = parts.next()?;
+
         Self::ALL
             .into_iter()
             .find(|known| known.to_string() == format!("{major}.{minor}"))
@@ -69,9 +71,11 @@ impl EtcdVersion {
 
     /// Returns an error message if this version is too old for its members to ever become ready.
     pub fn never_ready(self) -> Option<String> {
-        (self < LOWEST_VERSION).then(|| {
-            format!("etcd {self} has no readiness endpoint (/readyz): use {LOWEST_VERSION} or later")
-        })
+        if self >= LOWEST_VERSION {
+            return None;
+        }
+
+        Some(format!("etcd {self} has no readiness endpoint (/readyz): use {LOWEST_VERSION} or later"))
     }
 }
 
@@ -83,6 +87,7 @@ impl FromStr for EtcdVersion {
         if !parsed.pre.is_empty() || !parsed.build.is_empty() {
             return Err(VersionError::Unsupported(format!("{text} (a pre-release or custom build)")));
         }
+
         let minor = Minor::of(text).ok_or_else(|| VersionError::Unsupported(text.to_owned()))?;
         Ok(Self { minor, patch: parsed.patch })
     }
@@ -180,16 +185,18 @@ pub fn transition(from: EtcdVersion, to: EtcdVersion) -> Result<(), TransitionEr
     if from.minor == to.minor {
         return Ok(());
     }
+
     let older = from.min(to);
-    if (older.minor, newer(from, to)) == (Minor::V3_5, Minor::V3_7) {
+    if older.minor == Minor::V3_5 && newer(from, to) == Minor::V3_7 {
         return Err(TransitionError::SkipsMinor { from, to, between: Minor::V3_6 });
     }
+
     let floor = floor(older.minor);
     if older < floor {
-        Err(TransitionError::BelowFloor { from, to, floor })
-    } else {
-        Ok(())
+        return Err(TransitionError::BelowFloor { from, to, floor });
     }
+
+    Ok(())
 }
 
 /// Returns the version for a new cluster whose spec does not set one, where only the `offered` binaries can run: the
@@ -209,7 +216,7 @@ pub fn should_query_cluster_version(running: EtcdVersion, desired: EtcdVersion) 
 
 /// Returns whether to query how many raft snapshots a member has taken.
 pub fn should_query_raft_snapshots(running: EtcdVersion, desired: EtcdVersion) -> bool {
-    (running.minor(), desired.minor()) == (Minor::V3_6, Minor::V3_7)
+    running.minor() == Minor::V3_6 && desired.minor() == Minor::V3_7
 }
 
 #[cfg(test)]

@@ -33,14 +33,7 @@ pub(super) struct ListedMember<'a> {
 
 impl<'a> View<'a> {
     pub(super) fn new(world: &'a World, list: &'a [Listed], now: Timestamp) -> Self {
-        let entries = list.iter().map(|listed| {
-            let incarnation = member_for(world, listed);
-            let unmanaged = is_unmanaged(world, listed);
-            let old = world.old.iter().find(|member| {
-                unmanaged && member.report.as_ref().is_some_and(|report| report.id == listed.id)
-            });
-            ListedMember { listed, incarnation, unmanaged, old }
-        });
+        let entries = list.iter().map(|listed| ListedMember::new(world, listed));
         let (learners, voters) = entries.partition(|entry| entry.listed.learner);
         Self { world, now, voters, learners }
     }
@@ -69,7 +62,8 @@ impl<'a> View<'a> {
 
     /// Returns the source members of a migration in progress.
     pub(super) fn old(&self) -> impl Iterator<Item = &ListedMember<'a>> {
-        self.unmanaged().filter(|_| self.world.record.open_join().is_some())
+        let is_migrating = self.world.record.open_join().is_some();
+        self.listed_members().filter(move |entry| is_migrating && entry.unmanaged)
     }
 
     /// Returns the voters that are serving and have their data.
@@ -88,29 +82,33 @@ impl<'a> View<'a> {
         if self.voters.len() == 2 && self.healthy().count() == 2 && self.world.desired_size() == 0 {
             return Ok(());
         }
+
         self.may_lose_all(|entry| entry.listed.id == leaving.listed.id)
     }
 
     /// The quorum check that guards every disruption. Succeeds if the healthy voters that stay form a quorum of
     /// both the current and the resulting membership. The error names the unhealthy voters.
-    pub(super) fn may_lose_all(&self, leaves: impl Fn(&ListedMember<'_>) -> bool) -> Result<(), String> {
-        let staying = self.voters.iter().filter(|entry| !leaves(entry));
-        let (healthy, unhealthy): (Vec<_>, Vec<_>) = staying.partition(|entry| entry.dependable(self.world));
-        let left = healthy.len();
+    pub(super) fn may_lose_all(&self, is_leaving: impl Fn(&ListedMember<'_>) -> bool) -> Result<(), String> {
+        let staying = self.voters.iter().filter(|entry| !is_leaving(entry));
+        let (healthy, unhealthy): (Vec<_>, Vec<_>) =
+            staying.partition(|entry| entry.is_dependable(self.world));
+        let remaining = healthy.len();
+
         // The smaller membership never has a larger quorum, so checking the current membership is enough.
         let needed = quorum(self.voters.len());
-        if left >= needed {
+        if remaining >= needed {
             return Ok(());
         }
+
         let names: Vec<_> = unhealthy.into_iter().map(ListedMember::label).collect();
+        let detail = if names.is_empty() {
+            String::new()
+        } else {
+            format!("; unhealthy: {}", names.join(", "))
+        };
         Err(format!(
-            "only {left} of {} voters would remain healthy, and quorum needs {needed}{}",
-            self.voters.len(),
-            if names.is_empty() {
-                String::new()
-            } else {
-                format!("; unhealthy: {}", names.join(", "))
-            }
+            "only {remaining} of {} voters would remain healthy, and quorum needs {needed}{detail}",
+            self.voters.len()
         ))
     }
 
@@ -138,10 +136,24 @@ impl<'a> View<'a> {
 }
 
 impl<'a> ListedMember<'a> {
+    fn new(world: &'a World, listed: &'a Listed) -> Self {
+        let incarnation = member_for(world, listed);
+        let unmanaged = is_unmanaged(world, listed);
+        let source_member = if unmanaged {
+            source_member_for(world, listed)
+        } else {
+            None
+        };
+
+        Self { listed, incarnation, unmanaged, old: source_member }
+    }
+
     /// Returns the status that the member reported in this pass.
     pub(super) fn report(&self) -> Option<&'a Report> {
-        self.incarnation
-            .map_or(self.old.and_then(|member| member.report.as_ref()), |member| member.report.as_ref())
+        match self.incarnation {
+            Some(member) => member.report.as_ref(),
+            None => self.old?.report.as_ref(),
+        }
     }
 
     /// Returns whether this entry belongs to the member `name`.
@@ -167,12 +179,14 @@ impl<'a> ListedMember<'a> {
     /// Returns whether the member serves linearizable reads as a voter, with the expected member ID and
     /// cluster ID.
     pub(super) fn serving(&self, world: &World) -> bool {
-        self.incarnation.is_none_or(Incarnation::running)
-            && self.report().is_some_and(|report| {
-                report.ready
-                    && report.id == self.listed.id
-                    && world.record.cluster_id == Some(report.cluster_id)
-            })
+        let Some(report) = self.report() else {
+            return false;
+        };
+
+        let is_running = self.incarnation.is_none_or(Incarnation::running);
+        let has_expected_ids =
+            report.id == self.listed.id && world.record.cluster_id == Some(report.cluster_id);
+        is_running && report.ready && has_expected_ids
     }
 
     /// Returns whether the member is serving and has its data.
@@ -181,18 +195,15 @@ impl<'a> ListedMember<'a> {
     }
 
     /// Returns whether the member is healthy and can be expected to stay so.
-    fn dependable(&self, world: &World) -> bool {
+    fn is_dependable(&self, world: &World) -> bool {
         self.healthy(world) && self.incarnation.is_none_or(|member| world.lost_node(member).is_none())
     }
 
     /// Returns whether the member keeps failing etcd's initial corruption check, and may be replaced if the
     /// other voters agree on their data.
     pub(super) fn awaits_verdict(&self, world: &World) -> bool {
-        world.may_outvote()
-            && self
-                .incarnation
-                .and_then(Incarnation::crash_loop_log)
-                .is_some_and(evidence::reports_divergence)
+        let crash_log = self.incarnation.and_then(Incarnation::crash_loop_log);
+        world.may_outvote() && crash_log.is_some_and(evidence::reports_divergence)
     }
 
     /// Describes a member that was added outside Quorate, and what to do about it.
@@ -221,7 +232,9 @@ pub(super) fn view_of(world: &World, now: Timestamp) -> Option<View<'_>> {
     let Membership::Known(list) = &world.membership else {
         return None;
     };
-    world.record.cluster_id.map(|_| View::new(world, list, now))
+
+    let has_formed = world.record.cluster_id.is_some();
+    has_formed.then(|| View::new(world, list, now))
 }
 
 /// Returns whether Quorate created an entry, judging by its name or, if it never started, by its peer URL.
@@ -233,16 +246,29 @@ fn is_managed(world: &World, listed: &Listed) -> bool {
 /// Returns the platform member for an entry. It is matched by its recorded ID, else by name once it has
 /// started, else by peer URL.
 pub(super) fn member_for<'a>(world: &'a World, listed: &Listed) -> Option<&'a Incarnation> {
-    let recorded = |member: &&Incarnation| {
-        member.admission.as_ref().and_then(|a| a.id).is_some_and(|id| id == listed.id)
-    };
-    let named = |member: &&Incarnation| !listed.name.is_empty() && member.name.0 == listed.name;
-    let addressed = |member: &&Incarnation| listed.name.is_empty() && member.is_at(&listed.peer_urls);
-    let all = &world.incarnations;
-    all.iter()
-        .find(recorded)
-        .or_else(|| all.iter().find(named))
-        .or_else(|| all.iter().find(addressed))
+    let members = &world.incarnations;
+    let by_id = members.iter().find(|member| {
+        member
+            .admission
+            .as_ref()
+            .is_some_and(|admission| admission.id == Some(listed.id))
+    });
+    if by_id.is_some() {
+        return by_id;
+    }
+
+    if listed.name.is_empty() {
+        members.iter().find(|member| member.is_at(&listed.peer_urls))
+    } else {
+        members.iter().find(|member| member.name.0 == listed.name)
+    }
+}
+
+fn source_member_for<'a>(world: &'a World, listed: &Listed) -> Option<&'a OldMember> {
+    world
+        .old
+        .iter()
+        .find(|member| member.report.as_ref().is_some_and(|report| report.id == listed.id))
 }
 
 impl World {
@@ -253,14 +279,16 @@ impl World {
         let Some(join) = self.record.join() else {
             return size;
         };
-        let old = match &self.membership {
+
+        let source_voters = match &self.membership {
             Membership::Known(list) => list
                 .iter()
                 .filter(|member| !member.learner && is_unmanaged(self, member))
                 .count(),
             Membership::Unknown { .. } => join.endpoints.len(),
         };
-        join.desired_size(size, old, self.desired.join_request)
+
+        join.desired_size(size, source_voters, self.desired.join_request)
     }
 }
 

@@ -22,35 +22,48 @@ pub struct Voters<'a> {
 }
 
 pub fn voters<'a>(world: &'a World, unconfirmed_members: &[Listed]) -> Voters<'a> {
-    // A removed member that still exists is not a voter. Counting it could hide that the others are not a
-    // quorum.
-    let voting = |member: &&Incarnation| {
-        let unconfirmed = unconfirmed_members
-            .iter()
-            .find(|listed| listed.name == member.name.0 || member.is_at(&listed.peer_urls));
-        // A member that is only reserved is not a voter either. A member with data counts even if its
-        // admission cannot be read.
-        (member.admission.is_some() || !member.data.is_absent())
-            && unconfirmed.map_or(unconfirmed_members.is_empty(), |listed| !listed.learner)
-    };
-    let here: Vec<_> = world.incarnations.iter().filter(voting).collect();
-    let unconfirmed = unconfirmed_members.iter().filter(|listed| !listed.learner).count();
-    let lost: Vec<_> = here
+    let members: Vec<_> = world
+        .incarnations
+        .iter()
+        .filter(|member| is_voter(member, unconfirmed_members))
+        .collect();
+    let listed_count = unconfirmed_members.iter().filter(|listed| !listed.learner).count();
+
+    let lost: Vec<_> = members
         .iter()
         .filter_map(|member| member.data_loss_evidence().map(|evidence| (*member, evidence)))
         .collect();
-    let intact: Vec<_> = here
+    let intact: Vec<_> = members
         .iter()
         .filter(|member| member.data_loss_evidence().is_none())
         .copied()
         .collect();
-    let those = |presence| intact.iter().copied().filter(move |member| world.presence(member) == presence);
+
+    let with_presence =
+        |presence| intact.iter().copied().filter(move |member| world.presence(member) == presence);
     Voters {
-        count: if unconfirmed > 0 { unconfirmed } else { here.len() },
-        listed: unconfirmed > 0,
+        count: if listed_count > 0 { listed_count } else { members.len() },
+        listed: listed_count > 0,
         lost,
-        running: those(Presence::Running).count(),
-        unobserved: those(Presence::Unobserved).collect(),
+        running: with_presence(Presence::Running).count(),
+        unobserved: with_presence(Presence::Unobserved).collect(),
         intact,
+    }
+}
+
+fn is_voter(member: &Incarnation, unconfirmed_members: &[Listed]) -> bool {
+    // A member with data counts even if its admission cannot be read.
+    let is_only_reserved = member.admission.is_none() && member.data.is_absent();
+    if is_only_reserved {
+        return false;
+    }
+
+    let entry = unconfirmed_members
+        .iter()
+        .find(|listed| listed.name == member.name.0 || member.is_at(&listed.peer_urls));
+    match entry {
+        Some(listed) => !listed.learner,
+        // A removed member that still exists is not a voter. Counting it could hide that the others are not a quorum.
+        None => unconfirmed_members.is_empty(),
     }
 }

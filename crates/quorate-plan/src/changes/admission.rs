@@ -17,13 +17,15 @@ pub fn needs_admission(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
 /// Returns the configuration to give to a learner, if it has none yet or if the membership changed before its
 /// first start.
 pub fn admission_due(view: &View<'_>, entry: &ListedMember<'_>, member: &Incarnation) -> Option<Admission> {
-    let mut initial_cluster: Vec<Peer> = view.listed_members().flat_map(entries).collect();
+    let mut initial_cluster: Vec<Peer> = view.listed_members().flat_map(initial_cluster_entries).collect();
     initial_cluster.sort();
-    let admission = member.admission.as_ref();
-    if admission.is_some_and(|admission| member.data.started || admission.initial_cluster == initial_cluster)
+
+    if let Some(admission) = &member.admission
+        && (member.data.started || admission.initial_cluster == initial_cluster)
     {
         return None;
     }
+
     Some(Admission {
         state: ClusterState::Existing,
         initial_cluster,
@@ -34,7 +36,7 @@ pub fn admission_due(view: &View<'_>, entry: &ListedMember<'_>, member: &Incarna
 
 /// Returns the `--initial-cluster` entries of a member, one for each peer URL. etcd compares only the URLs
 /// with its member list, and accepts any unique name.
-fn entries(entry: &ListedMember<'_>) -> Vec<Peer> {
+fn initial_cluster_entries(entry: &ListedMember<'_>) -> Vec<Peer> {
     let Listed { id, name, peer_urls, .. } = entry.listed;
     let name = entry.incarnation.map_or(name, |member| &member.name.0);
     let name = if name.is_empty() || entry.old.is_some() {
@@ -42,6 +44,7 @@ fn entries(entry: &ListedMember<'_>) -> Vec<Peer> {
     } else {
         name.clone()
     };
+
     peer_urls
         .iter()
         .map(|url| Peer { name: name.clone(), url: url.clone() })

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use jiff::Timestamp;
+
 use super::{obstacles, outgoing, recreate, template};
 use crate::{
     decision::{Decision, Operation, OperationKind, RECHECK_INTERVAL, WaitingOn},
@@ -33,6 +35,7 @@ pub fn decide(view: &View<'_>, entry: &ListedMember<'_>, purpose: Purpose, cause
     if let Some(preparation) = prepare(view, entry, purpose, cause) {
         return preparation;
     }
+
     let operation = operation(view, entry, purpose);
     let step = match (purpose, entry.incarnation) {
         (Purpose::Change, Some(member)) => recreate::change(view.world, member),
@@ -49,99 +52,134 @@ pub fn decide(view: &View<'_>, entry: &ListedMember<'_>, purpose: Purpose, cause
             Step::Remove { id: entry.listed.id, name: entry.label() }
         }
     };
+
     Decision::act(operation, vec![step], cause)
 }
 
 /// Returns the next step before `entry` may go down, or `None` if it may go down now. The quorum check
 /// ([`View::may_lose`]) always comes first.
 pub fn prepare(view: &View<'_>, entry: &ListedMember<'_>, purpose: Purpose, cause: &str) -> Option<Decision> {
-    let operation = || operation(view, entry, purpose);
-    let wait_for = |on, time: Duration, reason: String| {
-        Some(Decision::Wait { on, operation: Some(operation()), reason, again: time.min(RECHECK_INTERVAL) })
-    };
-    let wait = |on, reason: String| wait_for(on, RECHECK_INTERVAL, reason);
+    let wait = |on, reason: String| Some(Decision::wait(on, operation(view, entry, purpose), reason));
 
-    let silence = entry.incarnation.and_then(|member| view.world.silence(member));
     // The restart would take effect when the machine returns, possibly together with that of another member.
-    if let Some(silence) = silence.filter(|_| purpose == Purpose::Change) {
+    if purpose == Purpose::Change
+        && let Some(member) = entry.incarnation
+        && let Some(silence) = view.world.silence(member)
+    {
         return wait(WaitingOn::Member, format!("{cause}; waiting because {silence}"));
     }
     if let Err(refusal) = view.may_lose(entry) {
         return wait(WaitingOn::Quorum, format!("{cause}; waiting to protect quorum: {refusal}"));
     }
-    let member = entry.incarnation.filter(|member| member.running())?;
-    if purpose == Purpose::Change
-        && entry.healthy(view.world)
-        && outgoing::is_on_drained_node(view.world, member)
-    {
-        return wait(
-            WaitingOn::Room,
-            format!(
-                "{cause}; waiting because its Pod could not return to {}, which is being drained: make room for its \
-             successor on another node, or run `kubectl uncordon {0}`",
-                member.node
-            ),
-        );
+
+    let member = entry.incarnation?;
+    if !member.running() {
+        return None;
     }
+
     if purpose == Purpose::Change
-        && let Some(obstacle) = obstacles::to_restart(view, entry)
+        && let Some(preparation) = prepare_restart(view, entry, member, cause)
     {
-        // Without an operation, a member that is already drained gets its clients back.
-        return Some(Decision::wait(
-            WaitingOn::Preparation,
-            None,
-            format!("{cause}; waiting because {obstacle}"),
-        ));
+        return Some(preparation);
     }
-    if purpose == Purpose::Change
-        && let Some(trials) = obstacles::untried(view, entry)
-    {
-        return Some(trials);
-    }
+
     // A member that receives no client traffic can go without disturbing clients, and changing it may be
     // what lets the other members receive traffic again.
-    if let Some((left, reason)) = unsettled(view, member, purpose).filter(|_| member.closed.is_none()) {
-        return wait_for(WaitingOn::Clients, left, reason);
+    if member.closed.is_none()
+        && let Some((remaining, reason)) = reconnect_delay(view, member, purpose)
+    {
+        return Some(wait_for_clients(operation(view, entry, purpose), remaining, reason));
     }
-    if let Some(wait) = yield_to_comparison(view, entry, operation(), cause) {
-        return Some(wait);
+
+    yield_to_comparison(view, entry, operation(view, entry, purpose), cause)
+        .or_else(|| drain_clients(view, member, operation(view, entry, purpose), cause))
+        .or_else(|| step_down(view, entry, purpose, cause))
+}
+
+/// Returns a wait or a trial, unless the member is known to come back from a restart.
+fn prepare_restart(
+    view: &View<'_>,
+    entry: &ListedMember<'_>,
+    member: &Incarnation,
+    cause: &str,
+) -> Option<Decision> {
+    if entry.healthy(view.world) && outgoing::is_on_drained_node(view.world, member) {
+        let reason = format!(
+            "{cause}; waiting because its Pod could not return to {}, which is being drained: make room for its \
+             successor on another node, or run `kubectl uncordon {0}`",
+            member.node
+        );
+        return Some(Decision::wait(WaitingOn::Room, operation(view, entry, Purpose::Change), reason));
     }
+
+    if let Some(obstacle) = obstacles::to_restart(view, entry) {
+        let reason = format!("{cause}; waiting because {obstacle}");
+        // Without an operation, a member that is already drained gets its clients back.
+        return Some(Decision::wait(WaitingOn::Preparation, None, reason));
+    }
+
+    obstacles::untried(view, entry)
+}
+
+/// Returns the next step of draining a member, or `None` once its clients have had time to move.
+fn drain_clients(
+    view: &View<'_>,
+    member: &Incarnation,
+    operation: Operation,
+    cause: &str,
+) -> Option<Decision> {
     let Some(draining) = member.draining else {
         let drain = Step::Drain { name: member.name.clone() };
-        return Some(Decision::act(operation(), vec![drain], format!("{cause}; draining its clients first")));
+        return Some(Decision::act(operation, vec![drain], format!("{cause}; draining its clients first")));
     };
-    let Some(propagated) = draining.spread else {
-        return wait(
-            WaitingOn::Clients,
-            format!("{cause}; waiting until clients are no longer routed to it"),
-        );
+
+    let Some(propagated_at) = draining.spread else {
+        let reason = format!("{cause}; waiting until clients are no longer routed to it");
+        return Some(Decision::wait(WaitingOn::Clients, operation, reason));
     };
-    let left = view.world.policy.drain.saturating_sub(waited(propagated, view.now));
-    if !left.is_zero() {
-        return wait_for(
-            WaitingOn::Clients,
-            left,
-            format!("{cause}; waiting for its clients to move to other members"),
-        );
+
+    let remaining = view.world.policy.drain.saturating_sub(waited(propagated_at, view.now));
+    if !remaining.is_zero() {
+        let reason = format!("{cause}; waiting for its clients to move to other members");
+        return Some(wait_for_clients(operation, remaining, reason));
     }
-    if view.leader() == Some(entry.listed.id)
-        && let Some(obstacle) = links::obstacle_to_transfer(view)
-    {
-        return wait(WaitingOn::Leader, format!("{cause}; it is the leader, and {obstacle}"));
+
+    None
+}
+
+fn wait_for_clients(operation: Operation, remaining: Duration, reason: String) -> Decision {
+    Decision::Wait {
+        on: WaitingOn::Clients,
+        operation: Some(operation),
+        reason,
+        again: remaining.min(RECHECK_INTERVAL),
     }
+}
+
+/// Returns the next step of moving the leadership away from `entry`, or `None` if that is not needed.
+fn step_down(view: &View<'_>, entry: &ListedMember<'_>, purpose: Purpose, cause: &str) -> Option<Decision> {
+    let wait = |reason: String| Decision::wait(WaitingOn::Leader, operation(view, entry, purpose), reason);
+    let leader = view.leader();
+
+    // The member may be the leader, and losing the leader blocks writes for about a second.
+    if leader.is_none() && entry.serving(view.world) {
+        return Some(wait(format!("{cause}; waiting for a member to report the leader")));
+    }
+    if leader != Some(entry.listed.id) {
+        return None;
+    }
+
+    if let Some(obstacle) = links::obstacle_to_transfer(view) {
+        return Some(wait(format!("{cause}; it is the leader, and {obstacle}")));
+    }
+
     // Without the root role the operator cannot transfer leadership. For a restart that is acceptable,
     // because etcd transfers leadership on shutdown.
-    let requested = purpose != Purpose::Change || view.world.missing_role.is_none();
-    match view.leader() {
-        Some(leader) if leader == entry.listed.id && requested => {
-            Some(transfer_leadership(view, entry, purpose, cause))
-        }
-        // The member may be the leader, and losing the leader blocks writes for about a second.
-        None if entry.serving(view.world) => {
-            wait(WaitingOn::Leader, format!("{cause}; waiting for a member to report the leader"))
-        }
-        Some(_) | None => None,
+    if purpose == Purpose::Change && view.world.missing_role.is_some() {
+        return None;
     }
+
+    Some(transfer_leadership(view, entry, purpose, cause))
 }
 
 /// Returns a wait if a comparison is running. Without `entry`, the voter that hashes may be needed for the quorum.
@@ -168,10 +206,13 @@ pub fn decide_after_comparison(
     cause: &str,
 ) -> Decision {
     let decision = decide(view, entry, purpose, cause);
-    let removes = decision.steps().iter().any(|step| matches!(step, Step::Remove { .. }));
-    await_comparison(view, entry, purpose, cause)
-        .filter(|_| removes)
-        .unwrap_or(decision)
+
+    let is_removal = decision.steps().iter().any(|step| matches!(step, Step::Remove { .. }));
+    if is_removal && let Some(wait) = await_comparison(view, entry, purpose, cause) {
+        return wait;
+    }
+
+    decision
 }
 
 /// Returns a wait if the members' data has not been compared yet.
@@ -181,55 +222,66 @@ pub fn await_comparison(
     purpose: Purpose,
     cause: &str,
 ) -> Option<Decision> {
-    view.world.divergence.is_none().then(|| {
-        Decision::wait(
-            WaitingOn::Evidence,
-            operation(view, entry, purpose),
-            format!("{cause}; comparing the members' data first"),
-        )
-    })
+    if view.world.divergence.is_some() {
+        return None;
+    }
+
+    let reason = format!("{cause}; comparing the members' data first");
+    Some(Decision::wait(WaitingOn::Evidence, operation(view, entry, purpose), reason))
 }
 
 /// Returns the remaining time and a reason to wait if another voter came back so recently that its clients
 /// may not have reconnected yet.
-fn unsettled(view: &View<'_>, leaving: &Incarnation, purpose: Purpose) -> Option<(Duration, String)> {
+fn reconnect_delay(view: &View<'_>, leaving: &Incarnation, purpose: Purpose) -> Option<(Duration, String)> {
     // Another member may stay closed to clients indefinitely. A drained member that is being scaled in need
     // not wait for that, and a member that lost its data must not. For those, only the start times of closed
     // members count.
-    let reported_permanently = purpose == Purpose::ScaleIn && leaving.draining.is_some();
-    let only_starts = reported_permanently || leaving.data_loss_evidence().is_some();
+    let is_drained_for_scale_in = purpose == Purpose::ScaleIn && leaving.draining.is_some();
+    let ignores_closed_members = is_drained_for_scale_in || leaving.data_loss_evidence().is_some();
+
     // The removal follows the promotion at once, so the successor's start counts while it is still a learner. The
     // successor has no clients that could reconnect, and those of the drained voter have already moved.
-    let hands_over = purpose == Purpose::Move && leaving.draining.is_some();
-    let returned = |member: &Incarnation| match member.process {
-        Process::Running { since } => {
-            let returned = member
-                .returned
-                .filter(|_| !hands_over && (!only_starts || member.closed.is_none()));
-            Some(waited(returned.map_or(since, |returned| returned.max(since)), view.now))
-        }
-        Process::NotStarted | Process::Exited { .. } | Process::Blocked { .. } => None,
-    };
-    let counted = view.listed_members().filter(|entry| hands_over || !entry.listed.learner);
-    let others = Vec::from_iter(counted.filter(|entry| !entry.is(&leaving.name)));
+    let is_handover = purpose == Purpose::Move && leaving.draining.is_some();
+    let others: Vec<_> = view
+        .listed_members()
+        .filter(|entry| is_handover || !entry.listed.learner)
+        .filter(|entry| !entry.is(&leaving.name))
+        .collect();
+
     // The clients of a member that is not in service yet have nowhere to go.
     if leaving.draining.is_none()
-        && !only_starts
+        && !ignores_closed_members
         && let Some(cause) = others.iter().find_map(|entry| links::hold(view, entry))
     {
-        return Some((
-            RECHECK_INTERVAL,
-            format!("waiting before taking down {}, because {cause}", leaving.name),
-        ));
+        let reason = format!("waiting before taking down {}, because {cause}", leaving.name);
+        return Some((RECHECK_INTERVAL, reason));
     }
-    let members = others.iter().filter_map(|entry| entry.incarnation);
-    let (name, age) = members
-        .filter_map(|member| Some((&member.name, returned(member)?)))
-        .min_by_key(|(_, age)| *age)?;
-    let left = view.world.policy.settle.saturating_sub(age);
-    (!left.is_zero()).then(|| {
-        (left, format!("waiting for clients to reconnect to {name} before taking down {}", leaving.name))
-    })
+
+    let ages = others.iter().filter_map(|entry| {
+        let member = entry.incarnation?;
+        let counts_only_start = is_handover || (ignores_closed_members && member.closed.is_some());
+        Some((&member.name, waited(back_since(member, counts_only_start)?, view.now)))
+    });
+    let (name, age) = ages.min_by_key(|(_, age)| *age)?;
+    let remaining = view.world.policy.settle.saturating_sub(age);
+    if remaining.is_zero() {
+        return None;
+    }
+
+    let reason = format!("waiting for clients to reconnect to {name} before taking down {}", leaving.name);
+    Some((remaining, reason))
+}
+
+/// Returns when a running member started or got its clients back, whichever is later.
+fn back_since(member: &Incarnation, counts_only_start: bool) -> Option<Timestamp> {
+    let Process::Running { since } = member.process else {
+        return None;
+    };
+
+    match member.returned {
+        Some(returned) if !counts_only_start => Some(returned.max(since)),
+        _ => Some(since),
+    }
 }
 
 /// Transfers leadership to the oldest healthy voter that is not due for a move, which is the last to be taken down
@@ -247,9 +299,13 @@ pub fn transfer_leadership(
         .filter(|(_, member)| member.draining.is_none())
         .min_by_key(|(_, member)| (outgoing::cause(view.world, member).is_some(), member.created))
         .map(|(id, member)| (id, member.name.clone()));
+
     // During a migration, prefer a source member: source members stay while any of Quorate's members leaves.
-    let old = view.healthy().find(|other| other.unmanaged && !entry.unmanaged);
-    let candidate = old.map(|old| (old.listed.id, MemberName(old.label()))).or(candidate);
+    let source = view.healthy().find(|other| other.unmanaged && !entry.unmanaged);
+    let candidate = source
+        .map(|source| (source.listed.id, MemberName(source.label())))
+        .or(candidate);
+
     let operation = operation(view, entry, purpose);
     match candidate {
         Some((to, name)) => Decision::act(

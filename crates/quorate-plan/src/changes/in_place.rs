@@ -52,7 +52,11 @@ pub fn unproven(
 
     let has_earlier_edit = member.in_place.due.is_some();
     if has_earlier_edit {
-        return (is_recent && serves(member)).then_some(Unproven::TooRecent);
+        return if is_recent && serves(member) {
+            Some(Unproven::TooRecent)
+        } else {
+            None
+        };
     }
 
     if !serves(member) {
@@ -63,7 +67,11 @@ pub fn unproven(
     }
 
     let awaits_measurement = next == InPlaceChange::FewerResources && !is_measured(world, member, now);
-    (is_recent || awaits_measurement).then_some(Unproven::TooRecent)
+    if is_recent || awaits_measurement {
+        return Some(Unproven::TooRecent);
+    }
+
+    None
 }
 
 /// Returns whether [`harm`] would have shown by now. A restart resets the guard's measurements, and the guard may itself
@@ -95,8 +103,10 @@ pub fn harm(world: &World, member: &Incarnation, now: Timestamp) -> Option<Strin
     }
 
     // A lower limit can kill etcd before the platform confirms the resize.
-    let requested = resources.resized.or(member.in_place.changed)?;
-    let was_killed = resources.oom_killed.is_some_and(|at| at.as_second() >= requested.as_second());
+    let requested_at = resources.resized.or(member.in_place.changed)?;
+    let was_killed = resources
+        .oom_killed
+        .is_some_and(|at| at.as_second() >= requested_at.as_second());
     if was_killed && is_lowering_memory_limit(world) {
         return Some("it ran out of memory with the lower resources.limits.memory".into());
     }
@@ -134,7 +144,11 @@ fn is_lowering_cpu_limit(world: &World) -> bool {
 
 /// Returns when a member last got new settings. A recreated member stays drained until it serves.
 pub fn changed(member: &Incarnation) -> Option<Timestamp> {
-    member.in_place.changed.max(member.draining_since().filter(|_| !serves(member)))
+    if serves(member) {
+        member.in_place.changed
+    } else {
+        member.in_place.changed.max(member.draining_since())
+    }
 }
 
 /// Returns whether a member serves. Unlike the health of a listed member, this needs no member list.
@@ -171,8 +185,14 @@ pub fn unfinished(world: &World) -> Option<String> {
 
     let (due, updated): (Vec<_>, Vec<_>) =
         world.incarnations.iter().partition(|member| member.in_place.due.is_some());
-    let resize = updated.iter().filter(|member| member.drift.is_none()).find_map(|member| {
-        Some(format!("{} is not resized yet: {}", member.name, member.resources.pending_resize.as_ref()?))
-    });
-    resize.or_else(|| Some(format!("{} is still to be updated in place", due.first()?.name)))
+    for member in updated {
+        if member.drift.is_none()
+            && let Some(cause) = &member.resources.pending_resize
+        {
+            return Some(format!("{} is not resized yet: {cause}", member.name));
+        }
+    }
+
+    due.first()
+        .map(|member| format!("{} is still to be updated in place", member.name))
 }

@@ -22,6 +22,7 @@ pub fn initial_size(world: &World) -> usize {
 /// platforms where member addresses are known in advance.
 pub fn found(world: &World, domain: &PeerDomain) -> Vec<Step> {
     let initial_members: Vec<_> = names(world).take(initial_size(world)).collect();
+
     let scheme = match member_config(world).transport.peer.listen {
         Listen::Plain => Scheme::Http,
         Listen::Both | Listen::Tls => Scheme::Https,
@@ -35,6 +36,7 @@ pub fn found(world: &World, domain: &PeerDomain) -> Vec<Step> {
         token: token(world, initial_members.first().map(|(_, name)| name)),
         id: None,
     };
+
     initial_members
         .into_iter()
         .map(|initial_member| reserve(world, initial_member, Some(&admission)))
@@ -69,6 +71,7 @@ fn member_config(world: &World) -> Box<MemberConfig> {
     let transport = tls_migration::initial_transport(world)
         .or_else(|| world.incarnations.first().map(|member| member.transport.clone()))
         .unwrap_or_default();
+
     // `serverOnly` stays off, because authentication may be disabled in restored data.
     Box::new(configuration::build(world, chosen, transport, false))
 }

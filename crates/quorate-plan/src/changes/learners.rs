@@ -17,10 +17,12 @@ pub fn failure(view: &View<'_>, learner: &Incarnation) -> Option<(Failure, Strin
     if let Some(evidence) = learner.data_loss_evidence() {
         return Some((Failure::Data, evidence));
     }
-    let limit = limit(view);
+
+    let limit = catch_up_timeout(view);
     if elapsed(learner.created, view.now) < limit {
         return None;
     }
+
     let cause =
         start::cause(learner).unwrap_or_else(|| format!("the leader must reach it at {}", learner.peer_url));
     Some((Failure::Timeout, format!("it did not catch up within {} s: {cause}", limit.as_secs())))
@@ -30,20 +32,28 @@ pub fn failure(view: &View<'_>, learner: &Incarnation) -> Option<(Failure, Strin
 pub fn held(view: &View<'_>, learner: &Incarnation) -> Option<String> {
     let (failure, cause) = failure(view, learner)?;
     let hold = retries::hold(view.world, learner, failure, view.now)?;
+
     // The learner must not stand in the way of a voter's repair.
-    let needs_repair = |voter: &ListedMember<'_>| {
-        voter.data_loss_evidence().is_some()
-            || voter.incarnation.is_some_and(|member| {
-                member.replace_requested || member.crash_loop_log().is_some() || member.data.risk().is_some()
-            })
-    };
-    (!view.unhealthy_managed().any(needs_repair))
-        .then(|| format!("learner {} has failed: {cause}; {hold}", learner.name))
+    if view.unhealthy_managed().any(needs_repair) {
+        return None;
+    }
+
+    Some(format!("learner {} has failed: {cause}; {hold}", learner.name))
+}
+
+fn needs_repair(voter: &ListedMember<'_>) -> bool {
+    if voter.data_loss_evidence().is_some() {
+        return true;
+    }
+
+    voter.incarnation.is_some_and(|member| {
+        member.replace_requested || member.crash_loop_log().is_some() || member.data.risk().is_some()
+    })
 }
 
 /// Returns how long a learner may take to catch up. The limit grows with the database size.
-fn limit(view: &View<'_>) -> Duration {
-    let sizes = view.voters.iter().filter_map(ListedMember::report).map(|r| r.db_size);
+fn catch_up_timeout(view: &View<'_>) -> Duration {
+    let sizes = view.voters.iter().filter_map(ListedMember::report).map(|report| report.db_size);
     let bytes = sizes.max().and_then(|size| u64::try_from(size).ok()).unwrap_or_default();
     view.world.policy.learner + Duration::from_secs(bytes / MIN_TRANSFER_RATE)
 }

@@ -41,7 +41,7 @@ impl Move {
 /// Whether there is room for a successor beside the voters.
 enum Room<'a> {
     /// A successor can be reserved.
-    Free,
+    Available,
     /// The successor is reserved, and is not provisioned yet for this reason.
     Pending(&'a Incarnation, String),
     /// The successor is provisioned.
@@ -55,32 +55,31 @@ enum Room<'a> {
 /// Returns the next step until the successor is a learner, or `None` if no voter is due for a cause in `causes`.
 pub fn begin(view: &View<'_>, causes: &[Cause]) -> Option<Move> {
     let world = view.world;
-    let outgoing = outgoing::awaiting_successor(view).filter(|outgoing| causes.contains(&outgoing.cause))?;
-    if view.unhealthy_managed().next().is_some() {
+    let outgoing = outgoing::awaiting_successor(view)?;
+    if !causes.contains(&outgoing.cause) || view.unhealthy_managed().next().is_some() {
         return None;
     }
+
     let reason = outgoing.reason(world);
-    let stall =
-        |obstacle| Move::Stalled(Decision::wait(WaitingOn::Room, None, format!("{reason}, but {obstacle}")));
-    if let Some(held) = view.learners.iter().find_map(|entry| learners::held(view, entry.incarnation?)) {
-        return Some(Move::Stalled(Decision::wait(
-            WaitingOn::Backoff,
-            None,
-            format!("{reason}, but {held}"),
-        )));
+    let stall = |on, obstacle| Move::Stalled(Decision::wait(on, None, format!("{reason}, but {obstacle}")));
+    if let Some(hold) = view.learners.iter().find_map(|entry| learners::held(view, entry.incarnation?)) {
+        return Some(stall(WaitingOn::Backoff, hold));
     }
     if let Some(obstacle) = obstacle(view, outgoing) {
-        return Some(stall(obstacle));
+        return Some(stall(WaitingOn::Room, obstacle));
     }
+
     Some(match room(view, outgoing) {
-        Room::Free => Move::Advancing(reserve(view, outgoing, &reason)),
+        Room::Available => Move::Advancing(reserve(view, outgoing, &reason)),
         Room::Pending(successor, delay) => {
             let reason =
                 format!("{reason}; waiting for its successor {} to be provisioned: {delay}", successor.name);
             let wait = Decision::wait(WaitingOn::Room, operation(successor), reason);
-            match reservation::is_overdue(view, successor) || outgoing::is_on_drained_node(world, successor) {
-                true => Move::Stalled(wait),
-                false => Move::Advancing(wait),
+
+            if reservation::is_overdue(view, successor) || outgoing::is_on_drained_node(world, successor) {
+                Move::Stalled(wait)
+            } else {
+                Move::Advancing(wait)
             }
         }
         Room::Ready(successor) => Move::Advancing(Decision::act(
@@ -95,7 +94,7 @@ pub fn begin(view: &View<'_>, causes: &[Cause]) -> Option<Move> {
             }
             None => Move::Advancing(remove_first(view, outgoing, &cause)),
         },
-        Room::Missing(obstacle) => stall(obstacle),
+        Room::Missing(obstacle) => stall(WaitingOn::Room, obstacle),
     })
 }
 
@@ -107,16 +106,18 @@ fn obstacle(view: &View<'_>, outgoing: Outgoing<'_>) -> Option<String> {
             None => format!("etcd already has a learner: {}", learner.unmanaged_message()),
         });
     }
+
     if let Some(source) = view.old().find(|entry| !entry.healthy(view.world)) {
         return Some(format!("source member {} is not healthy", source.label()));
     }
+
     view.may_lose(&outgoing.entry).err()
 }
 
 /// Returns whether a successor that is a learner keeps failing to start.
 pub fn is_failing(view: &View<'_>, learner: &Incarnation) -> bool {
-    learner.crash_loop_log().is_some()
-        || (matches!(learner.process, Process::Blocked { .. }) && reservation::is_overdue(view, learner))
+    let is_blocked = matches!(learner.process, Process::Blocked { .. });
+    learner.crash_loop_log().is_some() || (is_blocked && reservation::is_overdue(view, learner))
 }
 
 /// Returns the next step that prepares the removal of `outgoing`, or `None` if its successor can be promoted. With the
@@ -132,22 +133,32 @@ pub fn hand_over(view: &View<'_>, outgoing: Outgoing<'_>) -> Option<Decision> {
 pub fn replace_down(view: &View<'_>, outgoing: Outgoing<'_>) -> Option<Decision> {
     let reason = outgoing.reason(view.world);
     let remove = || departure::decide_after_comparison(view, &outgoing.entry, Purpose::Replace, &reason);
+
     if let Some(learner) = view.learners.iter().find_map(|entry| entry.incarnation) {
-        return (!is_failing(view, learner)).then(remove);
+        return if is_failing(view, learner) {
+            None
+        } else {
+            Some(remove())
+        };
     }
+
     match room(view, outgoing) {
-        Room::Free => (!reservation::missing(view).is_empty()).then(|| reserve(view, outgoing, &reason)),
+        Room::Available if reservation::missing(view).is_empty() => None,
+        Room::Available => Some(reserve(view, outgoing, &reason)),
         Room::Ready(_) => Some(remove()),
-        Room::TakenBy(voter, _) => (voter.member.name == outgoing.member.name).then(remove),
-        Room::Pending(..) | Room::Missing(_) => None,
+        Room::TakenBy(voter, _) if voter.member.name == outgoing.member.name => Some(remove()),
+        Room::TakenBy(..) | Room::Pending(..) | Room::Missing(_) => None,
     }
 }
 
 /// Returns whether the successor of a move exists, as a reserved member or a learner.
 pub fn has_successor(view: &View<'_>) -> bool {
-    outgoing::awaiting_successor(view).is_some()
-        && (view.learners.iter().any(|entry| entry.incarnation.is_some())
-            || !reservation::usable(view).is_empty())
+    if outgoing::awaiting_successor(view).is_none() {
+        return false;
+    }
+
+    let has_learner = view.learners.iter().any(|entry| entry.incarnation.is_some());
+    has_learner || !reservation::usable(view).is_empty()
 }
 
 /// Returns an operation on the successor. A drained voter gets its clients back meanwhile.
@@ -161,15 +172,15 @@ pub fn operation(successor: &Incarnation) -> Operation {
 
 fn reserve(view: &View<'_>, outgoing: Outgoing<'_>, reason: &str) -> Decision {
     let operation = Operation::on_cluster(OperationKind::Replace);
+
     // `kubectl delete pvc,pod` deletes the Pod a moment after the PVC, and then there is nothing to rescue.
-    if outgoing
-        .member
-        .lost_since
-        .is_some_and(|since| waited(since, view.now) < view.world.policy.certain)
+    if let Some(since) = outgoing.member.lost_since
+        && waited(since, view.now) < view.world.policy.certain
     {
         let reason = format!("{reason}; waiting briefly in case its Pod is deleted too");
         return Decision::wait(WaitingOn::Evidence, operation, reason);
     }
+
     Decision::act(operation, reservation::missing(view), format!("{reason}; creating its successor first"))
 }
 
@@ -178,11 +189,15 @@ fn remove_first(view: &View<'_>, outgoing: Outgoing<'_>, cause: &str) -> Decisio
     if let Some(trial) = obstacles::trial(view.world, outgoing.member, obstacles::replacement(view.world)) {
         return Decision::trials(operation, vec![trial]);
     }
-    let reason = format!("{}; removing it first, because {cause}", outgoing.reason(view.world));
+
     // An administrator may have requested the replacement because the member lags.
-    if let Some(lag) = roll::lagging(view).filter(|_| outgoing.cause != Cause::Request) {
+    if outgoing.cause != Cause::Request
+        && let Some(lag) = roll::lagging(view)
+    {
         return Decision::wait(WaitingOn::CatchUp, operation, lag);
     }
+
+    let reason = format!("{}; removing it first, because {cause}", outgoing.reason(view.world));
     departure::decide_after_comparison(view, &outgoing.entry, Purpose::Replace, &reason)
 }
 
@@ -191,12 +206,13 @@ fn room<'a>(view: &View<'a>, outgoing: Outgoing<'a>) -> Room<'a> {
         return if view.world.assigns_hosts() {
             room_on_hosts(view, outgoing)
         } else {
-            Room::Free
+            Room::Available
         };
     };
     let Some(delay) = reservation::delay(view.world, successor) else {
         return Room::Ready(successor);
     };
+
     let occupant = match &successor.blocker {
         Some(Blocker::RoomTakenBy(name)) => view.voters.iter().find(|entry| entry.is(name)),
         _ => None,
@@ -213,24 +229,33 @@ fn room_on_hosts<'a>(view: &View<'a>, outgoing: Outgoing<'a>) -> Room<'a> {
     let world = view.world;
     let is_reusable = world
         .host_of(outgoing.member)
-        .is_some_and(|own| !own.leaving && own.trouble.is_none());
+        .is_some_and(|host| !host.leaving && host.trouble.is_none());
     if is_reusable && outgoing.member.keeps_address {
         return Room::TakenBy(outgoing, "a successor would need its address".into());
     }
-    let mut after = hosts::vacating(&world.hosts, &outgoing.member.node);
-    let spare = match hosts::choose(&after) {
+
+    let mut hosts_after = hosts::vacating(&world.hosts, &outgoing.member.node);
+    let spare = match hosts::choose(&hosts_after) {
         Ok(spare) => spare.name.clone(),
         // A spare host with a problem is waited for, because the problem may be brief.
-        Err(_) if is_reusable && after.iter().all(|host| host.occupied || host.leaving) => {
+        Err(_) if is_reusable && hosts_after.iter().all(|host| host.occupied || host.leaving) => {
             return Room::TakenBy(outgoing, "there is no spare host for its successor".into());
         }
         Err(obstacle) => return Room::Missing(obstacle),
     };
-    after.iter_mut().for_each(|host| host.occupied |= host.name == spare);
-    if is_reusable && hosts::zone_warning(&world.hosts).is_none() && hosts::zone_warning(&after).is_some() {
+    for host in &mut hosts_after {
+        if host.name == spare {
+            host.occupied = true;
+        }
+    }
+
+    let loses_zone_tolerance =
+        hosts::zone_warning(&world.hosts).is_none() && hosts::zone_warning(&hosts_after).is_some();
+    if is_reusable && loses_zone_tolerance {
         let cause =
             format!("with a successor on {spare}, the cluster would no longer tolerate a zone failure");
         return Room::TakenBy(outgoing, cause);
     }
-    Room::Free
+
+    Room::Available
 }

@@ -11,23 +11,37 @@ use crate::{
 /// Returns why a running voter must not be restarted or updated.
 pub fn to_restart(view: &View<'_>, entry: &ListedMember<'_>) -> Option<String> {
     let member = entry.incarnation.filter(|member| member.running())?;
-    let risk = voters(view).find_map(at_risk).filter(|_| !is_repair(view, entry, member));
-    risk.or_else(|| to_try(view, entry, member).find_map(|member| failed_restart(view.world, member)))
+    if !is_repair(view, entry, member)
+        && let Some(risk) = voters(view).find_map(data_risk)
+    {
+        return Some(risk);
+    }
+
+    members_to_try(view, entry, member).find_map(|member| failed_restart(view.world, member))
 }
 
 /// Asks for the trials that the restart or update of a running voter still lacks.
 pub fn untried(view: &View<'_>, entry: &ListedMember<'_>) -> Option<Decision> {
     let world = view.world;
     let member = entry.incarnation.filter(|member| member.running())?;
-    let request = |member| trial(world, member, restart(world, member));
-    let steps: Vec<_> = to_try(view, entry, member).filter_map(request).collect();
-    (!steps.is_empty()).then(|| Decision::trials(roll::operation(view, entry), steps))
+
+    let steps: Vec<_> = members_to_try(view, entry, member)
+        .filter_map(|member| trial(world, member, restart(world, member)))
+        .collect();
+    if steps.is_empty() {
+        return None;
+    }
+
+    Some(Decision::trials(roll::operation(view, entry), steps))
 }
 
 /// Returns the step that tries a change, unless there is a result.
 pub fn trial(world: &World, member: &Incarnation, change: Change) -> Option<Step> {
-    let is_missing = world.trials.result(&member.name, &change).is_none();
-    is_missing.then(|| Step::Try { name: member.name.clone(), change: Box::new(change) })
+    if world.trials.result(&member.name, &change).is_some() {
+        return None;
+    }
+
+    Some(Step::Try { name: member.name.clone(), change: Box::new(change) })
 }
 
 /// Describes the failed trial of a member's next start.
@@ -42,9 +56,11 @@ pub fn failed_restart(world: &World, member: &Incarnation) -> Option<String> {
 
 /// Like [`to_restart`], but only if a trial has proven that the change would fail.
 pub fn rejection(view: &View<'_>, entry: &ListedMember<'_>) -> Option<String> {
-    to_try(view, entry, entry.incarnation?).find_map(|member| match restart_error(view.world, member)? {
-        TrialError::Rejected(cause) | TrialError::NoRoom(cause) => Some(would_fail(member, cause)),
-        TrialError::Unknown(_) => None,
+    members_to_try(view, entry, entry.incarnation?).find_map(|member| {
+        match restart_error(view.world, member)? {
+            TrialError::Rejected(cause) | TrialError::NoRoom(cause) => Some(would_fail(member, cause)),
+            TrialError::Unknown(_) => None,
+        }
     })
 }
 
@@ -62,9 +78,10 @@ pub fn to_removal(view: &View<'_>, member: &Incarnation) -> Option<String> {
             TrialError::Unknown(cause) => format!("the trial for its successor was inconclusive: {cause}"),
         });
     }
+
     voters(view)
         .filter(|other| other.name != member.name && other.data.is_unreadable())
-        .find_map(at_risk)
+        .find_map(data_risk)
 }
 
 /// Returns what follows the removal of a voter.
@@ -79,21 +96,24 @@ pub fn restart(world: &World, member: &Incarnation) -> Change {
 
 /// Returns the members whose trials must pass before `member` stops. An update does not continue if it cannot finish, so
 /// that there is little to revert.
-fn to_try<'a>(
+fn members_to_try<'a>(
     view: &'a View<'_>,
     entry: &ListedMember<'_>,
     member: &'a Incarnation,
 ) -> impl Iterator<Item = &'a Incarnation> {
-    let updates = move |member: &Incarnation| template::next(view.world, member).is_some();
-    let is_planned = !is_repair(view, entry, member) && updates(member);
-    let others = voters(view).filter(move |other| {
-        is_planned
-            && other.name != member.name
-            && other.running()
-            && view.world.silence(other).is_none()
-            && updates(other)
-    });
-    [member].into_iter().chain(others)
+    let world = view.world;
+    let mut members = vec![member];
+
+    let is_planned_update = !is_repair(view, entry, member) && template::next(world, member).is_some();
+    if is_planned_update {
+        members.extend(voters(view).filter(|other| other.name != member.name && awaits_update(world, other)));
+    }
+
+    members.into_iter()
+}
+
+fn awaits_update(world: &World, member: &Incarnation) -> bool {
+    member.running() && world.silence(member).is_none() && template::next(world, member).is_some()
 }
 
 /// The restart of an unhealthy member is a repair, so only what would make that restart fail holds it up.
@@ -105,7 +125,7 @@ fn voters<'a>(view: &'a View<'_>) -> impl Iterator<Item = &'a Incarnation> {
     view.voters.iter().filter_map(|entry| entry.incarnation)
 }
 
-fn at_risk(member: &Incarnation) -> Option<String> {
+fn data_risk(member: &Incarnation) -> Option<String> {
     Some(would_fail(member, &member.data.risk()?))
 }
 

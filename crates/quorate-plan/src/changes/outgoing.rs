@@ -59,8 +59,10 @@ pub fn cause(world: &World, member: &Incarnation) -> Option<Cause> {
         Some(Cause::Request)
     } else if is_on_drained_node(world, member) {
         Some(Cause::Drain)
+    } else if is_misplaced(world, member) {
+        Some(Cause::Misplaced)
     } else {
-        is_misplaced(world, member).then_some(Cause::Misplaced)
+        None
     }
 }
 
@@ -78,12 +80,15 @@ pub fn is_misplaced(world: &World, member: &Incarnation) -> bool {
 /// defragmentation and a snapshot from the leader each need space for a second copy of the database.
 fn missing_space(world: &World, member: &Incarnation) -> Option<u64> {
     let offered = member.shrinks_to?;
+
     let sizes = world
         .incarnations
         .iter()
         .filter_map(|member| member.report.as_ref()?.db_size.try_into().ok());
     let database: u64 = sizes.max().unwrap_or_default();
-    Some(database.saturating_mul(2).saturating_add(VOLUME_OVERHEAD)).filter(|needed| *needed > offered)
+    let needed = database.saturating_mul(2).saturating_add(VOLUME_OVERHEAD);
+
+    (needed > offered).then_some(needed)
 }
 
 /// Returns the voter to replace next. In order of preference, that is a voter that is unhealthy, already drained,
@@ -92,24 +97,32 @@ fn missing_space(world: &World, member: &Incarnation) -> Option<u64> {
 /// The successor counts toward its zone and node. If several voters are due, the choice therefore follows the
 /// scheduler, and the members stay spread out. No voter is chosen while the members' data differs.
 pub fn next<'a>(view: &View<'a>) -> Option<Outgoing<'a>> {
-    let (world, leader) = (view.world, view.leader());
+    if view.data_differs() {
+        return None;
+    }
+
+    let world = view.world;
+    let leader = view.leader();
     let due = view.voters.iter().filter_map(|entry| Outgoing::of(view, entry));
-    due.filter(|_| !view.data_differs())
-        .min_by_key(|Outgoing { entry, member, cause }| {
-            (
-                entry.healthy(world),
-                !entry.is_drained(),
-                *cause,
-                Reverse(world.neighbors(member, world.incarnations.iter())),
-                leader == Some(entry.listed.id),
-                member.created,
-            )
-        })
+    due.min_by_key(|Outgoing { entry, member, cause }| {
+        (
+            entry.healthy(world),
+            !entry.is_drained(),
+            *cause,
+            Reverse(world.neighbors(member, world.incarnations.iter())),
+            leader == Some(entry.listed.id),
+            member.created,
+        )
+    })
 }
 
 /// Returns the voter that a new member would replace. That is none while the cluster has to grow or shrink anyway.
 pub fn awaiting_successor<'a>(view: &View<'a>) -> Option<Outgoing<'a>> {
-    next(view).filter(|_| view.managed_voters().count() == view.world.desired_size())
+    if view.managed_voters().count() != view.world.desired_size() {
+        return None;
+    }
+
+    next(view)
 }
 
 /// Returns the `SpecApplied` message about misplaced members that are not going to be replaced.
@@ -121,6 +134,7 @@ pub fn refusal(world: &World) -> Option<String> {
              spec.storage.resizePolicy to Replace to replace them one at a time"
         ));
     }
+
     let needed = world.incarnations.iter().find_map(|member| missing_space(world, member))?;
     Some(format!(
         "the volumes in spec.storage are too small, so the members keep their volumes; request at least {}Mi, \
@@ -136,10 +150,17 @@ pub fn pending(world: &World) -> Option<String> {
 }
 
 fn list_misplaced(world: &World) -> Option<String> {
-    world.record.cluster_id?;
-    let describe = |member: &Incarnation| Some(format!("{}: {}", member.name, member.misplaced.as_ref()?));
-    let all: Vec<_> = world.incarnations.iter().filter_map(describe).collect();
-    (!all.is_empty()).then(|| all.join("; "))
+    let has_formed = world.record.cluster_id.is_some();
+    if !has_formed {
+        return None;
+    }
+
+    let differences: Vec<_> = world
+        .incarnations
+        .iter()
+        .filter_map(|member| Some(format!("{}: {}", member.name, member.misplaced.as_ref()?)))
+        .collect();
+    (!differences.is_empty()).then(|| differences.join("; "))
 }
 
 fn progress(world: &World) -> String {
@@ -149,6 +170,7 @@ fn progress(world: &World) -> String {
     } else {
         "have the desired storage"
     };
+
     let size = world.desired_size();
     format!("{} of {size} members {description}", size.saturating_sub(misplaced))
 }

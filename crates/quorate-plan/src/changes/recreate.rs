@@ -17,23 +17,32 @@ const SUPERVISED_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Recreates all outdated members that fail to start, at once. Before the cluster has formed, no quorum
 /// depends on them.
-///
-/// Adopted volumes hold the previous cluster's data and member list, so their members keep their version and
-/// transport until that cluster is back.
 pub fn before_formed(world: &World, now: Timestamp) -> Option<Decision> {
-    let renewed = |member: &Incarnation| {
-        let mut config = template::next(world, member)?;
-        if member.is_adopted() {
-            config.template.version = member.version;
-            config.template.transport = member.transport.clone();
-        }
-        changes(world, &config, member).then(|| step(member, config))
-    };
+    let steps: Vec<_> = world
+        .incarnations
+        .iter()
+        .filter(|member| member.admission.is_some() && stays_down(member, now))
+        .filter_map(|member| step_before_formed(world, member))
+        .collect();
+    if steps.is_empty() {
+        return None;
+    }
 
-    let admission = world.incarnations.iter().filter(|member| member.admission.is_some());
-    let steps: Vec<_> = admission.filter(|member| stays_down(member, now)).filter_map(renewed).collect();
     let reason = "the spec changed; recreating the members that fail to start";
-    (!steps.is_empty()).then(|| Decision::act(Operation::on_cluster(OperationKind::Bootstrap), steps, reason))
+    Some(Decision::act(Operation::on_cluster(OperationKind::Bootstrap), steps, reason))
+}
+
+fn step_before_formed(world: &World, member: &Incarnation) -> Option<Step> {
+    let mut config = template::next(world, member)?;
+
+    // Adopted volumes hold the previous cluster's data and member list, so their members keep their version and
+    // transport until that cluster is back.
+    if member.is_adopted() {
+        config.template.version = member.version;
+        config.template.transport = member.transport.clone();
+    }
+
+    changes(world, &config, member).then(|| step(member, config))
 }
 
 /// Returns the step that recreates a member from `config`.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::{initial_members::names, outgoing};
 use crate::{
     configuration::{self, Subject},
+    name::MemberName,
     retries,
     step::Step,
     timing, tls_migration,
@@ -18,22 +19,22 @@ const PROVISIONING_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns a step for each member that is needed but not reserved yet.
 pub fn missing(view: &View<'_>) -> Vec<Step> {
-    let reserve = |(serial, name)| Step::Reserve {
-        name,
-        serial,
-        recipe: Box::new(member_config(view.world, None)),
-        admission: None,
-        predecessor: outgoing::awaiting_successor(view).map(|voter| voter.member.name.clone()),
-    };
-
     let at_once = if configuration::is_unproven(view.world) {
         needed(view).min(1)
     } else {
         needed(view)
     };
+    let count = at_once.saturating_sub(usable(view).len());
+
     names(view.world)
-        .take(at_once.saturating_sub(usable(view).len()))
-        .map(reserve)
+        .take(count)
+        .map(|(serial, name)| Step::Reserve {
+            name,
+            serial,
+            recipe: Box::new(member_config(view.world, None)),
+            admission: None,
+            predecessor: outgoing::awaiting_successor(view).map(|voter| voter.member.name.clone()),
+        })
         .collect()
 }
 
@@ -53,7 +54,9 @@ fn needed(view: &View<'_>) -> usize {
     } else {
         missing.min(1)
     };
-    at_once.saturating_sub(view.learners.iter().filter(|entry| !entry.unmanaged).count())
+
+    let learners = view.learners.iter().filter(|entry| !entry.unmanaged).count();
+    at_once.saturating_sub(learners)
 }
 
 /// Returns the reserved members that are still needed and usable, in the order in which they join.
@@ -63,13 +66,16 @@ pub fn usable<'a>(view: &View<'a>) -> Vec<&'a Incarnation> {
         .filter(|member| member.admission.is_none() && may_join(view, member))
         .collect();
     members.sort_by_key(|member| delay(view.world, member).is_some());
+
     // A voter that has lost its data is about to be removed, and a member that is already reserved takes its place.
     let intact = view
         .managed_voters()
         .filter(|entry| entry.data_loss_evidence().is_none())
         .count();
     let is_short = intact + view.learners.len() < view.world.desired_size();
-    members.truncate(needed(view).max(is_short.into()));
+    let minimum = usize::from(is_short);
+    members.truncate(needed(view).max(minimum));
+
     members
 }
 
@@ -79,57 +85,69 @@ fn may_join(view: &View<'_>, member: &Incarnation) -> bool {
     if let Some(failure) = failure(view, member) {
         return retries::hold(world, member, failure, view.now).is_some();
     }
-    let up_to_date = configuration::is_usable_reservation(world, member) && member.misplaced.is_none();
+
+    let is_up_to_date = configuration::is_usable_reservation(world, member) && member.misplaced.is_none();
     // The member has no data yet, so there is no reason to wait for its machine.
-    let desired = !member.replace_requested && world.silence(member).is_none();
+    let is_wanted = !member.replace_requested && world.silence(member).is_none();
     // If the platform does not supervise members, the learner timeout counts from the reservation. A member
     // that waited long for etcd to accept it would time out as soon as it is added.
-    let fresh = member.supervised || elapsed(member.created, view.now) < world.policy.learner / 2;
-    let compatible = match outgoing::awaiting_successor(view) {
+    let is_fresh = member.supervised || elapsed(member.created, view.now) < world.policy.learner / 2;
+    let is_compatible = match outgoing::awaiting_successor(view) {
         Some(_) => is_current_successor(view, member),
         // With an outdated transport, the member might be unable to connect to its peers.
         None => member.transport == tls_migration::joining(world),
     };
-    up_to_date && desired && fresh && compatible
+
+    is_up_to_date && is_wanted && is_fresh && is_compatible
 }
 
 /// Returns how a reserved member has failed, if Kubernetes has placed it where it cannot run. The next member may be
 /// placed in the same way, for example because its Pod tolerates every taint.
 pub fn failure(view: &View<'_>, member: &Incarnation) -> Option<Failure> {
     let world = view.world;
-    let has_no_volume = member.blocker == Some(Blocker::Volume) && member.misplaced.is_some();
     if member.admission.is_some() || delay(world, member).is_none() {
-        None
-    } else if has_no_volume || world.lost_node(member).is_some() {
-        Some(Failure::Data)
-    } else {
-        (outgoing::is_on_drained_node(world, member) && is_overdue(view, member)).then_some(Failure::Timeout)
+        return None;
     }
+
+    let has_no_volume = member.blocker == Some(Blocker::Volume) && member.misplaced.is_some();
+    if has_no_volume || world.lost_node(member).is_some() {
+        return Some(Failure::Data);
+    }
+    if outgoing::is_on_drained_node(world, member) && is_overdue(view, member) {
+        return Some(Failure::Timeout);
+    }
+
+    None
 }
 
 /// Returns whether a successor still fits the cluster, which rolling updates change while the successor waits.
 fn is_current_successor(view: &View<'_>, successor: &Incarnation) -> bool {
-    let is_due = |name| {
-        view.voters
-            .iter()
-            .any(|entry| entry.is(name) && outgoing::Outgoing::of(view, entry).is_some())
-    };
-    if matches!(&successor.blocker, Some(Blocker::RoomTakenBy(name)) if !is_due(name)) {
+    if let Some(Blocker::RoomTakenBy(name)) = &successor.blocker
+        && !is_outgoing_voter(view, name)
+    {
         return false;
     }
+
     // A successor that waits keeps its predecessor from being removed, also while that member restarts.
     view.unhealthy_managed().next().is_some()
         || successor.template() == member_config(view.world, Some(successor)).template
+}
+
+fn is_outgoing_voter(view: &View<'_>, name: &MemberName) -> bool {
+    view.voters
+        .iter()
+        .any(|entry| entry.is(name) && outgoing::Outgoing::of(view, entry).is_some())
 }
 
 /// Returns why a reserved member is not provisioned yet. It is added to etcd only afterward, so that an
 /// unschedulable Pod does not occupy the learner slot and peers do not look up a name that does not exist
 /// yet.
 pub fn delay(world: &World, member: &Incarnation) -> Option<String> {
+    if outgoing::is_on_drained_node(world, member) {
+        return Some(format!("its node {} is being drained", member.node));
+    }
+
     match &member.process {
-        _ if outgoing::is_on_drained_node(world, member) => {
-            Some(format!("its node {} is being drained", member.node))
-        }
         Process::Blocked { why: reason, .. } if member.supervised => Some(reason.clone()),
         _ => None,
     }

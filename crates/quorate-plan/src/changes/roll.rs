@@ -8,7 +8,7 @@ use crate::{
     configuration,
     decision::Operation,
     view::{ListedMember, View},
-    world::Incarnation,
+    world::{Incarnation, World},
 };
 
 /// Describes the progress of the rolling update, such as `1 of 3 members updated`.
@@ -39,35 +39,41 @@ pub fn operation(view: &View<'_>, entry: &ListedMember<'_>) -> Operation {
 /// Returns whether the member's template is unproven, that is, no healthy voter runs with the same template.
 pub fn is_unproven(view: &View<'_>, member: &Incarnation) -> bool {
     let template = |member: &Incarnation| (member.template(), member.drift.clone().map(|drift| drift.cause));
-    let same = |other: &Incarnation| template(other) == template(member);
-    !view.healthy().any(|entry| entry.incarnation.is_some_and(same))
+    !view
+        .healthy()
+        .filter_map(|entry| entry.incarnation)
+        .any(|other| template(other) == template(member))
 }
 
 /// Returns whether `entry` may be updated next, because no other updated member is still unhealthy.
 pub fn may_update_next(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
-    let mut learners = view.learners.iter().filter(|other| other.listed.id != entry.listed.id);
-    let is_testing = |member| configuration::is_testing_candidate(view.world, member);
-    if configuration::is_unproven(view.world)
-        && learners.any(|other| other.incarnation.is_some_and(is_testing))
+    let world = view.world;
+    let mut other_learners = view
+        .learners
+        .iter()
+        .filter(|other| other.listed.id != entry.listed.id)
+        .filter_map(|other| other.incarnation);
+    if configuration::is_unproven(world)
+        && other_learners.any(|learner| configuration::is_testing_candidate(world, learner))
     {
         return false;
     }
 
-    let out = |other: &&ListedMember<'_>| {
-        let touched = other.incarnation.is_some_and(|member| touched(view.world, member));
-        !other.healthy(view.world) && other.data_loss_evidence().is_none() && touched
-    };
     // A voter that was only drained, for some other reason, sorts after voters that are up to date or
     // failing.
-    let order = |other: &&ListedMember<'_>| {
-        let member = other.incarnation;
-        (member.is_some_and(|member| difference(view.world, member).is_some()), !member.is_some_and(fails))
-    };
-    view.voters
-        .iter()
-        .filter(out)
-        .min_by_key(order)
-        .is_none_or(|other| other.listed.id == entry.listed.id)
+    let unhealthy = view.voters.iter().filter(|other| is_down_for_update(world, other));
+    let first = unhealthy.min_by_key(|other| {
+        let is_outdated = other.incarnation.is_some_and(|member| difference(world, member).is_some());
+        let is_failing = other.incarnation.is_some_and(fails);
+        (is_outdated, !is_failing)
+    });
+
+    first.is_none_or(|first| first.listed.id == entry.listed.id)
+}
+
+fn is_down_for_update(world: &World, entry: &ListedMember<'_>) -> bool {
+    let is_touched = entry.incarnation.is_some_and(|member| touched(world, member));
+    !entry.healthy(world) && entry.data_loss_evidence().is_none() && is_touched
 }
 
 /// Returns a reason to wait if a healthy voter is lagging. A restarted member must catch up before the next
@@ -81,6 +87,9 @@ pub fn lagging(view: &View<'_>) -> Option<String> {
     let (entry, behind) = reports()
         .map(|(entry, report)| (entry, newest.saturating_sub(report.applied_index)))
         .max_by_key(|(_, behind)| *behind)?;
-    (behind > view.world.policy.catch_up)
-        .then(|| format!("waiting for {} to catch up: {behind} of {newest} entries behind", entry.label()))
+    if behind <= view.world.policy.catch_up {
+        return None;
+    }
+
+    Some(format!("waiting for {} to catch up: {behind} of {newest} entries behind", entry.label()))
 }

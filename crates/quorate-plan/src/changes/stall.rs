@@ -11,7 +11,7 @@ use super::{
 use crate::{
     evidence, space, timing,
     view::{ListedMember, View},
-    world::{Blocker, Incarnation, Process, elapsed},
+    world::{Blocker, Incarnation, Process, World, elapsed},
 };
 
 /// How long an updated member may take to become healthy before the update is reported as stopped. A crash is
@@ -24,53 +24,69 @@ pub fn stopped(view: &View<'_>) -> Option<String> {
         return unprepared(view).or_else(|| in_place::stopped(view));
     };
     let member = entry.incarnation?;
-    let limit =
-        READY_TIMEOUT.max(timing::elections(view.world.incarnations.iter().map(|member| &member.options)));
-    let abandons = match &member.process {
-        _ if member.data.is_unreadable() => true,
+    if !has_failed_to_return(view, member) {
+        return None;
+    }
+
+    let others = if has_outdated_member(view) {
+        ", the others are unchanged"
+    } else {
+        ""
+    };
+    let remedy = remedy(view.world, member);
+    Some(format!(
+        "the rolling update stopped at {}: {}; {}{others}; {remedy}",
+        member.name,
+        unready_reason(member, "not becoming ready"),
+        progress(view)
+    ))
+}
+
+/// Returns whether an updated member has crashed, cannot start, or has used up its time to become healthy.
+fn has_failed_to_return(view: &View<'_>, member: &Incarnation) -> bool {
+    if member.data.is_unreadable() {
+        return true;
+    }
+
+    let options = view.world.incarnations.iter().map(|member| &member.options);
+    let limit = READY_TIMEOUT.max(timing::elections(options));
+    match &member.process {
         Process::Exited { failures, .. } => *failures > 0,
         Process::Blocked { .. } if member.blocker == Some(Blocker::Infrastructure) => false,
         Process::Blocked { at, .. } => !member.supervised || elapsed(*at, view.now) >= limit,
         Process::Running { since } => elapsed(*since, view.now) >= limit,
         Process::NotStarted => false,
-    };
-    let others = if differing(view) {
-        ", the others are unchanged"
-    } else {
-        ""
-    };
+    }
+}
+
+fn remedy(world: &World, member: &Incarnation) -> String {
     // etcd opens its client port only once it has reached a leader.
     let lacks_leader =
         member.running() && member.report.as_ref().is_none_or(|report| report.leader.is_none());
-    let remedy = if space::is_full(member) {
-        space::remedy(view.world, member).to_owned()
+
+    if space::is_full(member) {
+        space::remedy(world, member).to_owned()
     } else if start::stall(member).is_some() {
         "if the change caused that, revert the spec".to_owned()
     } else if lacks_leader {
-        format!("{}, and otherwise fix or revert the spec", start::network_advice(view.world))
+        format!("{}, and otherwise fix or revert the spec", start::network_advice(world))
     } else {
         "fix or revert the spec".to_owned()
-    };
-    abandons.then(|| {
-        format!(
-            "the rolling update stopped at {}: {}; {}{others}; {remedy}",
-            member.name,
-            unready_reason(member, "not becoming ready"),
-            progress(view)
-        )
-    })
+    }
 }
 
 /// Returns whether a voter is out of service only for a planned restart, which is not overdue.
 pub fn is_restarting(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
-    entry.incarnation.is_some_and(|member| {
-        let is_recent = member
-            .draining_since()
-            .is_some_and(|since| elapsed(since, view.now) < READY_TIMEOUT);
-        !entry.healthy(view.world)
-            && start::is_planned(view.world, member)
-            && (is_recent || member.blocker == Some(Blocker::Stopped))
-    })
+    let Some(member) = entry.incarnation else {
+        return false;
+    };
+
+    let is_recent = member
+        .draining_since()
+        .is_some_and(|since| elapsed(since, view.now) < READY_TIMEOUT);
+    !entry.healthy(view.world)
+        && start::is_planned(view.world, member)
+        && (is_recent || member.blocker == Some(Blocker::Stopped))
 }
 
 /// Returns why the update cannot take down the next member.
@@ -95,6 +111,7 @@ pub fn last_log(view: &View<'_>) -> Option<String> {
     let Process::Exited { last_words: log_tail, .. } = &blocking_voter(view)?.incarnation?.process else {
         return None;
     };
+
     let lines: Vec<_> = evidence::lines_before(log_tail).into_iter().map(evidence::shorten).collect();
     (!lines.is_empty()).then(|| format!("preceding log lines: {}", lines.join(" | ")))
 }
@@ -111,7 +128,7 @@ pub fn unready_reason(member: &Incarnation, otherwise: &str) -> String {
 }
 
 /// Returns whether any member differs from the spec.
-fn differing(view: &View<'_>) -> bool {
+fn has_outdated_member(view: &View<'_>) -> bool {
     view.listed_members()
         .any(|entry| entry.incarnation.is_some_and(|member| difference(view.world, member).is_some()))
 }
@@ -119,26 +136,31 @@ fn differing(view: &View<'_>) -> bool {
 /// Returns the updated voter that holds up the rolling update by not serving clients. The last member of an
 /// update counts too, and is recognized by still being drained.
 pub fn blocking_voter<'v, 'a>(view: &'v View<'a>) -> Option<&'v ListedMember<'a>> {
-    let others = differing(view);
-    view.voters.iter().find(|entry| {
-        let Some(member) = entry.incarnation.filter(|member| difference(view.world, member).is_none()) else {
-            return false;
-        };
-        // These members are out of service for a reason other than the update.
-        if member.replace_requested
-            || member.data_loss_evidence().is_some()
-            || view.world.silence(member).is_some()
-        {
-            return false;
-        }
-        match entry.healthy(view.world) {
-            _ if view.world.findings.defragmenting.as_ref() == Some(&member.name) => false,
-            true => others && member.closed.is_some(),
-            false => {
-                others
-                    || (member.draining.is_some()
-                        && view.managed_voters().count() <= view.world.desired_size())
-            }
-        }
-    })
+    let is_unfinished = has_outdated_member(view);
+    view.voters.iter().find(|entry| blocks_update(view, entry, is_unfinished))
+}
+
+fn blocks_update(view: &View<'_>, entry: &ListedMember<'_>, is_unfinished: bool) -> bool {
+    let world = view.world;
+    let Some(member) = entry.incarnation else {
+        return false;
+    };
+    if difference(world, member).is_some() {
+        return false;
+    }
+
+    let is_out_for_other_reason = member.replace_requested
+        || member.data_loss_evidence().is_some()
+        || world.silence(member).is_some()
+        || world.findings.defragmenting.as_ref() == Some(&member.name);
+    if is_out_for_other_reason {
+        return false;
+    }
+
+    if entry.healthy(world) {
+        return is_unfinished && member.closed.is_some();
+    }
+
+    let is_scaling_in = view.managed_voters().count() > world.desired_size();
+    is_unfinished || (member.draining.is_some() && !is_scaling_in)
 }

@@ -22,6 +22,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 pub fn decide(world: &World, members: &[&Incarnation], now: Timestamp) -> Option<Decision> {
     let mut due: Vec<_> = members
         .iter()
+        .copied()
         .filter(|member| member.admission.is_some() && is_due(world, member, now))
         .collect();
     // Execution stops at the first failed step, so members that could not start before go last.
@@ -30,42 +31,48 @@ pub fn decide(world: &World, members: &[&Incarnation], now: Timestamp) -> Option
         _ => None,
     });
     let first = due.first()?;
+
     let are_new = due
         .iter()
         .all(|member| member.process == Process::NotStarted && !member.data.started);
-    let reason = match &first.process {
-        _ if are_new => {
-            format!("starting {} for the first time", names(&due))
-        }
-        _ if due.len() > 1 => {
-            format!("starting {} stopped members with their existing data", due.len())
-        }
-        Process::Exited { failures: 0, .. } => {
-            format!("starting stopped member {} with its existing data", first.name)
-        }
-        Process::Exited { failures, last_words: log_tail, .. } => {
-            format!(
-                "restarting {} with its existing data: {}",
-                first.name,
-                exited(first, *failures, log_tail)
-            )
-        }
-        Process::Blocked { why: reason, .. } => {
-            format!("retrying the start of {}, which failed: {reason}", first.name)
-        }
-        _ => format!("starting {} with its existing data", first.name),
+    let reason = if are_new {
+        format!("starting {} for the first time", names(&due))
+    } else if due.len() > 1 {
+        format!("starting {} stopped members with their existing data", due.len())
+    } else {
+        restart_reason(first)
     };
     let kind = if are_new {
         OperationKind::ScaleOut
     } else {
         return_kind(world, first)
     };
+
     Some(Decision::Act {
         steps: due.iter().map(|member| step(world, member)).collect(),
         operation: Operation { kind, member: Some(first.name.clone()), since: None },
         reason,
         gives_up: None,
     })
+}
+
+fn restart_reason(member: &Incarnation) -> String {
+    match &member.process {
+        Process::Exited { failures: 0, .. } => {
+            format!("starting stopped member {} with its existing data", member.name)
+        }
+        Process::Exited { failures, last_words: log_tail, .. } => {
+            format!(
+                "restarting {} with its existing data: {}",
+                member.name,
+                describe_exit(member, *failures, log_tail)
+            )
+        }
+        Process::Blocked { why: reason, .. } => {
+            format!("retrying the start of {}, which failed: {reason}", member.name)
+        }
+        _ => format!("starting {} with its existing data", member.name),
+    }
 }
 
 /// On Kubernetes, a PVC that has lost its EtcdMember needs a new EtcdMember to start.
@@ -81,18 +88,20 @@ fn step(world: &World, member: &Incarnation) -> Step {
 /// Returns whether Quorate has taken a member down, and its return shows no sign of a failure. Such a member stays
 /// drained until it serves again.
 pub fn is_planned(world: &World, member: &Incarnation) -> bool {
-    let Some(drained) = member.draining_since() else {
+    let Some(drained_at) = member.draining_since() else {
         return false;
     };
+
     let is_normal = match member.process {
         Process::NotStarted => true,
-        Process::Running { since } => since >= drained,
+        Process::Running { since } => since >= drained_at,
         Process::Exited { failures, .. } => failures == 0,
         Process::Blocked { .. } => matches!(
             member.blocker,
             Some(Blocker::Stopping | Blocker::Stopped | Blocker::Starting | Blocker::Infrastructure)
         ),
     };
+
     is_normal
         && stall(member).is_none()
         && world.silence(member).is_none()
@@ -106,7 +115,9 @@ pub fn return_kind(world: &World, member: &Incarnation) -> OperationKind {
     if !is_planned(world, member) {
         return OperationKind::Recover;
     }
-    template::kind(world, world.incarnations.iter().find(|other| template::next(world, other).is_some()))
+
+    let outdated_member = world.incarnations.iter().find(|other| template::next(world, other).is_some());
+    template::kind(world, outdated_member)
 }
 
 /// Returns the advice for running members that find no leader.
@@ -134,6 +145,7 @@ fn is_due(world: &World, member: &Incarnation, now: Timestamp) -> bool {
     if member.data_loss_evidence().is_some() {
         return false;
     }
+
     match &member.process {
         // Retrying a start on a silent machine would keep all later rules from running.
         Process::NotStarted => world.presence(member) != Presence::Unobserved,
@@ -150,7 +162,7 @@ fn is_due(world: &World, member: &Incarnation, now: Timestamp) -> bool {
 pub fn obstacle(member: &Incarnation) -> Option<String> {
     match &member.process {
         Process::Blocked { why: reason, .. } if !member.data.is_unreadable() => {
-            Some(format!("{} {}", member.name, blocked(member, reason)))
+            Some(format!("{} {}", member.name, describe_blocked(member, reason)))
         }
         _ => cause(member).map(|cause| format!("{}: {cause}", member.name)),
     }
@@ -158,20 +170,29 @@ pub fn obstacle(member: &Incarnation) -> Option<String> {
 
 /// Like [`obstacle`], for messages that already name the member.
 pub fn cause(member: &Incarnation) -> Option<String> {
+    if member.data.is_unreadable() {
+        return member.data.risk();
+    }
+
     match &member.process {
-        _ if member.data.is_unreadable() => member.data.risk(),
         Process::Running { .. } => stall(member).map(|stall| format!("it {stall}")),
         Process::NotStarted => None,
         Process::Exited { failures: 0, .. } => Some("etcd was stopped".into()),
-        Process::Exited { failures, last_words: log_tail, .. } => Some(exited(member, *failures, log_tail)),
-        Process::Blocked { why: reason, .. } => Some(format!("it {}", blocked(member, reason))),
+        Process::Exited { failures, last_words: log_tail, .. } => {
+            Some(describe_exit(member, *failures, log_tail))
+        }
+        Process::Blocked { why: reason, .. } => Some(format!("it {}", describe_blocked(member, reason))),
     }
 }
 
 /// Describes what a running member that is not serving waits for, as the predicate of a sentence.
 pub fn stall(member: &Incarnation) -> Option<&'static str> {
     let is_serving = member.report.as_ref().is_some_and(|report| report.ready);
-    member.resources.stall.filter(|_| member.running() && !is_serving).map(|stall| match stall {
+    if !member.running() || is_serving {
+        return None;
+    }
+
+    member.resources.stall.map(|stall| match stall {
         crate::Stall::Disk => "is waiting for its disk, which is slow or hung",
         crate::Stall::Dns => {
             "cannot resolve the names of its peers; check the cluster's DNS, and that NetworkPolicies allow port 53"
@@ -179,7 +200,7 @@ pub fn stall(member: &Incarnation) -> Option<&'static str> {
     })
 }
 
-fn blocked(member: &Incarnation, reason: &str) -> String {
+fn describe_blocked(member: &Incarnation, reason: &str) -> String {
     match member.blocker {
         Some(Blocker::Restoring) => format!("is {reason}"),
         Some(Blocker::Starting | Blocker::Infrastructure) => format!("is starting: {reason}"),
@@ -189,19 +210,20 @@ fn blocked(member: &Incarnation, reason: &str) -> String {
     }
 }
 
-fn exited(member: &Incarnation, failures: u32, log: &str) -> String {
+fn describe_exit(member: &Incarnation, failures: u32, log: &str) -> String {
     let times = if failures == 1 {
         String::new()
     } else {
         format!(" {failures} times in a row")
     };
+
     match member.resources.oom_killed {
         Some(_) => format!("etcd exited{times}; it ran out of memory"),
         None => format!("etcd exited{times}{}", last_log_line(log)),
     }
 }
 
-fn names(members: &[&&Incarnation]) -> String {
+fn names(members: &[&Incarnation]) -> String {
     members
         .iter()
         .map(|member| member.name.0.as_str())
@@ -210,8 +232,11 @@ fn names(members: &[&&Incarnation]) -> String {
 }
 
 fn last_log_line(log: &str) -> String {
+    if of_v2_data(log) {
+        return format!("; {V2_DATA}");
+    }
+
     match exit_cause(log) {
-        _ if of_v2_data(log) => format!("; {V2_DATA}"),
         Some(line) => format!("; last log line: {}", shorten(line)),
         None => String::new(),
     }

@@ -9,21 +9,23 @@ use crate::view::{ListedMember, View};
 pub fn surplus<'v, 'a>(view: &'v View<'a>) -> Vec<&'v ListedMember<'a>> {
     let mut staying: Vec<_> = view.managed_voters().collect();
     let mut departing = Vec::new();
+
     while staying.len() > view.world.desired_size() {
-        let Some(next) = victim(view, &staying) else {
+        let Some(next) = next_to_remove(view, &staying) else {
             break;
         };
         staying.retain(|entry| entry.listed.id != next.listed.id);
         departing.push(next);
     }
+
     departing
 }
 
 /// Selects the next voter to remove. In order of preference, that is a voter that is unhealthy, unable to restart on its data,
 /// already drained, closed to clients, due for replacement, in the most crowded zone, on the most crowded node, or the youngest.
-fn victim<'v, 'a>(view: &View<'a>, voters: &[&'v ListedMember<'a>]) -> Option<&'v ListedMember<'a>> {
+fn next_to_remove<'v, 'a>(view: &View<'a>, voters: &[&'v ListedMember<'a>]) -> Option<&'v ListedMember<'a>> {
     let members = || voters.iter().filter_map(|entry| entry.incarnation);
-    let next = voters.iter().min_by_key(|entry| {
+    voters.iter().copied().min_by_key(|entry| {
         let member = entry.incarnation;
         (
             entry.healthy(view.world),
@@ -38,6 +40,5 @@ fn victim<'v, 'a>(view: &View<'a>, voters: &[&'v ListedMember<'a>]) -> Option<&'
             Reverse(member.map(|member| view.world.neighbors(member, members()))),
             Reverse(member.map(|member| member.created)),
         )
-    })?;
-    Some(next)
+    })
 }

@@ -13,6 +13,7 @@ use crate::{
 pub fn difference(world: &World, member: &Incarnation) -> Option<String> {
     let goal = configuration::goal(world, member);
     let version = goal.configuration.version;
+
     if member.version != version {
         return Some(format!("version: {} → {version}", member.version));
     }
@@ -40,7 +41,10 @@ pub fn drift<'m>(world: &World, member: &'m Incarnation) -> Option<&'m Drift> {
 /// Returns what a member is recreated from next. Returns `None` if the member is up to date, or if it must wait for
 /// a trial or for other members.
 pub fn next(world: &World, member: &Incarnation) -> Option<MemberConfig> {
-    difference(world, member)?;
+    let is_up_to_date = difference(world, member).is_none();
+    if is_up_to_date {
+        return None;
+    }
 
     let chosen = configuration::choose(world, Subject::Existing(member)).configuration;
     let config = configuration::for_restart(world, member, chosen);

@@ -38,15 +38,19 @@ const MAX_PADDING_ENTRIES: i64 = 100_000;
 
 /// Returns why `spec.version` is rejected, or `None` if it is accepted.
 pub fn refusal(world: &World) -> Option<String> {
-    world.record.cluster_id?;
+    let has_formed = world.record.cluster_id.is_some();
+    if !has_formed {
+        return None;
+    }
+
     let refused = world.target_version().err()?;
     Some(format!("spec.version is not applied to any member: {refused}"))
 }
 
 /// Returns whether the member would be the first to move to the minor version of `to`.
 pub fn needs_preparation(world: &World, member: &Incarnation, to: EtcdVersion) -> bool {
-    let present = world.incarnations.iter().any(|other| other.version.minor() == to.minor());
-    world.record.cluster_id.is_some() && member.version.minor() != to.minor() && !present
+    let has_begun = world.incarnations.iter().any(|other| other.version.minor() == to.minor());
+    world.record.cluster_id.is_some() && member.version.minor() != to.minor() && !has_begun
 }
 
 /// Returns what must happen before the member moves to version `to`, or `None` if it can proceed.
@@ -55,56 +59,69 @@ pub fn prepare(view: &View<'_>, entry: &ListedMember<'_>, to: EtcdVersion) -> Op
     if !needs_preparation(view.world, member, to) {
         return None;
     }
-    let (from, to) = (member.version.minor(), to.minor());
-    let stage = Stage {
-        view,
-        kind: if to > from {
-            OperationKind::Upgrade
-        } else {
-            OperationKind::Downgrade
-        },
+
+    let from = member.version.minor();
+    let to = to.minor();
+    let is_upgrade = to > from;
+    let kind = if is_upgrade {
+        OperationKind::Upgrade
+    } else {
+        OperationKind::Downgrade
     };
-    if let Some(silent) = view
+    let change = MinorChange { view, kind };
+
+    let silent_voter = view
         .voters
         .iter()
-        .find(|entry| report(entry).is_none_or(|r| r.cluster_version.is_none()))
-    {
-        return Some(stage.wait(format!("waiting for {} to report the cluster version", silent.label())));
+        .find(|entry| report(entry).is_none_or(|report| report.cluster_version.is_none()));
+    if let Some(voter) = silent_voter {
+        return Some(change.wait(format!("waiting for {} to report the cluster version", voter.label())));
     }
-    stage
-        .snapshot(to)
-        .or_else(|| if to > from { stage.up(from, to) } else { stage.down(to) })
+
+    if let Some(decision) = change.ensure_snapshot(to) {
+        return Some(decision);
+    }
+
+    if is_upgrade {
+        change.prepare_upgrade(from, to)
+    } else {
+        change.prepare_downgrade(to)
+    }
 }
 
 /// Finishes a minor version change after the last member is updated. The change is complete when the storage
 /// version matches and no downgrade is enabled.
 pub fn finish(view: &View<'_>) -> Option<Decision> {
-    let here = || view.voters.iter().filter_map(|entry| entry.incarnation);
+    let members = || view.voters.iter().filter_map(|entry| entry.incarnation);
     // While `spec.version` is rejected, the members' current version is the target.
-    let desired = configuration::goal(view.world, here().next()?).configuration.version.minor();
-    if here().any(|member| member.version.minor() != desired) {
+    let desired = configuration::goal(view.world, members().next()?).configuration.version.minor();
+    if members().any(|member| member.version.minor() != desired) {
         return None;
     }
-    let stage = Stage { view, kind: OperationKind::Upgrade };
-    match stage.downgrade() {
+
+    let change = MinorChange { view, kind: OperationKind::Upgrade };
+    match change.downgrade() {
         Some(to) if to == desired => {
-            let stage = Stage { view, kind: OperationKind::Downgrade };
-            return Some(stage.wait(format!("waiting for etcd to finish the downgrade to {to}")));
+            let change = MinorChange { view, kind: OperationKind::Downgrade };
+            return Some(change.wait(format!("waiting for etcd to finish the downgrade to {to}")));
         }
-        Some(to) => return Some(stage.cancel(to)),
+        Some(to) => return Some(change.cancel(to)),
         None => {}
     }
-    let young = here().all(|member| elapsed(member.created, view.now) < NEW_CLUSTER_PERIOD);
-    let older = stage
+
+    let is_new_cluster = members().all(|member| elapsed(member.created, view.now) < NEW_CLUSTER_PERIOD);
+    if is_new_cluster {
+        return None;
+    }
+
+    let older = change
         .reports()
         .filter_map(|report| report.storage)
         .filter(|storage| *storage < desired)
         .min()?;
-    (!young).then(|| {
-        stage.wait(format!(
-            "all members run etcd {desired}; waiting for the storage version to be upgraded from {older}"
-        ))
-    })
+    Some(change.wait(format!(
+        "all members run etcd {desired}; waiting for the storage version to be upgraded from {older}"
+    )))
 }
 
 fn report<'a>(entry: &ListedMember<'a>) -> Option<&'a Report> {
@@ -112,12 +129,12 @@ fn report<'a>(entry: &ListedMember<'a>) -> Option<&'a Report> {
 }
 
 /// A minor version change that is being prepared or finished.
-struct Stage<'v, 'a> {
+struct MinorChange<'v, 'a> {
     view: &'v View<'a>,
     kind: OperationKind,
 }
 
-impl Stage<'_, '_> {
+impl MinorChange<'_, '_> {
     fn reports(&self) -> impl Iterator<Item = &Report> {
         self.view.voters.iter().filter_map(report)
     }
@@ -128,7 +145,7 @@ impl Stage<'_, '_> {
     }
 
     /// Ensures that a recent snapshot of the data exists, to restore from if the version change fails.
-    fn snapshot(&self, to: Minor) -> Option<Decision> {
+    fn ensure_snapshot(&self, to: Minor) -> Option<Decision> {
         // Any member may hold a snapshot, from this attempt or an earlier one.
         let states = || {
             self.view
@@ -138,59 +155,70 @@ impl Stage<'_, '_> {
                 .filter(|snapshot| snapshot.to == to)
                 .map(|snapshot| &snapshot.state)
         };
-        let age = |at: &Timestamp| waited(*at, self.view.now);
-        // A snapshot that predates a member's process may belong to an earlier change, even to the same
-        // version.
-        let started = |entry: &ListedMember<'_>| match entry.incarnation?.process {
-            Process::Running { since } => Some(since),
-            _ => None,
-        };
-        let newest = self.view.voters.iter().filter_map(started).max().unwrap_or(Timestamp::MIN);
-        let of_now = |at: &Timestamp| *at >= newest && age(at) < SNAPSHOT_MAX_AGE;
-        if states().any(|state| matches!(state, SnapshotState::Taken { at } if of_now(at))) {
+        if states().any(|state| matches!(state, SnapshotState::Taken { at } if self.is_recent(*at))) {
             return None;
         }
+
         if states().any(|state| *state == SnapshotState::Running) {
             return Some(self.wait(format!("waiting for the snapshot before the change to etcd {to}")));
         }
-        let failed = states().find_map(|state| match state {
-            SnapshotState::Failed { at, why: reason } if age(at) < RETRY_INTERVAL => Some(reason),
+
+        let recent_failure = states().find_map(|state| match state {
+            SnapshotState::Failed { at, why } if waited(*at, self.view.now) < RETRY_INTERVAL => Some(why),
             _ => None,
         });
-        if let Some(reason) = failed {
+        if let Some(reason) = recent_failure {
             // The snapshot may have failed for lack of space, which a pending volume replacement can fix.
-            return moves::begin(self.view, &[Cause::Misplaced])
-                .and_then(Move::advancing)
-                .or_else(|| {
-                    Some(self.wait(format!("the snapshot before the change to etcd {to} failed: {reason}")))
-                });
+            if let Some(Move::Advancing(decision)) = moves::begin(self.view, &[Cause::Misplaced]) {
+                return Some(decision);
+            }
+
+            return Some(self.wait(format!("the snapshot before the change to etcd {to} failed: {reason}")));
         }
-        // Prefer a member that already has the desired volume, for its space, and then a follower, which is
-        // less busy.
-        let leader = self.view.leader();
-        let misplaced = |entry: &ListedMember<'_>| {
-            entry
-                .incarnation
-                .is_some_and(|member| outgoing::is_misplaced(self.view.world, member))
-        };
-        let order = |entry: &&ListedMember<'_>| (misplaced(entry), leader == Some(entry.listed.id));
-        let entry = self.view.healthy().min_by_key(order)?;
-        let name = entry.incarnation?.name.clone();
+
+        let name = self.snapshot_source()?.name.clone();
         let reason = format!("taking a snapshot before the change to etcd {to}");
         Some(self.act(Step::Snapshot { name, to }, reason))
     }
 
-    fn up(&self, from: Minor, to: Minor) -> Option<Decision> {
-        let forced = (from, to) == (Minor::V3_6, Minor::V3_7);
-        let snapshots = if forced { self.raft_snapshots(from, to) } else { None };
-        snapshots.or_else(|| match self.downgrade() {
-            Some(_) if forced => Some(self.act(
+    /// Returns whether a snapshot is recent enough. A snapshot that predates a member's process may belong to an
+    /// earlier change, even to the same version.
+    fn is_recent(&self, taken_at: Timestamp) -> bool {
+        let starts = self.view.voters.iter().filter_map(|entry| match entry.incarnation?.process {
+            Process::Running { since } => Some(since),
+            _ => None,
+        });
+        let last_start = starts.max().unwrap_or(Timestamp::MIN);
+
+        taken_at >= last_start && waited(taken_at, self.view.now) < SNAPSHOT_MAX_AGE
+    }
+
+    /// Prefers a member that already has the desired volume, for its space, and then a follower, which is less busy.
+    fn snapshot_source(&self) -> Option<&Incarnation> {
+        let world = self.view.world;
+        let leader = self.view.leader();
+
+        let entry = self.view.healthy().min_by_key(|entry| {
+            let is_misplaced = entry.incarnation.is_some_and(|member| outgoing::is_misplaced(world, member));
+            (is_misplaced, leader == Some(entry.listed.id))
+        })?;
+        entry.incarnation
+    }
+
+    fn prepare_upgrade(&self, from: Minor, to: Minor) -> Option<Decision> {
+        let needs_raft_snapshots = from == Minor::V3_6 && to == Minor::V3_7;
+        if needs_raft_snapshots && let Some(decision) = self.force_raft_snapshots(from, to) {
+            return Some(decision);
+        }
+
+        match self.downgrade() {
+            Some(_) if needs_raft_snapshots => Some(self.act(
                 Step::CancelDowngrade,
                 format!("preparing for etcd {to}: restoring the cluster version, which was lowered to force raft snapshots"),
             )),
             Some(lower) => Some(self.cancel(lower)),
-            None => self.settled(from),
-        })
+            None => self.await_version(from),
+        }
     }
 
     /// Makes every member take a raft snapshot.
@@ -198,55 +226,69 @@ impl Stage<'_, '_> {
     /// Lowering the cluster version makes all members take a raft snapshot immediately (measured), so a
     /// downgrade is enabled and then canceled. Members apply no writes while they read their logs for that,
     /// so a long log is advanced to its next regular snapshot instead.
-    fn raft_snapshots(&self, from: Minor, to: Minor) -> Option<Decision> {
+    fn force_raft_snapshots(&self, from: Minor, to: Minor) -> Option<Decision> {
         if self.reports().any(|report| report.raft_snapshots.is_none()) {
             return Some(self.wait("waiting for all members to report their raft snapshot count".into()));
         }
-        let none =
-            |entry: &&ListedMember<'_>| report(entry).and_then(|report| report.raft_snapshots) == Some(0);
-        let missing = self.view.voters.iter().find(none)?.label();
-        let is_near = |member: &Incarnation| {
-            member.options.snapshot_count.is_none_or(|count| count <= MAX_PADDING_ENTRIES)
-        };
-        let advance = self.reports().any(|report| report.raft_index >= LONG_LOG)
-            && self.view.world.incarnations.iter().all(is_near);
+
+        let missing = self
+            .view
+            .voters
+            .iter()
+            .find(|entry| report(entry).is_some_and(|report| report.raft_snapshots == Some(0)))?
+            .label();
         let reason = format!(
             "etcd {to} cannot read raft entries written by 3.5, and {missing} has not taken a raft snapshot \
              under {from}"
         );
+
         match self.downgrade() {
-            None if self.settled(from).is_none() && advance => {
+            None if self.await_version(from).is_some() => None,
+            None if self.should_advance_log() => {
                 Some(self.act(
                     Step::AdvanceLog,
                     format!("{reason}; appending no-op entries to trigger a snapshot"),
                 ))
             }
-            None if self.settled(from).is_none() => Some(self.act(
+            None => Some(self.act(
                 Step::EnableDowngrade { to: Minor::V3_5 },
                 format!("{reason}; temporarily enabling a downgrade to force a snapshot on every member"),
             )),
             // A member that started after the cluster version was lowered takes no snapshot. The procedure
             // then starts over.
-            Some(Minor::V3_5) if self.settled(Minor::V3_5).is_some() => {
+            Some(Minor::V3_5) if self.await_version(Minor::V3_5).is_some() => {
                 Some(self.wait(format!("waiting for {missing} to take a raft snapshot")))
             }
             _ => None,
         }
     }
 
-    fn down(&self, to: Minor) -> Option<Decision> {
+    fn should_advance_log(&self) -> bool {
+        let is_log_long = self.reports().any(|report| report.raft_index >= LONG_LOG);
+        let is_snapshot_near = self
+            .view
+            .world
+            .incarnations
+            .iter()
+            .filter_map(|member| member.options.snapshot_count)
+            .all(|count| count <= MAX_PADDING_ENTRIES);
+
+        is_log_long && is_snapshot_near
+    }
+
+    fn prepare_downgrade(&self, to: Minor) -> Option<Decision> {
         match self.downgrade() {
             None => Some(self.act(
                 Step::EnableDowngrade { to },
                 format!("converting the data to storage version {to} before downgrading the first member"),
             )),
             Some(enabled) if enabled != to => Some(self.cancel(enabled)),
-            Some(_) => self.settled(to),
+            Some(_) => self.await_version(to),
         }
     }
 
     /// Waits until every member reports `minor` as its cluster version and storage version.
-    fn settled(&self, minor: Minor) -> Option<Decision> {
+    fn await_version(&self, minor: Minor) -> Option<Decision> {
         let other = self.reports().find_map(|report| {
             [report.cluster_version, report.storage]
                 .into_iter()

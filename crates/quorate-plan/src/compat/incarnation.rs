@@ -76,11 +76,8 @@ pub struct Data {
 impl From<&crate::Data> for Data {
     fn from(data: &crate::Data) -> Self {
         // A released reader would restart a member on a terminating PVC, if that data counted as present.
-        Self {
-            started: data.started,
-            present: matches!(data.contents, crate::Contents::Present | crate::Contents::Inspected(_))
-                || data.is_unreadable(),
-        }
+        let is_lasting = matches!(data.contents, crate::Contents::Present | crate::Contents::Inspected(_));
+        Self { started: data.started, present: is_lasting || data.is_unreadable() }
     }
 }
 
@@ -105,14 +102,17 @@ pub fn blocker(message: &str) -> Option<Blocker> {
     let rest = message.trim_start_matches(|c: char| c.is_ascii_lowercase());
     let is_progress = message.strip_suffix(rest).is_some_and(|word| word.ends_with("ing"))
         && (rest.starts_with(": ") || rest.starts_with(" ("));
+
     if is_progress {
         Some(Blocker::Restoring)
     } else if let Some(start) = message.find("the restore is refused: ") {
         message.get(start..).map(|reason| Blocker::RestoreRefused(reason.to_owned()))
     } else if message.contains("its PVC") || message.starts_with("its volume") {
         Some(Blocker::Volume)
+    } else if message.contains("`quorate replace ") {
+        Some(Blocker::Manual)
     } else {
-        message.contains("`quorate replace ").then_some(Blocker::Manual)
+        None
     }
 }
 

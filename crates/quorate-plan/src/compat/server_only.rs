@@ -16,10 +16,11 @@ impl EtcdOptions {
 
     /// Sets whether a member with these stored options accepts TLS clients without a certificate.
     pub fn set_server_only(&mut self, server_only: bool) {
-        match server_only {
-            true => self.extra_args.insert(CLIENT_CERT_AUTH.into(), "false".into()),
-            false => self.extra_args.remove(CLIENT_CERT_AUTH),
-        };
+        if server_only {
+            self.extra_args.insert(CLIENT_CERT_AUTH.into(), "false".into());
+        } else {
+            self.extra_args.remove(CLIENT_CERT_AUTH);
+        }
     }
 
     /// Separates stored options into the user's options and `serverOnly`.

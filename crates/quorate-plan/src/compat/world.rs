@@ -111,20 +111,23 @@ pub fn record_with_user_cas(
     version: EtcdVersion,
 ) -> Record {
     let mut record = record.clone();
-    if !user_cas.is_empty() {
-        let join = record.join.get_or_insert_with(|| {
-            Box::new(Join {
-                cluster_id: ClusterId(0),
-                phase: JoinPhase::Finished,
-                since: Timestamp::UNIX_EPOCH,
-                endpoints: Vec::new(),
-                version,
-                tls: Sides::default(),
-                authorities: BTreeSet::new(),
-                made_admin: false,
-            })
-        });
-        join.authorities.extend(user_cas.iter().cloned());
+    if user_cas.is_empty() {
+        return record;
     }
+
+    let join = record.join.get_or_insert_with(|| {
+        Box::new(Join {
+            cluster_id: ClusterId(0),
+            phase: JoinPhase::Finished,
+            since: Timestamp::UNIX_EPOCH,
+            endpoints: Vec::new(),
+            version,
+            tls: Sides::default(),
+            authorities: BTreeSet::new(),
+            made_admin: false,
+        })
+    });
+    join.authorities.extend(user_cas.iter().cloned());
+
     record
 }

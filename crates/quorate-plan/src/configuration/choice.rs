@@ -180,18 +180,15 @@ fn for_adopted(world: &World, version: Option<EtcdVersion>) -> Choice {
 /// Returns whether a reserved member may join with the configuration that it has.
 pub fn is_usable_reservation(world: &World, member: &Incarnation) -> bool {
     let choice = choose(world, Subject::Joining(Some(member)));
-    let own = member.configuration();
 
     // A Pod from an outdated template is not reused, because the edit may be the fix for its failure to get ready.
-    if member
-        .drift
-        .as_ref()
-        .is_some_and(|drift| choice.follows_spec || !drift.is_from_spec())
+    if let Some(drift) = &member.drift
+        && (choice.follows_spec || !drift.is_from_spec())
     {
         return false;
     }
 
-    choice.follows_spec || have_same_settings(&own, &choice.configuration)
+    choice.follows_spec || have_same_settings(&member.configuration(), &choice.configuration)
 }
 
 /// Returns whether the first member of restored data would get another configuration now.
@@ -233,8 +230,8 @@ pub fn for_restore(world: &World, transport: Transport) -> Vec<MemberConfig> {
 /// Returns what the member `name` gets on an adopted volume. `serverOnly` stays off, as for restored data.
 pub fn for_volume(world: &World, name: &MemberName, transport: Transport) -> MemberConfig {
     let member = world.incarnations.iter().find(|member| member.name == *name);
-    let mut configuration =
-        choose(world, Subject::Adopted(member.map(|member| member.version))).configuration;
+    let version = member.map(|member| member.version);
+    let mut configuration = choose(world, Subject::Adopted(version)).configuration;
 
     let others = world.others(member).map(|other| &other.options);
     configuration.options = timing::joining(others, &configuration.options);

@@ -34,7 +34,10 @@ pub fn known_good(world: &World) -> Option<Configuration> {
 /// Returns the member whose configuration is the most likely to work. During a rolling update, that is a member which
 /// the update has not reached.
 pub fn best_proven_member(world: &World) -> Option<&Incarnation> {
-    world.record.cluster_id?;
+    let has_formed = world.record.cluster_id.is_some();
+    if !has_formed {
+        return None;
+    }
 
     let candidate = candidate(world);
     admitted(world).min_by_key(|member| {
@@ -73,8 +76,11 @@ pub fn is_edited(world: &World) -> bool {
 
 /// Returns whether the candidate may reach a member, although no member serves with it yet.
 pub fn is_unproven(world: &World) -> bool {
-    let proves_candidate = |member| has_candidate(world, member) && is_open(member);
-    is_edited(world) && !is_rejected(world) && !admitted(world).any(proves_candidate)
+    if !is_edited(world) || is_rejected(world) {
+        return false;
+    }
+
+    !admitted(world).any(|member| has_candidate(world, member) && is_open(member))
 }
 
 /// Returns the record of the candidate, unless the spec has changed since.
@@ -98,14 +104,16 @@ pub fn has_candidate(world: &World, member: &Incarnation) -> bool {
     let Some(known_good) = known_good(world) else {
         return false;
     };
+
     let candidate = candidate(world);
-    let own = member.configuration();
-    if member.has_unknown_template || own == known_good || candidate == known_good {
+    let current = member.configuration();
+    if member.has_unknown_template || current == known_good || candidate == known_good {
         return false;
     }
 
     let only_version_is_edited = have_same_settings(&candidate, &known_good);
-    have_same_settings(&own, &candidate) && (own.version == candidate.version || !only_version_is_edited)
+    have_same_settings(&current, &candidate)
+        && (current.version == candidate.version || !only_version_is_edited)
 }
 
 /// Returns whether a member has received the edit, and has yet to show whether it works.
@@ -122,13 +130,13 @@ pub fn matches_spec(world: &World, member: &Incarnation) -> bool {
 }
 
 /// Compares everything but the version and the timing, which depend on the other members.
-pub fn have_same_settings(one: &Configuration, other: &Configuration) -> bool {
+pub fn have_same_settings(left: &Configuration, right: &Configuration) -> bool {
     let without_timing = |options: &EtcdOptions| EtcdOptions {
         heartbeat_interval: None,
         election_timeout: None,
         ..options.clone()
     };
-    one.pod == other.pod && without_timing(&one.options) == without_timing(&other.options)
+    left.pod == right.pod && without_timing(&left.options) == without_timing(&right.options)
 }
 
 /// Returns the options that the members have or are about to get.
@@ -141,9 +149,9 @@ pub fn options_in_effect(world: &World) -> EtcdOptions {
 
 /// Returns why an edit does not reach the members.
 pub fn rejection(world: &World) -> Option<String> {
-    let unfit = &world.desired.unfit;
-    if !unfit.is_empty() && !admitted(world).all(|member| matches_spec(world, member)) {
-        return Some(unfit.join("; "));
+    let problems = &world.desired.unfit;
+    if !problems.is_empty() && !admitted(world).all(|member| matches_spec(world, member)) {
+        return Some(problems.join("; "));
     }
 
     rejection_by_failure(world)

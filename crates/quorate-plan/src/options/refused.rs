@@ -112,23 +112,28 @@ pub fn typed_features() -> impl Iterator<Item = (&'static str, &'static str)> {
 
 /// Returns why a flag is not allowed in `extraArgs`, or `None` if it is allowed.
 pub fn refused_flag(flag: &str) -> Option<String> {
-    let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
-    if flag.is_empty() || flag.starts_with('-') || !flag.chars().all(allowed) {
+    let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+    if flag.is_empty() || flag.starts_with('-') || !flag.chars().all(is_allowed) {
         return Some(format!(
             "{flag:?} is not a valid flag name: use lower case without leading dashes, such as max-txn-ops"
         ));
     }
+
     if let Some(refused) = REFUSED_FLAGS.iter().find(|refused| refused.flags.contains(&flag)) {
         return Some(format!("--{flag} {}; remove it", refused.why));
     }
+
     let (_, field) = typed_flags().into_iter().find(|(typed, _)| *typed == flag)?;
     Some(format!("--{flag} has a dedicated field: use spec.etcd.{field}"))
 }
 
 /// Returns why a flag's value is not allowed in `extraArgs`, or `None` if it is allowed.
 pub fn refused_value(flag: &str, value: &str) -> Option<String> {
-    let (feature, field) =
-        typed_features().find(|(feature, _)| flag == FEATURE_GATES && value.contains(feature))?;
+    if flag != FEATURE_GATES {
+        return None;
+    }
+
+    let (feature, field) = typed_features().find(|(feature, _)| value.contains(feature))?;
     Some(format!("the feature gate {feature} has a dedicated field: use spec.etcd.{field}"))
 }
 
@@ -136,15 +141,19 @@ pub fn refused_value(flag: &str, value: &str) -> Option<String> {
 ///
 /// etcd exits with an error if a flag and its `ETCD_` variable are both set, so only flags are supported.
 pub fn refused_variable(name: &str) -> Option<String> {
-    let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '-');
-    if name.is_empty() || name.starts_with(|c: char| c.is_ascii_digit()) || !name.chars().all(allowed) {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '-');
+    if name.is_empty() || name.starts_with(|c: char| c.is_ascii_digit()) || !name.chars().all(is_allowed) {
         return Some(format!(
             "{name:?} is not a valid environment variable name: use letters, digits, underscores, dots and \
              dashes"
         ));
     }
-    name.starts_with("ETCD_")
-        .then(|| format!("{name} would shadow an etcd flag; set the flag in extraArgs instead"))
+
+    if name.starts_with("ETCD_") {
+        return Some(format!("{name} would shadow an etcd flag; set the flag in extraArgs instead"));
+    }
+
+    None
 }
 
 #[cfg(test)]

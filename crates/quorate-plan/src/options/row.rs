@@ -72,7 +72,11 @@ impl EtcdOption {
     /// Returns the names under which the flag is also allowed in `extraArgs`, with and without the
     /// `experimental-` prefix that some versions use.
     pub fn extra_names(&self) -> Option<[String; 2]> {
-        let name = self.flags().last().filter(|_| self.in_extra_args)?;
+        if !self.in_extra_args {
+            return None;
+        }
+
+        let name = self.flags().last()?;
         Some([name.to_owned(), format!("experimental-{name}")])
     }
 
@@ -80,7 +84,7 @@ impl EtcdOption {
     pub fn said(&self, options: &EtcdOptions) -> String {
         match ((self.value)(options), self.takes) {
             (Some(value), _) => value.to_string(),
-            (None, AllowedValues::Switch(absent)) => absent.to_string(),
+            (None, AllowedValues::Switch(default)) => default.to_string(),
             (None, _) => "etcd's default".to_owned(),
         }
     }
@@ -95,8 +99,8 @@ impl AllowedValues {
             }
             (Self::Words(words), Value::Text(text)) => words.contains(&text),
             (Self::Durations(from, to), Value::Text(text)) => {
-                let text = milliseconds(text);
-                text.is_some() && milliseconds(from) <= text && text <= milliseconds(to)
+                let duration = milliseconds(text);
+                duration.is_some() && milliseconds(from) <= duration && duration <= milliseconds(to)
             }
             (Self::Text, Value::Text(_)) | (Self::Switch(_), Value::Switch(_)) => true,
             _ => false,
@@ -114,8 +118,13 @@ fn milliseconds(text: &str) -> Option<i64> {
         "h" => 60 * 60 * 1000,
         _ => return None,
     };
+
     // More digits could overflow.
-    let count: i64 = count.parse().ok().filter(|_| count.len() <= DURATION_DIGITS)?;
+    if count.len() > DURATION_DIGITS {
+        return None;
+    }
+
+    let count: i64 = count.parse().ok()?;
     Some(count * factor)
 }
 

@@ -31,12 +31,11 @@ struct AutoCompaction {
 impl Serialize for EtcdOptions {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut options = self.clone();
-        let compaction = (options.auto_compaction_mode.take(), options.auto_compaction_retention.take());
-        let auto_compaction = match compaction {
-            (Some(mode), Some(retention)) => Some(AutoCompaction { mode, retention }),
-            _ => None,
-        };
+        let mode = options.auto_compaction_mode.take();
+        let retention = options.auto_compaction_retention.take();
+        let auto_compaction = mode.zip(retention).map(|(mode, retention)| AutoCompaction { mode, retention });
         let no_initial_check = options.initial_corruption_check.take() == Some(false);
+
         Stored { options, auto_compaction, no_initial_check }.serialize(serializer)
     }
 }
@@ -44,6 +43,7 @@ impl Serialize for EtcdOptions {
 impl<'de> Deserialize<'de> for EtcdOptions {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let Stored { mut options, auto_compaction, no_initial_check } = Stored::deserialize(deserializer)?;
+
         if let Some(AutoCompaction { mode, retention }) = auto_compaction {
             options.auto_compaction_mode = Some(mode);
             options.auto_compaction_retention = Some(retention);
@@ -51,6 +51,7 @@ impl<'de> Deserialize<'de> for EtcdOptions {
         if no_initial_check {
             options.initial_corruption_check = Some(false);
         }
+
         Ok(options)
     }
 }

@@ -30,29 +30,28 @@ pub fn first(world: &World, _: Timestamp) -> Option<Decision> {
     if !world.orphaned_volumes.is_empty() && !world.desired.adopt {
         return None;
     }
-    let missing: Vec<_> = Side::ALL.into_iter().filter(|side| can_create_first(world, *side)).collect();
+
     let operation = Operation::on_cluster(OperationKind::Bootstrap);
     if let Some(reason) = &world.desired.awaited_credentials {
-        return Some(Decision::wait(
-            WaitingOn::Restore,
-            operation,
-            format!("waiting for the credentials in the backup: {reason}"),
-        ));
+        let reason = format!("waiting for the credentials in the backup: {reason}");
+        return Some(Decision::wait(WaitingOn::Restore, operation, reason));
     }
+
+    let missing: Vec<_> = Side::ALL.into_iter().filter(|side| can_create_first(world, *side)).collect();
     if !missing.is_empty() {
         let names: Vec<_> = missing.iter().map(|side| side.name()).collect();
         let steps = missing.into_iter().map(|side| Step::AddAuthority { side }).collect();
         let reason = format!("creating the {} CA", names.join(" CA and the "));
         return Some(Decision::act(operation, steps, reason));
     }
-    let obstacle = Side::ALL.into_iter().find_map(|side| obstacle(world, side));
-    obstacle.filter(|_| world.incarnations.is_empty()).map(|obstacle| {
-        Decision::wait(
-            WaitingOn::Certificates,
-            operation,
-            format!("cannot create members yet: {}", obstacle.message),
-        )
-    })
+
+    if !world.incarnations.is_empty() {
+        return None;
+    }
+
+    let obstacle = Side::ALL.into_iter().find_map(|side| obstacle(world, side))?;
+    let reason = format!("cannot create members yet: {}", obstacle.message);
+    Some(Decision::wait(WaitingOn::Certificates, operation, reason))
 }
 
 /// Returns the next step that changes a CA. Such steps are never disruptive.
@@ -66,12 +65,10 @@ pub fn wait(view: &View<'_>) -> Option<Decision> {
 }
 
 fn decide(view: &View<'_>) -> impl Iterator<Item = Decision> {
-    Side::ALL.into_iter().filter_map(|side| of_side(view, side))
+    Side::ALL.into_iter().filter_map(|side| decide_side(view, side))
 }
 
-fn of_side(view: &View<'_>, side: Side) -> Option<Decision> {
-    let World { certificates, desired, .. } = view.world;
-    let certificates = certificates.get(side);
+fn decide_side(view: &View<'_>, side: Side) -> Option<Decision> {
     if can_create_first(view.world, side) {
         let reason = format!("creating the {side} CA");
         return Some(step(Step::AddAuthority { side }, reason));
@@ -79,27 +76,34 @@ fn of_side(view: &View<'_>, side: Side) -> Option<Decision> {
     if obstacle(view.world, side).is_some() {
         return None;
     }
+
     match change(view.world, side) {
-        Some(change) if change.is_switched => return retire(view, side, &change),
-        Some(change) => return Some(switch(view, side, &change)),
-        None => {}
+        Some(change) if change.is_switched => retire(view, side, &change),
+        Some(change) => Some(switch(view, side, &change)),
+        None => begin_rotation(view.world, side, view.now),
     }
-    let newest = certificates
-        .authorities
-        .last()
-        .filter(|_| *desired.tls.get(side) == Source::Managed)?;
-    if view.world.is_imported_ca(&newest.id) {
+}
+
+/// Adds a new CA if the managed CA of `side` is due for rotation.
+fn begin_rotation(world: &World, side: Side, now: Timestamp) -> Option<Decision> {
+    if *world.desired.tls.get(side) != Source::Managed {
+        return None;
+    }
+
+    let newest = world.certificates.get(side).authorities.last()?;
+    if world.is_imported_ca(&newest.id) {
         // Clients hold certificates from an imported CA that Quorate does not know about, so the client CA is
         // rotated only on request.
-        let due = view.world.record.open_join().is_none() && (side == Side::Peer || desired.rotate.is_some());
-        return due.then(|| {
-            step(
-                Step::AddAuthority { side },
-                format!("rotating the {side} CA that was imported from the source cluster"),
-            )
-        });
+        let awaits_request = side == Side::Client && world.desired.rotate.is_none();
+        if awaits_request || world.record.open_join().is_some() {
+            return None;
+        }
+
+        let reason = format!("rotating the {side} CA that was imported from the source cluster");
+        return Some(step(Step::AddAuthority { side }, reason));
     }
-    let reason = due(view.world, newest, view.now)?;
+
+    let reason = rotation_reason(world, newest, now)?;
     Some(step(Step::AddAuthority { side }, format!("rotating the {side} CA: {reason}")))
 }
 
@@ -113,131 +117,166 @@ fn change(world: &World, side: Side) -> Option<CaChange> {
             let (newest, older) = certificates.authorities.split_last()?;
             let is_switched = certificates.issuer.as_ref() == Some(&newest.id);
             let is_settled = world.is_imported_ca(&newest.id) || (is_switched && older.is_empty());
+            if is_settled {
+                return None;
+            }
+
             let retiring = older.iter().map(|ca| ca.id.clone()).collect();
-            (!is_settled).then(|| CaChange::to(newest.id.clone(), retiring, newest.since, is_switched))
+            Some(CaChange::to(newest.id.clone(), retiring, newest.since, is_switched))
         }
     }
 }
 
 /// Lets the new CA issue certificates, once members and clients accept them.
 fn switch(view: &View<'_>, side: Side, change: &CaChange) -> Decision {
-    let (certificates, id) = (view.world.certificates.get(side), &change.issuer);
+    let world = view.world;
+    let certificates = world.certificates.get(side);
+    let id = &change.issuer;
+
     if let Some(member) =
-        listening(view, side).find(|member| !trusts_all(view.world, member, side, certificates))
+        tls_members(view, side).find(|member| !trusts_all(world, member, side, certificates))
     {
-        return waiting(
-            format!("waiting for {} to trust the new {side} CA {id}", member.name),
-            RECHECK_INTERVAL,
-        );
+        let message = format!("waiting for {} to trust the new {side} CA {id}", member.name);
+        return waiting(message, RECHECK_INTERVAL);
     }
-    if let Some(user) = change.operator.as_ref().filter(|user| !can_administer(view.world, user)) {
+
+    if let Some(user) = &change.operator
+        && !can_administer(world, user)
+    {
         let message = format!(
             "waiting for the etcd user {user:?}, the common name of the operator's new certificate, to get the root role"
         );
         return waiting(message, RECHECK_INTERVAL);
     }
+
     let since = step_start(change, certificates);
-    // A long window must not outlast the certificates that are being replaced.
+    let window = trust_window(world, certificates, since);
+    let message = format!("waiting for clients to load the new {side} CA {id}");
+    if let Some(wait) = wait_for_window(since, window, view.now, message) {
+        return wait;
+    }
+
+    let reason = format!("switching to the new {side} CA {id}, which every member trusts");
+    match world.failed_switch.get(side) {
+        Some(error) => waiting(format!("{reason}; {error}"), RECHECK_INTERVAL),
+        None => step(Step::UseAuthority { side, id: id.clone() }, reason),
+    }
+}
+
+/// Returns how long clients get to load a new CA. A long window must not outlast the certificates that are being
+/// replaced.
+fn trust_window(world: &World, certificates: &Certificates, since: Timestamp) -> Duration {
     let expiry = certificates
         .expires()
         .into_iter()
         .chain(certificates.authority_expires())
         .filter(|end| *end > since)
         .min();
-    let window = view
-        .world
-        .rotation_window()
-        .min(expiry.map_or(Duration::MAX, |end| waited(since, end) / 2));
-    after(since, window, view.now, format!("waiting for clients to load the new {side} CA {id}"))
-        .unwrap_or_else(|| {
-            let reason = format!("switching to the new {side} CA {id}, which every member trusts");
-            match view.world.failed_switch.get(side) {
-                Some(error) => waiting(format!("{reason}; {error}"), RECHECK_INTERVAL),
-                None => step(Step::UseAuthority { side, id: id.clone() }, reason),
-            }
-        })
+
+    match expiry {
+        Some(expiry) => world.rotation_window().min(waited(since, expiry) / 2),
+        None => world.rotation_window(),
+    }
 }
 
 /// Drops an old CA, once members and clients have their new certificates.
 fn retire(view: &View<'_>, side: Side, change: &CaChange) -> Option<Decision> {
-    let (certificates, old) = (view.world.certificates.get(side), change.retiring.first()?);
+    let certificates = view.world.certificates.get(side);
+    let old = change.retiring.first()?;
+
     if let Some(holder) = pending_holder(view, side, change) {
         let message = format!("waiting for CA {} to issue the {side} certificate of {holder}", change.issuer);
         return Some(waiting(message, RECHECK_INTERVAL));
     }
+
     let message = format!("waiting for members and clients to load their new {side} certificates");
-    after(step_start(change, certificates), view.world.rotation_window(), view.now, message).or_else(|| {
-        let deletes_user = side == Side::Client && change.replaces_managed_ca;
+    let since = step_start(change, certificates);
+    if let Some(wait) = wait_for_window(since, view.world.rotation_window(), view.now, message) {
+        return Some(wait);
+    }
+
+    let mut steps = Vec::new();
+    if side == Side::Client && change.replaces_managed_ca {
         // Once the CA is dropped, nothing shows that the user is still to be deleted.
-        if deletes_user && view.world.desired.auth == Some(true) && view.world.auth.is_none() {
+        if view.world.desired.auth == Some(true) && view.world.auth.is_none() {
             return Some(waiting("waiting to read the etcd users".into(), RECHECK_INTERVAL));
         }
-        let mut steps = if deletes_user {
-            delete_client_user(view.world)
-        } else {
-            Vec::new()
-        };
-        steps.push(Step::DropAuthority { side, id: old.clone() });
-        let reason = format!("removing the old {side} CA {old}, whose certificates are no longer in use");
-        Some(Decision::act(operation(), steps, reason))
-    })
+        steps.extend(delete_client_user(view.world));
+    }
+    steps.push(Step::DropAuthority { side, id: old.clone() });
+
+    let reason = format!("removing the old {side} CA {old}, whose certificates are no longer in use");
+    Some(Decision::act(operation(), steps, reason))
 }
 
 fn step_start(change: &CaChange, certificates: &Certificates) -> Timestamp {
-    let reissued = || certificates.leaves.iter().map(|leaf| leaf.since).max();
     change
         .since
-        .or_else(reissued)
+        .or_else(|| certificates.leaves.iter().map(|leaf| leaf.since).max())
         .or_else(|| Some(certificates.authorities.last()?.since))
         .unwrap_or_default()
 }
 
 /// Returns whether the operator is known to keep its permissions as the etcd user `user`.
 fn can_administer(world: &World, user: &str) -> bool {
-    let is_root = |roles: &Vec<String>| roles.iter().any(|role| role == ROOT);
-    world
-        .auth
-        .as_ref()
-        .is_some_and(|store| !store.enabled || store.users.get(user).is_some_and(is_root))
+    let Some(store) = &world.auth else {
+        return false;
+    };
+
+    let is_root = store.users.get(user).is_some_and(|roles| roles.iter().any(|role| role == ROOT));
+    !store.enabled || is_root
 }
 
 /// Returns the steps that delete the administrator `client` that Quorate created. The user's CA may issue that name to
 /// anyone.
 fn delete_client_user(world: &World) -> Vec<Step> {
-    let store = world.auth.as_deref();
-    let Some(store) =
-        store.filter(|store| store.operator != CLIENT && store.roles.contains_key(&role_of(CLIENT)))
-    else {
+    let Some(store) = &world.auth else {
         return Vec::new();
     };
-    let user = store.users.contains_key(CLIENT).then(|| AuthChange::UserDelete(CLIENT.into()));
-    user.into_iter()
-        .chain([AuthChange::RoleDelete(role_of(CLIENT))])
-        .map(Step::Auth)
-        .collect()
+    let is_managed = store.roles.contains_key(&role_of(CLIENT));
+    if store.operator == CLIENT || !is_managed {
+        return Vec::new();
+    }
+
+    let mut steps = Vec::new();
+    if store.users.contains_key(CLIENT) {
+        steps.push(Step::Auth(AuthChange::UserDelete(CLIENT.into())));
+    }
+    steps.push(Step::Auth(AuthChange::RoleDelete(role_of(CLIENT))));
+    steps
 }
 
 /// Returns why the issuing CA must be rotated, or `None` if it need not be.
-fn due(world: &World, newest: &Authority, now: Timestamp) -> Option<String> {
+fn rotation_reason(world: &World, newest: &Authority, now: Timestamp) -> Option<String> {
     if let Some(valid) = awaited(newest.since, now) {
         return Some(format!(
             "it is not valid before {valid:.0}, because it was created while a clock was ahead"
         ));
     }
-    // Certificates have a resolution of one second, so a CA created in the same second satisfies the request.
-    // A request dated in the future could never be satisfied, and a CA dated in the future satisfies no
-    // request.
-    let since_then =
-        |requested_at: Timestamp| newest.since.as_second() < requested_at.as_second() || newest.since > now;
-    if world
-        .desired
-        .rotate
-        .is_some_and(|requested| since_then(requested) && requested <= now)
-    {
+
+    if has_open_request(world, newest, now) {
         return Some("a rotation was requested".into());
     }
-    (now >= renewal(newest.since, newest.until))
-        .then(|| format!("it is past two thirds of its lifetime and expires at {:.0}", newest.until))
+    if now >= renewal(newest.since, newest.until) {
+        return Some(format!("it is past two thirds of its lifetime and expires at {:.0}", newest.until));
+    }
+
+    None
+}
+
+/// Returns whether there is a rotation request that the newest CA does not satisfy.
+fn has_open_request(world: &World, newest: &Authority, now: Timestamp) -> bool {
+    let Some(requested_at) = world.desired.rotate else {
+        return false;
+    };
+    // A request dated in the future could never be satisfied.
+    if requested_at > now {
+        return false;
+    }
+
+    // Certificates have a resolution of one second, so a CA created in the same second satisfies the request.
+    // A CA dated in the future satisfies no request.
+    newest.since.as_second() < requested_at.as_second() || newest.since > now
 }
 
 /// Returns whether the first CA of `side` can be created. If members trust a CA that was lost, no running
@@ -256,14 +295,14 @@ fn pending_holder(view: &View<'_>, side: Side, change: &CaChange) -> Option<Stri
     if let Some(leaf) = certificates.leaves.iter().find(|leaf| change.retiring.contains(&leaf.issuer)) {
         return Some(leaf.holder.clone());
     }
-    let has = |member: &Incarnation| certificates.leaves.iter().any(|leaf| leaf.holder == member.name.0);
-    listening(view, side)
-        .find(|member| !has(member))
+
+    tls_members(view, side)
+        .find(|member| !certificates.leaves.iter().any(|leaf| leaf.holder == member.name.0))
         .map(|member| member.name.0.clone())
 }
 
 /// Returns the listed members that have a TLS listener on `side`.
-fn listening<'v>(view: &'v View<'_>, side: Side) -> impl Iterator<Item = &'v Incarnation> {
+fn tls_members<'v>(view: &'v View<'_>, side: Side) -> impl Iterator<Item = &'v Incarnation> {
     view.listed_members()
         .filter_map(|entry| entry.incarnation)
         .filter(move |member| member.transport.get(side).listen != Listen::Plain)
@@ -286,40 +325,48 @@ pub struct Rotation {
 /// Returns the progress of the CA rotation on `side`, or `None` if none is in progress.
 pub fn rotation(view: &View<'_>, side: Side) -> Option<Rotation> {
     let certificates = view.world.certificates.get(side);
-    let (source, members) = (*view.world.desired.tls.get(side), listening(view, side).count());
+    let source = *view.world.desired.tls.get(side);
+    let members = tls_members(view, side).count();
+
     if let Some(CaChange { issuer, retiring, is_switched, .. }) = change(view.world, side) {
         if !is_switched {
-            let ready = listening(view, side)
+            let ready = tls_members(view, side)
                 .filter(|member| trusts_all(view.world, member, side, certificates))
                 .count();
             let message = format!("{ready} of {members} members trust the new {side} CA {issuer}");
             return Some(Rotation { step: "Trust", message });
         }
-        let all = certificates.leaves.len();
-        let created = certificates
+
+        let total = certificates.leaves.len();
+        let reissued = certificates
             .leaves
             .iter()
             .filter(|leaf| !retiring.contains(&leaf.issuer))
             .count();
-        let message = format!("{created} of {all} {side} certificates are issued by the new CA {issuer}");
+        let message = format!("{reissued} of {total} {side} certificates are issued by the new CA {issuer}");
         return Some(Rotation { step: "Reissue", message });
     }
-    let issuer = certificates
-        .authorities
-        .last()
-        .filter(|newest| source.under_tls() && !view.world.is_imported_ca(&newest.id))?;
+
+    let issuer = certificates.authorities.last()?;
+    if !source.under_tls() || view.world.is_imported_ca(&issuer.id) {
+        return None;
+    }
+
     let trusted = certificates.trusted();
-    let done = listening(view, side)
+    let done = tls_members(view, side)
         .filter(|member| member.transport.get(side).trust.is_subset(&trusted))
         .count();
     if done < members {
         let message = format!("{done} of {members} members trust only the new {side} CA {}", issuer.id);
         return Some(Rotation { step: "Drop", message });
     }
+
     if source != Source::Managed {
         return None;
     }
-    let (reason, desired) = (due(view.world, issuer, view.now)?, view.world.desired_size());
+
+    let reason = rotation_reason(view.world, issuer, view.now)?;
+    let desired = view.world.desired_size();
     let message = format!(
         "the {side} CA is due for rotation ({reason}), which waits until the cluster has {desired} healthy voters; it \
          has {}",
@@ -328,9 +375,13 @@ pub fn rotation(view: &View<'_>, side: Side) -> Option<Rotation> {
     Some(Rotation { step: "Pending", message })
 }
 
-fn after(since: Timestamp, time: Duration, now: Timestamp, message: String) -> Option<Decision> {
-    let left = time.saturating_sub(waited(since, now));
-    (!left.is_zero()).then(|| waiting(message, left.min(RECHECK_INTERVAL)))
+fn wait_for_window(since: Timestamp, window: Duration, now: Timestamp, message: String) -> Option<Decision> {
+    let remaining = window.saturating_sub(waited(since, now));
+    if remaining.is_zero() {
+        return None;
+    }
+
+    Some(waiting(message, remaining.min(RECHECK_INTERVAL)))
 }
 
 fn operation() -> Operation {

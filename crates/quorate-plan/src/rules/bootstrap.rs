@@ -32,7 +32,11 @@ const UNREACHABLE_INTERVAL: Duration = Duration::from_secs(10);
 /// Waits if members exist although the record has allocated no name. A serial is always recorded before its
 /// member is created, so the record must have been lost.
 pub fn wait_for_record(world: &World, _: Timestamp) -> Option<Decision> {
-    let member = world.incarnations.first().filter(|_| world.record.serial == 0)?;
+    if world.record.serial != 0 {
+        return None;
+    }
+
+    let member = world.incarnations.first()?;
     Some(wait(
         WaitingOn::Administrator,
         format!(
@@ -52,22 +56,26 @@ fn next(world: &World, now: Timestamp) -> Decision {
     let Some(admission) = world.incarnations.iter().find_map(|member| member.admission.as_ref()) else {
         return prepare(world);
     };
-    if let Some(member) = world.incarnations.iter().find(|member| joined(member)) {
+    if let Some(member) = world.incarnations.iter().find(|member| has_joined(member)) {
         return record_lost(member, "joined");
     }
+
     // A cluster that is serving has formed, even if the spec has changed since.
-    if let Some(cluster_id) = formed(world) {
+    if let Some(cluster_id) = formed_cluster_id(world) {
         let steps = vec![Step::RecordFormed { cluster_id }];
         return act(steps, format!("the cluster formed with ID {cluster_id}"));
     }
+
     // Clients are admitted only after the cluster ID has been recorded.
     if let Some(member) = world.incarnations.iter().find(|member| member.returned.is_some()) {
         return record_lost(member, "served clients of");
     }
-    if let Some(decision) = complete(world, admission) {
+
+    if let Some(decision) = reserve_missing(world, admission) {
         return decision;
     }
-    if let Some(reason) = broken(world, admission) {
+
+    if let Some(reason) = failure_reason(world, admission) {
         return discard_all(world, format!("the bootstrap failed: {reason}; starting over with new members"));
     }
     for member in &world.incarnations {
@@ -76,15 +84,18 @@ fn next(world: &World, now: Timestamp) -> Decision {
             return start_over(world, member, Failure::Data, &cause, now);
         }
     }
+
     if let Some(decision) = admit_rest(world, admission) {
         return decision;
     }
     if let Some(decision) = recreate::before_formed(world, now) {
         return decision;
     }
-    match start::decide(world, &world.incarnations.iter().collect::<Vec<_>>(), now) {
+
+    let members: Vec<_> = world.incarnations.iter().collect();
+    match start::decide(world, &members, now) {
         Some(Decision::Act { steps, reason, .. }) => act(steps, reason),
-        Some(Decision::Wait { .. } | Decision::Settled) | None => waiting(world, now),
+        Some(Decision::Wait { .. } | Decision::Settled) | None => wait_to_form(world, now),
     }
 }
 
@@ -92,18 +103,21 @@ fn next(world: &World, now: Timestamp) -> Decision {
 fn prepare(world: &World) -> Decision {
     let desired = initial_size(world);
     let reserved = &world.incarnations;
-    if let Some(reason) = reserved.iter().find_map(|member| outdated(world, member)) {
+    if let Some(reason) = reserved.iter().find_map(|member| difference_from_spec(world, member)) {
         return discard_all(world, reason);
     }
-    if let Some(domain) = world.domain.as_ref().filter(|_| reserved.is_empty()) {
-        let reason = match world.desired.restores {
-            true => {
-                "creating the first member from restored data; the other members join afterward".to_owned()
-            }
-            false => format!("bootstrapping a cluster of {desired} members"),
+
+    if reserved.is_empty()
+        && let Some(domain) = &world.domain
+    {
+        let reason = if world.desired.restores {
+            "creating the first member from restored data; the other members join afterward".to_owned()
+        } else {
+            format!("bootstrapping a cluster of {desired} members")
         };
         return act(found(world, domain), reason);
     }
+
     if reserved.len() < desired {
         let missing = names(world).take(desired - reserved.len());
         let steps = missing.map(|initial_member| reserve(world, initial_member, None)).collect();
@@ -117,6 +131,7 @@ fn prepare(world: &World) -> Decision {
             .collect();
         return act(steps, format!("discarding surplus members: the desired size is {desired}"));
     }
+
     let admission = Admission {
         state: ClusterState::New,
         initial_cluster: reserved.iter().map(peer).collect(),
@@ -133,32 +148,40 @@ fn prepare(world: &World) -> Decision {
 /// Creates the initial members that are missing because the operator crashed or a request failed partway.
 /// Unlike members that were lost, their serials were never allocated. This applies only while no member has
 /// run.
-fn complete(world: &World, admission: &Admission) -> Option<Decision> {
-    let usable = |member: &Incarnation| {
-        !member.data.started && member.data.is_absent() && outdated(world, member).is_none()
-    };
-    let missing = |name: &MemberName| {
-        find(world, &name.0).is_none() && admission.initial_cluster.iter().any(|peer| peer.name == name.0)
-    };
+fn reserve_missing(world: &World, admission: &Admission) -> Option<Decision> {
     let absent = admission
         .initial_cluster
         .iter()
         .filter(|peer| find(world, &peer.name).is_none())
         .count();
-    if absent == 0 || !world.incarnations.iter().all(usable) {
+    if absent == 0 || !world.incarnations.iter().all(|member| is_pristine(world, member)) {
         return None;
     }
+
     let steps: Vec<_> = names(world)
         .take(admission.initial_cluster.len())
-        .filter(|(_, name)| missing(name))
+        .filter(|(_, name)| find(world, &name.0).is_none() && is_initial_member(admission, name))
         .map(|initial_member| reserve(world, initial_member, Some(admission)))
         .collect();
-    (steps.len() == absent).then(|| act(steps, "creating the remaining initial members".into()))
+    if steps.len() != absent {
+        return None;
+    }
+
+    Some(act(steps, "creating the remaining initial members".into()))
+}
+
+/// Returns whether a member has never run, and still matches the spec.
+fn is_pristine(world: &World, member: &Incarnation) -> bool {
+    !member.data.started && member.data.is_absent() && difference_from_spec(world, member).is_none()
+}
+
+fn is_initial_member(admission: &Admission, name: &MemberName) -> bool {
+    admission.initial_cluster.iter().any(|peer| peer.name == name.0)
 }
 
 /// Describes how a member's version or TLS mode differs from the spec. Before the cluster has formed, such a
 /// change restarts the bootstrap instead of updating members.
-fn outdated(world: &World, member: &Incarnation) -> Option<String> {
+fn difference_from_spec(world: &World, member: &Incarnation) -> Option<String> {
     let version = world.desired.version;
     if member.version != version {
         return Some(format!(
@@ -166,18 +189,22 @@ fn outdated(world: &World, member: &Incarnation) -> Option<String> {
             member.name, member.version
         ));
     }
+
     let initial = tls_migration::initial_transport(world)?;
-    Side::ALL.into_iter().find_map(|side| {
-        let (current, desired) = (member.transport.get(side).listen, initial.get(side).listen);
-        (current != desired).then(|| {
-            format!(
+    for side in Side::ALL {
+        let current = member.transport.get(side).listen;
+        let desired = initial.get(side).listen;
+        if current != desired {
+            return Some(format!(
                 "{} was created with {side} TLS: {}, but the spec requires {}",
                 member.name,
                 current.label(),
                 desired.label()
-            )
-        })
-    })
+            ));
+        }
+    }
+
+    None
 }
 
 /// Returns the member's entry in `--initial-cluster`.
@@ -186,11 +213,12 @@ fn peer(member: &Incarnation) -> Peer {
 }
 
 /// Returns why the attempt can no longer succeed.
-fn broken(world: &World, admission: &Admission) -> Option<String> {
+fn failure_reason(world: &World, admission: &Admission) -> Option<String> {
     if let Some(missing) = admission.initial_cluster.iter().find(|peer| find(world, &peer.name).is_none()) {
         return Some(format!("{} no longer exists", missing.name));
     }
-    world.incarnations.iter().find_map(|member| outdated(world, member))
+
+    world.incarnations.iter().find_map(|member| difference_from_spec(world, member))
 }
 
 /// Gives up an attempt that `member` has made fail, unless the previous attempt has failed too.
@@ -215,16 +243,20 @@ fn find<'a>(world: &'a World, name: &str) -> Option<&'a Incarnation> {
 
 /// Admits the remaining members of the attempt, and discards reserved members that are not part of it.
 fn admit_rest(world: &World, admission: &Admission) -> Option<Decision> {
-    let steps: Vec<_> = world
-        .incarnations
-        .iter()
-        .filter(|member| member.admission.is_none())
-        .map(|member| match admission.initial_cluster.iter().any(|peer| peer.name == member.name.0) {
-            true => Step::Admit { name: member.name.clone(), admission: admission.clone() },
-            false => Step::Discard { name: member.name.clone() },
-        })
-        .collect();
-    (!steps.is_empty()).then(|| act(steps, "configuring the remaining initial members".into()))
+    let mut steps = Vec::new();
+    for member in world.incarnations.iter().filter(|member| member.admission.is_none()) {
+        let name = member.name.clone();
+        if is_initial_member(admission, &name) {
+            steps.push(Step::Admit { name, admission: admission.clone() });
+        } else {
+            steps.push(Step::Discard { name });
+        }
+    }
+    if steps.is_empty() {
+        return None;
+    }
+
+    Some(act(steps, "configuring the remaining initial members".into()))
 }
 
 /// Waits for the record to be restored. Without it, a cluster with data is indistinguishable from a failed
@@ -241,7 +273,7 @@ fn record_lost(member: &Incarnation, action: &str) -> Decision {
 }
 
 /// Returns whether the member joined an existing cluster. Initial members never have the state `existing`.
-fn joined(member: &Incarnation) -> bool {
+fn has_joined(member: &Incarnation) -> bool {
     member
         .admission
         .as_ref()
@@ -249,96 +281,113 @@ fn joined(member: &Incarnation) -> bool {
 }
 
 /// Returns the cluster ID if every member is ready and all of them report the same ID.
-fn formed(world: &World) -> Option<ClusterId> {
-    // The data must be present too, because from here on an empty data directory always means data loss.
-    let id = |member: &Incarnation| {
-        member
-            .report
-            .as_ref()
-            .filter(|r| r.ready && member.data.is_present())
-            .map(|r| r.cluster_id)
-    };
-    let mut ids = world.incarnations.iter().map(id);
-    let first = ids.next()??;
-    ids.all(|id| id == Some(first)).then_some(first)
+fn formed_cluster_id(world: &World) -> Option<ClusterId> {
+    let cluster_id = world.incarnations.first()?.report.as_ref()?.cluster_id;
+
+    for member in &world.incarnations {
+        let report = member.report.as_ref()?;
+        // The data must be present too, because from here on an empty data directory always means data loss.
+        if !report.ready || report.cluster_id != cluster_id || !member.data.is_present() {
+            return None;
+        }
+    }
+
+    Some(cluster_id)
 }
 
-fn waiting(world: &World, now: Timestamp) -> Decision {
-    let starts: Option<Vec<Timestamp>> = world
-        .incarnations
-        .iter()
-        .map(|member| match member.process {
-            Process::Running { since } => Some(since),
-            Process::NotStarted | Process::Exited { .. } | Process::Blocked { .. } => None,
-        })
-        .collect();
-    let elections = timing::elections(world.incarnations.iter().map(|member| &member.options));
-    let limit = world.policy.bootstrap.max(elections);
-    // The timeout counts from the last start, so a member that its environment keeps from starting does not
-    // fail the attempt.
-    if let Some(last) = starts.as_ref().and_then(|starts| starts.iter().max())
-        && elapsed(*last, now) >= limit
-        // A restored member needs no election, and may take arbitrarily long to read its database.
-        && !world.desired.restores
-        && !world.incarnations.iter().any(|member| member.data.is_unreadable())
-        && let Some(first) = world.incarnations.first()
-    {
-        let seconds = limit.as_secs();
-        return match unreachable_reason(world) {
-            Some(reason) => Decision::Wait {
-                on: WaitingOn::Evidence,
-                operation: Some(operation()),
-                reason,
-                again: UNREACHABLE_INTERVAL,
-            },
-            None => {
-                let cause = format!(
-                    "the cluster did not form within {seconds} s: NetworkPolicies, firewalls and any service mesh must \
-                     let the members reach each other's peer URLs, such as {}",
-                    first.peer_url
-                );
-                start_over(world, first, Failure::Timeout, &cause, now)
-            }
-        };
+fn wait_to_form(world: &World, now: Timestamp) -> Decision {
+    if let Some(decision) = handle_timeout(world, now) {
+        return decision;
     }
-    let ready = world
-        .incarnations
-        .iter()
-        .filter(|member| member.report.as_ref().is_some_and(|r| r.ready))
-        .count();
-    let blocked = world.incarnations.iter().find_map(start::obstacle);
+
+    let obstacle = world.incarnations.iter().find_map(start::obstacle);
     let desired = initial_size(world);
-    if let Some(reason) = blocked.as_ref().filter(|_| desired < world.incarnations.len()) {
+    if desired < world.incarnations.len()
+        && let Some(reason) = &obstacle
+    {
         return discard_all(
             world,
             format!("the desired size dropped to {desired}, and {reason}; starting over with new members"),
         );
     }
-    let detail = blocked.map(|reason| format!("; {reason}")).unwrap_or_default();
+
+    let ready = world
+        .incarnations
+        .iter()
+        .filter(|member| member.report.as_ref().is_some_and(|report| report.ready))
+        .count();
+    let detail = obstacle.map(|reason| format!("; {reason}")).unwrap_or_default();
     wait(
         WaitingOn::Quorum,
         format!("the cluster is forming: {ready} of {} members are ready{detail}", world.incarnations.len()),
     )
 }
 
+/// Returns what to do about an attempt that has used up its time, or `None` if it has not.
+fn handle_timeout(world: &World, now: Timestamp) -> Option<Decision> {
+    // A restored member needs no election, and may take arbitrarily long to read its database.
+    if world.desired.restores {
+        return None;
+    }
+    if world.incarnations.iter().any(|member| member.data.is_unreadable()) {
+        return None;
+    }
+
+    // The timeout counts from the last start, so a member that its environment keeps from starting does not
+    // fail the attempt.
+    let elections = timing::elections(world.incarnations.iter().map(|member| &member.options));
+    let limit = world.policy.bootstrap.max(elections);
+    if elapsed(all_running_since(world)?, now) < limit {
+        return None;
+    }
+
+    if let Some(reason) = unreachable_reason(world) {
+        return Some(Decision::Wait {
+            on: WaitingOn::Evidence,
+            operation: Some(operation()),
+            reason,
+            again: UNREACHABLE_INTERVAL,
+        });
+    }
+
+    let first = world.incarnations.first()?;
+    let seconds = limit.as_secs();
+    let cause = format!(
+        "the cluster did not form within {seconds} s: NetworkPolicies, firewalls and any service mesh must \
+         let the members reach each other's peer URLs, such as {}",
+        first.peer_url
+    );
+    Some(start_over(world, first, Failure::Timeout, &cause, now))
+}
+
+/// Returns when the last member started, or `None` if any member is not running.
+fn all_running_since(world: &World) -> Option<Timestamp> {
+    let mut last_start = None;
+    for member in &world.incarnations {
+        let Process::Running { since } = member.process else {
+            return None;
+        };
+        last_start = last_start.max(Some(since));
+    }
+
+    last_start
+}
+
 /// Explains why it is unknown whether the cluster formed, or returns `None` if the attempt is known to have
 /// failed. The members may be healthy behind a network that blocks the operator, and then every further
 /// attempt would end the same way.
 fn unreachable_reason(world: &World) -> Option<String> {
-    let failed = |member: &Incarnation| {
-        !member.supervised
-            || member.report.as_ref().is_some_and(|report| !report.ready)
-            || world.silent.get(&member.name) == Some(&ProbeError::NoLeader)
-    };
-    if world.incarnations.iter().any(failed) {
+    if world.incarnations.iter().any(|member| is_known_to_fail(world, member)) {
         return None;
     }
+
     let unresponsive = world.incarnations.iter().filter(|member| member.report.is_none());
     let names: Vec<_> = unresponsive.map(|member| member.name.0.as_str()).collect();
     let reason = world.silent.values().find_map(|silence| match silence {
         ProbeError::Unheard(reason) => Some(format!(" ({reason})")),
         ProbeError::NoLeader => None,
     });
+
     Some(format!(
         "cannot reach {}{}; the members are running, and are kept unless etcd reports a failure; check that \
          NetworkPolicies and any service mesh allow the operator to reach all member ports",
@@ -347,15 +396,19 @@ fn unreachable_reason(world: &World) -> Option<String> {
     ))
 }
 
+fn is_known_to_fail(world: &World, member: &Incarnation) -> bool {
+    !member.supervised
+        || member.report.as_ref().is_some_and(|report| !report.ready)
+        || world.silent.get(&member.name) == Some(&ProbeError::NoLeader)
+}
+
 fn discard_all(world: &World, reason: String) -> Decision {
-    act(
-        world
-            .incarnations
-            .iter()
-            .map(|member| Step::Discard { name: member.name.clone() })
-            .collect(),
-        reason,
-    )
+    let steps = world
+        .incarnations
+        .iter()
+        .map(|member| Step::Discard { name: member.name.clone() })
+        .collect();
+    act(steps, reason)
 }
 
 fn operation() -> Operation {

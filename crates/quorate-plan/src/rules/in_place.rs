@@ -14,41 +14,54 @@ use crate::{
     world::{InPlaceChange, Incarnation, World},
 };
 
-/// Updates a member that has nothing to lose, and adds resources to a cluster in trouble. Neither needs a quorum.
+/// Updates a member that has nothing to lose, and adds resources to a degraded cluster. Neither needs a quorum.
 pub fn relieve(world: &World, now: Timestamp) -> Option<Decision> {
     if configuration::is_rejected(world) {
         return None;
     }
 
     let restored = world.successor.as_ref().and_then(|successor| successor.member.as_ref());
-    let is_in_trouble = |member: &Incarnation| {
-        member.data.started && (!serves(member) || !member.resources.shortages.is_empty())
-    };
-    let may_update = |member: &&Incarnation| match member.in_place.due {
-        None => false,
-        Some(_) if !member.data.started => true,
-        Some(InPlaceChange::MoreResources) => world.incarnations.iter().any(is_in_trouble),
-        Some(change) => has_nothing_to_lose(world, member, change, now),
-    };
-    let member = (world.incarnations.iter().filter(may_update))
+    let member = world
+        .incarnations
+        .iter()
+        .filter(|member| may_update_early(world, member, now))
         .min_by_key(|member| (serves(member), member.unready_since))
         .or(restored.filter(|member| member.in_place.due.is_some()))?;
+
     Some(update(member, "the change may help a member to serve"))
+}
+
+fn may_update_early(world: &World, member: &Incarnation, now: Timestamp) -> bool {
+    match member.in_place.due {
+        None => false,
+        Some(_) if !member.data.started => true,
+        Some(InPlaceChange::MoreResources) => world.incarnations.iter().any(is_degraded),
+        Some(change) => has_nothing_to_lose(world, member, change, now),
+    }
+}
+
+fn is_degraded(member: &Incarnation) -> bool {
+    member.data.started && (!serves(member) || !member.resources.shortages.is_empty())
 }
 
 /// A member that fails after another member got the change may only have lost its quorum, and must be able to return.
 fn has_nothing_to_lose(world: &World, member: &Incarnation, change: InPlaceChange, now: Timestamp) -> bool {
+    if serves(member) {
+        return false;
+    }
+
     let down_since = match member.unready_since {
-        _ if serves(member) => return false,
         Some(since) => since,
         None if !member.running() => Timestamp::MIN,
         // The missing label may be what keeps the reconciler from reaching the member.
         None if change == InPlaceChange::Metadata && !member.supervisor_responded => now,
         None => return false,
     };
+
     !world.incarnations.iter().any(|other| {
-        changed(other).is_some_and(|at| Some(at) > changed(member) && at <= down_since)
-            && unproven(world, other, change, now).is_some()
+        let was_changed_before_failure =
+            changed(other).is_some_and(|at| Some(at) > changed(member) && at <= down_since);
+        was_changed_before_failure && unproven(world, other, change, now).is_some()
     })
 }
 
@@ -66,28 +79,32 @@ pub fn next(view: &View<'_>) -> Option<Decision> {
         (*change, view.leader() == Some(entry.listed.id), member.created)
     })?;
 
-    let others = view
+    let blocker = view
         .voters
         .iter()
         .filter_map(|other| other.incarnation)
-        .filter(|other| other.name != member.name);
-    let mut blocking =
-        others.filter_map(|other| Some((other, unproven(view.world, other, change, view.now)?)));
-    match blocking.next() {
-        None => (change == InPlaceChange::MoreResources || view.may_lose(entry).is_ok())
-            .then(|| update(member, &progress(view))),
-        Some((other, Unproven::TooRecent)) if other.supervisor_responded => Some(Decision::wait(
-            WaitingOn::Evidence,
-            Operation::on_cluster(OperationKind::Roll),
-            format!(
-                "checking that {} keeps serving after its update in place; {}",
-                other.name,
-                progress(view)
-            ),
-        )),
-        // These waits have no bound, so other changes come first.
-        Some(_) => None,
+        .filter(|other| other.name != member.name)
+        .find_map(|other| Some((other, unproven(view.world, other, change, view.now)?)));
+    if let Some((other, cause)) = blocker {
+        // Other changes come before a wait that has no bound.
+        let is_bounded = cause == Unproven::TooRecent && other.supervisor_responded;
+        if !is_bounded {
+            return None;
+        }
+
+        let reason = format!(
+            "checking that {} keeps serving after its update in place; {}",
+            other.name,
+            progress(view)
+        );
+        return Some(Decision::wait(WaitingOn::Evidence, Operation::on_cluster(OperationKind::Roll), reason));
     }
+
+    if change != InPlaceChange::MoreResources && view.may_lose(entry).is_err() {
+        return None;
+    }
+
+    Some(update(member, &progress(view)))
 }
 
 /// Reports an update that cannot go on yet.
@@ -95,11 +112,9 @@ pub fn wait(view: &View<'_>) -> Option<Decision> {
     if let Some(reason) = stopped(view) {
         return Some(Decision::wait(WaitingOn::Administrator, None, reason));
     }
-    Some(Decision::wait(
-        WaitingOn::Member,
-        Operation::on_cluster(OperationKind::Roll),
-        unfinished(view.world)?,
-    ))
+
+    let reason = unfinished(view.world)?;
+    Some(Decision::wait(WaitingOn::Member, Operation::on_cluster(OperationKind::Roll), reason))
 }
 
 fn update(member: &Incarnation, detail: &str) -> Decision {

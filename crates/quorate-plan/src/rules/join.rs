@@ -11,24 +11,27 @@ use crate::{
     decision::{Decision, Operation, OperationKind, WaitingOn},
     join::{Join, JoinPhase, JoinRequest},
     step::Step,
-    view::View,
+    view::{ListedMember, View},
     world::{World, waited},
 };
 
 /// Prevents bootstrapping a new cluster when the spec asks for a migration.
 pub fn wait_to_begin(world: &World, _: Timestamp) -> Option<Decision> {
-    let reason = || format!("the migration has not started: {}", world.desired.not_applied.join("; "));
-    world.desired.joins.then(|| Decision::Wait {
-        on: WaitingOn::Administrator,
-        operation: None,
-        reason: reason(),
-        again: world.policy.rest,
-    })
+    if !world.desired.joins {
+        return None;
+    }
+
+    let reason = format!("the migration has not started: {}", world.desired.not_applied.join("; "));
+    Some(Decision::Wait { on: WaitingOn::Administrator, operation: None, reason, again: world.policy.rest })
 }
 
 /// Takes no further action once a migration has been abandoned.
 pub fn abandoned(world: &World, _: Timestamp) -> Option<Decision> {
-    let join = world.record.join().filter(|_| world.is_abandoned())?;
+    let join = world.record.join()?;
+    if !world.is_abandoned() {
+        return None;
+    }
+
     let mut reason =
         "the migration was abandoned: the source members continue on their own, and the remaining Quorate \
          resources can be deleted"
@@ -37,6 +40,7 @@ pub fn abandoned(world: &World, _: Timestamp) -> Option<Decision> {
         // The operator may have exited after recording the phase and before deleting the user.
         reason += &format!("; also delete the etcd user {ADMIN} if `etcdctl user list` still shows it");
     }
+
     Some(Decision::Wait {
         on: WaitingOn::Administrator,
         operation: None,
@@ -47,29 +51,36 @@ pub fn abandoned(world: &World, _: Timestamp) -> Option<Decision> {
 
 /// Removes Quorate's members, and then the key and the user that it created in the source cluster.
 pub fn abandon(view: &View<'_>) -> Option<Decision> {
-    let join = view.world.record.open_join().filter(|_| view.world.desired_size() == 0)?;
+    let join = view.world.record.open_join()?;
+    if view.world.desired_size() != 0 {
+        return None;
+    }
+
     if let Some(entry) = surplus(view).first() {
         let reason = format!("removing {} to abandon the migration", entry.label());
         return Some(departure::decide(view, entry, Purpose::ScaleIn, &reason));
     }
+
     let mut steps = vec![Step::ReleaseClaim, record(view, join, JoinPhase::Abandoned)];
     // Delete the user last, because the operator needs it for every request.
-    steps.extend(join.made_admin.then(|| Step::Auth(AuthChange::UserDelete(ADMIN.into()))));
-    Some(Decision::act(
-        operation(),
-        steps,
-        "abandoning the migration: the source members continue on their own",
-    ))
+    if join.made_admin {
+        steps.push(Step::Auth(AuthChange::UserDelete(ADMIN.into())));
+    }
+
+    let reason = "abandoning the migration: the source members continue on their own";
+    Some(Decision::act(operation(), steps, reason))
 }
 
 /// Waits instead of adding a member while a source member is unhealthy.
 pub fn wait_for_old(view: &View<'_>) -> Option<Decision> {
-    view.world
-        .record
-        .open_join()
-        .filter(|_| view.managed_voters().count() < view.world.desired_size())?;
+    let is_migrating = view.world.record.open_join().is_some();
+    if !is_migrating || view.managed_voters().count() >= view.world.desired_size() {
+        return None;
+    }
+
     let entry = view.unmanaged().find(|entry| !entry.healthy(view.world))?;
-    let (name, id) = (entry.label(), entry.listed.id);
+    let name = entry.label();
+    let id = entry.listed.id;
     Some(Decision::wait(
         WaitingOn::Member,
         operation(),
@@ -84,42 +95,51 @@ pub fn wait_for_old(view: &View<'_>) -> Option<Decision> {
 pub fn retire(view: &View<'_>) -> Option<Decision> {
     let world = view.world;
     let join = world.record.open_join()?;
-    let act = |steps, reason: &str| Decision::act(operation(), steps, reason);
+
     if join.phase == JoinPhase::Joining {
-        let begin = || {
-            act(
-                vec![record(view, join, JoinPhase::Retiring)],
-                "all new members are healthy; starting to remove the source members",
-            )
-        };
-        return (world.desired.join_request == Some(JoinRequest::Finish)).then(begin);
+        if world.desired.join_request != Some(JoinRequest::Finish) {
+            return None;
+        }
+
+        let steps = vec![record(view, join, JoinPhase::Retiring)];
+        let reason = "all new members are healthy; starting to remove the source members";
+        return Some(Decision::act(operation(), steps, reason));
     }
+
     let leader = view.leader();
-    let Some(entry) = view
+    let next = view
         .unmanaged()
-        .min_by_key(|entry| (entry.healthy(world), leader == Some(entry.listed.id)))
-    else {
-        return Some(act(
-            vec![Step::ReleaseClaim, record(view, join, JoinPhase::Finished)],
-            "finishing the migration: all source members are removed",
-        ));
+        .min_by_key(|entry| (entry.healthy(world), leader == Some(entry.listed.id)));
+    let Some(entry) = next else {
+        let steps = vec![Step::ReleaseClaim, record(view, join, JoinPhase::Finished)];
+        let reason = "finishing the migration: all source members are removed";
+        return Some(Decision::act(operation(), steps, reason));
     };
+
+    if waited(join.since, view.now) < world.policy.settle {
+        let reason = "waiting for clients to leave the source members";
+        return Some(Decision::wait(WaitingOn::Clients, operation(), reason));
+    }
+
+    Some(remove_source_member(view, entry))
+}
+
+fn remove_source_member(view: &View<'_>, entry: &ListedMember<'_>) -> Decision {
     let reason = format!("removing source member {}", entry.label());
-    Some(if waited(join.since, view.now) < world.policy.settle {
-        Decision::wait(WaitingOn::Clients, operation(), "waiting for clients to leave the source members")
-    } else if let Err(refusal) = view.may_lose(entry) {
-        Decision::wait(
-            WaitingOn::Quorum,
-            operation(),
-            format!("{reason}; waiting to protect quorum: {refusal}"),
-        )
-    } else if let Some(wait) = departure::yield_to_comparison(view, entry, operation(), &reason) {
-        wait
-    } else if leader == Some(entry.listed.id) {
-        departure::transfer_leadership(view, entry, Purpose::ScaleIn, &reason)
-    } else {
-        act(vec![Step::Retire { id: entry.listed.id, name: entry.label() }], &reason)
-    })
+
+    if let Err(refusal) = view.may_lose(entry) {
+        let reason = format!("{reason}; waiting to protect quorum: {refusal}");
+        return Decision::wait(WaitingOn::Quorum, operation(), reason);
+    }
+    if let Some(wait) = departure::yield_to_comparison(view, entry, operation(), &reason) {
+        return wait;
+    }
+    if view.leader() == Some(entry.listed.id) {
+        return departure::transfer_leadership(view, entry, Purpose::ScaleIn, &reason);
+    }
+
+    let retire = Step::Retire { id: entry.listed.id, name: entry.label() };
+    Decision::act(operation(), vec![retire], reason)
 }
 
 fn record(view: &View<'_>, join: &Join, phase: JoinPhase) -> Step {

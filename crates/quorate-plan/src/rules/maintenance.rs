@@ -28,12 +28,10 @@ pub fn wait(view: &View<'_>) -> Option<Decision> {
         .incarnations
         .iter()
         .find(|member| member.name == *name && member.running())?;
+
     let operation = Operation::on_draining(OperationKind::Defragment, Some(member));
-    Some(Decision::wait(
-        WaitingOn::Maintenance,
-        operation,
-        format!("waiting for the defragmentation of {name}"),
-    ))
+    let reason = format!("waiting for the defragmentation of {name}");
+    Some(Decision::wait(WaitingOn::Maintenance, operation, reason))
 }
 
 /// Compacts, defragments and then disarms NOSPACE. In any other order, the next put would raise the alarm
@@ -43,26 +41,26 @@ pub fn reclaim_space(view: &View<'_>) -> Option<Decision> {
     if !world.desired.maintenance.make_space || !world.is_full() {
         return None;
     }
-    let act = |step, reason: String| {
-        Decision::act(Operation::on_cluster(OperationKind::MakeSpace), vec![step], reason)
-    };
+
+    let operation = Operation::on_cluster(OperationKind::MakeSpace);
     if !members(view).any(|(_, member, report)| is_near_quota(member, report)) {
-        return Some(act(
-            Step::DisarmNospace,
-            "disarming the NOSPACE alarm: every member has free space".into(),
-        ));
+        let reason = "disarming the NOSPACE alarm: every member has free space";
+        return Some(Decision::act(operation, vec![Step::DisarmNospace], reason));
     }
+
     let newest = members(view).map(|(.., report)| report.revision).min()?;
-    let expendable = world.findings.compactable_revision(&options_in_effect(world), newest, view.now);
-    if let Some((revision, compacted)) = expendable.zip(world.findings.compacted)
+    let compactable = world.findings.compactable_revision(&options_in_effect(world), newest, view.now);
+    if let Some(revision) = compactable
+        && let Some(compacted) = world.findings.compacted
         && revision > compacted.max(0)
         && !view.voters.iter().any(ListedMember::is_drained)
     {
         let reason = format!(
             "the database is full; compacting to revision {revision}, as the retention in the spec allows"
         );
-        return Some(act(Step::Compact { revision }, reason));
+        return Some(Decision::act(operation, vec![Step::Compact { revision }], reason));
     }
+
     next(view, |member, report| may_reclaim_space(world, member, report, view.now))
         .or_else(|| abort_snapshot(view))
 }
@@ -70,24 +68,25 @@ pub fn reclaim_space(view: &View<'_>) -> Option<Decision> {
 /// Handles snapshots that are the only remaining reason why writes are rejected. etcd has no call to cancel a
 /// snapshot, so a member that does not finish in time is restarted.
 fn abort_snapshot(view: &View<'_>) -> Option<Decision> {
-    let full = members(view).filter(|(_, member, report)| is_near_quota(member, report));
-    let postponed =
-        full.map(|(entry, member, _)| Some((entry, member, view.world.findings.postponed(&member.name)?)));
-    let (entry, member, since) = postponed
-        .collect::<Option<Vec<_>>>()?
-        .into_iter()
-        .min_by_key(|(.., since)| *since)?;
+    let mut senders = Vec::new();
+    for (entry, member, report) in members(view) {
+        if is_near_quota(member, report) {
+            // A full member that sends no snapshot would keep the alarm raised anyway.
+            let since = view.world.findings.postponed(&member.name)?;
+            senders.push((entry, member, since));
+        }
+    }
+    let (entry, member, since) = senders.into_iter().min_by_key(|(.., since)| *since)?;
+
     // If no defragmentation has freed space yet, the interruption may achieve nothing.
-    let helps = members(view).any(|(_, other, report)| !is_near_quota(other, report));
-    if !helps || waited(since, view.now) < SNAPSHOT_GRACE_PERIOD || recreate::loses_data(member) {
+    let may_help = members(view).any(|(_, other, report)| !is_near_quota(other, report));
+    if !may_help || waited(since, view.now) < SNAPSHOT_GRACE_PERIOD || recreate::loses_data(member) {
         let reason =
             format!("waiting for {} to finish sending a snapshot before it is defragmented", member.name);
-        return Some(Decision::wait(
-            WaitingOn::Maintenance,
-            Operation::on_cluster(OperationKind::MakeSpace),
-            reason,
-        ));
+        let operation = Operation::on_cluster(OperationKind::MakeSpace);
+        return Some(Decision::wait(WaitingOn::Maintenance, operation, reason));
     }
+
     let reason = format!(
         "restarting {} to end a snapshot that keeps the NOSPACE alarm from being cleared",
         member.name
@@ -100,22 +99,21 @@ pub fn defragment(view: &View<'_>) -> Option<Decision> {
     next(view, |member, report| is_fragmented(view.world, member, report, view.now))
 }
 
-fn next(view: &View<'_>, due: impl Fn(&Incarnation, &Report) -> bool) -> Option<Decision> {
+fn next(view: &View<'_>, is_due: impl Fn(&Incarnation, &Report) -> bool) -> Option<Decision> {
     let leader = view.leader();
     let (entry, member, report) = members(view)
         .filter(|(_, member, report)| {
-            due(member, report) && view.world.findings.postponed(&member.name).is_none()
+            is_due(member, report) && view.world.findings.postponed(&member.name).is_none()
         })
         .min_by_key(|(entry, member, _)| {
             (!entry.is_drained(), leader == Some(entry.listed.id), member.created)
         })?;
+
     if let Some(reason) = lagging(view) {
-        return Some(Decision::wait(
-            WaitingOn::CatchUp,
-            Operation::on_draining(OperationKind::Defragment, Some(member)),
-            reason,
-        ));
+        let operation = Operation::on_draining(OperationKind::Defragment, Some(member));
+        return Some(Decision::wait(WaitingOn::CatchUp, operation, reason));
     }
+
     let reason = format!(
         "defragmenting {}: {}% of its {} MB database is free",
         member.name,

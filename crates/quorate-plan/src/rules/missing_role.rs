@@ -11,9 +11,16 @@ use crate::{
 pub fn defer(view: &View<'_>, decision: &Decision) -> Option<Decision> {
     let missing = view.world.missing_role.as_ref()?;
     let kind = decision.operation().map(|operation| operation.kind);
-    let would_be_rejected =
-        matches!(kind, Some(OperationKind::ScaleIn | OperationKind::Replace | OperationKind::Defragment));
-    let refused = |step: &Step| match step {
+    if !decision.steps().iter().any(|step| needs_root_role(step, kind)) {
+        return None;
+    }
+
+    let reason = format!("{}; blocked because {missing}", decision.reason());
+    Some(Decision::wait(WaitingOn::Role, None, reason))
+}
+
+fn needs_root_role(step: &Step, kind: Option<OperationKind>) -> bool {
+    match step {
         Step::Reserve { .. }
         | Step::AddLearner { .. }
         | Step::Promote { .. }
@@ -31,7 +38,9 @@ pub fn defer(view: &View<'_>, decision: &Decision) -> Option<Decision> {
         | Step::ReleaseClaim
         | Step::AdvanceLog
         | Step::CancelDowngrade => true,
-        Step::Drain { .. } => would_be_rejected,
+        Step::Drain { .. } => {
+            matches!(kind, Some(OperationKind::ScaleIn | OperationKind::Replace | OperationKind::Defragment))
+        }
         Step::Adopt { .. }
         | Step::Admit { .. }
         | Step::Start { .. }
@@ -47,11 +56,5 @@ pub fn defer(view: &View<'_>, decision: &Decision) -> Option<Decision> {
         | Step::DropAuthority { .. }
         | Step::WithdrawRestore(_)
         | Step::Discard { .. } => false,
-    };
-    let reason = || format!("{}; blocked because {missing}", decision.reason());
-    decision
-        .steps()
-        .iter()
-        .any(refused)
-        .then(|| Decision::wait(WaitingOn::Role, None, reason()))
+    }
 }

@@ -429,6 +429,7 @@ pub fn apply_rules(world: &World, now: Timestamp) -> Ruling {
 /// Evaluates `rules` in order.
 pub fn apply(rules: impl Iterator<Item = &'static Rule>, world: &World, now: Timestamp) -> Ruling {
     let view = view_of(world, now);
+
     let mut ruling = Ruling { rule: None, decision: Decision::Settled };
     for rule in rules {
         let may_decide = match (ruling.rule.map(|winner| &winner.decide), &rule.decide) {
@@ -440,15 +441,17 @@ pub fn apply(rules: impl Iterator<Item = &'static Rule>, world: &World, now: Tim
             ruling = Ruling { rule: Some(rule), decision };
         }
     }
+
     advice::add(world, view.as_ref(), &mut ruling.decision);
     ruling
 }
 
 fn paused(world: &World, _: Timestamp) -> Option<Decision> {
+    if !world.desired.paused {
+        return None;
+    }
+
     let reason =
         "the cluster is paused: no changes are made while spec.paused is true; remove it to continue";
-    world
-        .desired
-        .paused
-        .then(|| Decision::wait(WaitingOn::Administrator, None, reason))
+    Some(Decision::wait(WaitingOn::Administrator, None, reason))
 }

@@ -22,29 +22,32 @@ const HANDOVER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Removes the outgoing voter once its successor serves as a voter.
 pub fn finish(view: &View<'_>) -> Option<Decision> {
     let world = view.world;
-    let outgoing =
-        outgoing::next(view).filter(|_| view.managed_voters().count() == world.desired_size() + 1)?;
+    if view.managed_voters().count() != world.desired_size() + 1 {
+        return None;
+    }
+
+    let outgoing = outgoing::next(view)?;
     let Some(unhealthy) = view.unhealthy_managed().next() else {
         let reason = outgoing.reason(world);
         return Some(departure::decide_after_comparison(view, &outgoing.entry, Purpose::Move, &reason));
     };
+
     // A member needs a moment after its promotion until it serves.
-    let may_recover = |entry: &ListedMember<'_>| {
-        entry.incarnation.is_some_and(Incarnation::running) && entry.data_loss_evidence().is_none()
-    };
+    if !view.unhealthy_managed().all(may_recover) {
+        return None;
+    }
+
     let drained = view.healthy().filter_map(|entry| Outgoing::of(view, entry)).find(|voter| {
-        voter
-            .member
-            .draining_since()
-            .is_some_and(|since| elapsed(since, view.now) < HANDOVER_TIMEOUT)
+        let drained_at = voter.member.draining_since();
+        drained_at.is_some_and(|since| elapsed(since, view.now) < HANDOVER_TIMEOUT)
     })?;
-    view.unhealthy_managed().all(may_recover).then(|| {
-        Decision::wait(
-            WaitingOn::Member,
-            Operation::on_draining(OperationKind::Replace, Some(drained.member)),
-            format!("{}; waiting for {} to serve", drained.reason(world), unhealthy.label()),
-        )
-    })
+    let operation = Operation::on_draining(OperationKind::Replace, Some(drained.member));
+    let reason = format!("{}; waiting for {} to serve", drained.reason(world), unhealthy.label());
+    Some(Decision::wait(WaitingOn::Member, operation, reason))
+}
+
+fn may_recover(entry: &ListedMember<'_>) -> bool {
+    entry.incarnation.is_some_and(Incarnation::running) && entry.data_loss_evidence().is_none()
 }
 
 /// Replaces an unhealthy voter on request. It is removed at once, unless its move has already begun.
@@ -63,26 +66,48 @@ pub fn replace_unhealthy(view: &View<'_>) -> Option<Decision> {
 /// Does nothing while the members' data diverges, because this voter may hold the correct copy. Also does
 /// nothing if the spec may be the cause of the crash, because the replacement would fail too.
 pub fn replace_stranded(view: &View<'_>) -> Option<Decision> {
+    if view.data_differs() {
+        return None;
+    }
+
+    let stranded = view
+        .voters
+        .iter()
+        .filter_map(|entry| Outgoing::of(view, entry))
+        .find(|voter| is_stranded(view, voter))?;
+    moves::replace_down(view, stranded)
+}
+
+fn is_stranded(view: &View<'_>, voter: &Outgoing<'_>) -> bool {
     let world = view.world;
-    let is_stranded = |Outgoing { entry, member, cause }: &Outgoing<'_>| {
-        let for_its_place = |log: &str| evidence::reports_full_disk(log) || !roll::is_unproven(view, member);
-        let is_evicted = matches!(member.process, Process::Blocked { .. }) && world.silence(member).is_none();
-        (outgoing::is_misplaced(world, member) && member.crash_loop_log().is_some_and(for_its_place))
-            || (outgoing::is_on_drained_node(world, member) && is_evicted)
-            || (*cause == Cause::Rescue && !entry.healthy(world))
-    };
-    let mut due = view.voters.iter().filter_map(|entry| Outgoing::of(view, entry));
-    moves::replace_down(view, due.find(is_stranded).filter(|_| !view.data_differs())?)
+    let member = voter.member;
+
+    if outgoing::is_misplaced(world, member)
+        && let Some(log) = member.crash_loop_log()
+    {
+        let is_volume_at_fault = evidence::reports_full_disk(log) || !roll::is_unproven(view, member);
+        if is_volume_at_fault {
+            return true;
+        }
+    }
+
+    let is_evicted = matches!(member.process, Process::Blocked { .. }) && world.silence(member).is_none();
+    if is_evicted && outgoing::is_on_drained_node(world, member) {
+        return true;
+    }
+
+    voter.cause == Cause::Rescue && !voter.entry.healthy(world)
 }
 
 /// Moves a healthy voter on request, or off a drained node or a terminating PVC.
 ///
-/// While the members' data differs, a request names the
-/// voter with the wrong data. That voter is removed first, so that no successor copies from it.
+/// While the members' data differs, a request names the voter with the wrong data. That voter is removed first, so that
+/// no successor copies from it.
 pub fn replace_healthy(view: &View<'_>) -> Option<Decision> {
     if view.data_differs() {
         return requested(view, view.healthy()).map(|outgoing| remove(view, outgoing));
     }
+
     moves::begin(view, &[Cause::Rescue, Cause::Request, Cause::Drain])?.advancing()
 }
 
@@ -103,8 +128,9 @@ fn requested<'v, 'a: 'v>(
     view: &View<'a>,
     voters: impl Iterator<Item = &'v ListedMember<'a>>,
 ) -> Option<Outgoing<'a>> {
-    let due = voters.filter_map(|entry| Outgoing::of(view, entry));
-    due.filter(|voter| voter.member.replace_requested)
+    voters
+        .filter_map(|entry| Outgoing::of(view, entry))
+        .filter(|voter| voter.member.replace_requested)
         .min_by_key(|voter| !voter.entry.is_drained())
 }
 

@@ -12,7 +12,7 @@ use crate::{
     presence::Presence,
     quorum::quorum,
     restore, space,
-    view::{ListedMember, View},
+    view::View,
     world::{Incarnation, Listed, Membership, World},
 };
 
@@ -21,6 +21,7 @@ pub fn wait_for_quorum(world: &World, _: Timestamp) -> Option<Decision> {
     let Membership::Unknown { why: reason, hearsay: unconfirmed_members } = &world.membership else {
         return None;
     };
+
     Some(Decision::wait(WaitingOn::Quorum, None, explain(world, reason, unconfirmed_members)))
 }
 
@@ -45,23 +46,27 @@ pub enum Outage {
 
 pub fn kind(world: &World, voters: &Voters<'_>) -> Outage {
     let needed = quorum(voters.count);
-    let possible = voters.running + voters.unobserved.len();
+    let maybe_running = voters.running + voters.unobserved.len();
     let silent = voters
         .unobserved
         .iter()
         .filter(|member| world.silence(member).is_some())
         .count();
+
     // If no voter can be observed, it is more likely the observer that is cut off.
-    let witnessed = voters.unobserved.len() < voters.intact.len();
+    let has_observed_voter = voters.unobserved.len() < voters.intact.len();
+    let needs_silent_machines = has_observed_voter && silent > 0 && maybe_running - silent < needed;
+
     // Without a member list, an even count may include a learner or a member that was just removed.
-    let least = if voters.listed || voters.unobserved.is_empty() {
+    let smallest_quorum = if voters.listed || voters.unobserved.is_empty() {
         needed
     } else {
         quorum(voters.count - 1)
     };
+
     if voters.intact.len() < needed {
         Outage::DataLost
-    } else if possible < least || (witnessed && silent > 0 && possible - silent < needed) {
+    } else if maybe_running < smallest_quorum || needs_silent_machines {
         Outage::Down
     } else if voters.intact.iter().all(|member| member.supervised && member.report.is_none()) {
         Outage::Unreachable
@@ -85,30 +90,44 @@ pub fn explain(world: &World, reason: &str, unconfirmed_members: &[Listed]) -> S
             successor.name
         );
     }
+
     let voters = voters(world, unconfirmed_members);
     let kind = kind(world, &voters);
+    let mut message = describe(world, kind, &voters, reason);
+
+    for member in &voters.intact {
+        if let Some(stall) = start::stall(member) {
+            message += &format!("; {} {stall}", member.name);
+        }
+    }
+
     // A restore that was canceled after it removed members may have left only its own new member.
-    let is_new = |member: &Incarnation| {
-        member
-            .report
-            .as_ref()
-            .map_or(member.data.is_absent(), |report| Some(report.cluster_id) != world.record.cluster_id)
-    };
-    let needs_data = kind == Outage::DataLost || world.incarnations.iter().any(is_new);
-    let rollback_advice = if needs_data {
-        restore::rollback_advice(world)
-    } else {
-        String::new()
-    };
+    let has_new_member = world.incarnations.iter().any(|member| lacks_cluster_data(world, member));
+    if kind == Outage::DataLost || has_new_member {
+        message += &restore::rollback_advice(world);
+    }
+
+    message
+}
+
+fn lacks_cluster_data(world: &World, member: &Incarnation) -> bool {
+    match &member.report {
+        Some(report) => Some(report.cluster_id) != world.record.cluster_id,
+        None => member.data.is_absent(),
+    }
+}
+
+fn describe(world: &World, kind: Outage, voters: &Voters<'_>, reason: &str) -> String {
     let known = format!("{} of {} voters are known to be running", voters.running, voters.count);
-    let outage = match kind {
-        Outage::DataLost => data_lost(world, &voters),
+
+    match kind {
+        Outage::DataLost => data_lost(world, voters),
         Outage::Down => {
             let needed = quorum(voters.count);
             let details = [
-                stopped(world, &voters),
-                unreachable_voters(world, &voters),
-                silent_machines(world, &voters),
+                stopped_voters(world, voters),
+                unreachable_voters(world, voters),
+                silent_machines(world, voters),
             ]
             .concat();
             format!("quorum lost: {known} and {needed} are needed{details}")
@@ -116,25 +135,20 @@ pub fn explain(world: &World, reason: &str, unconfirmed_members: &[Listed]) -> S
         Outage::Unreachable => format!(
             "cannot tell whether the cluster is serving: {reason}; if this lasts, check that the members' machines \
              are up, and that NetworkPolicies and firewalls let Quorate and the members reach each other{}",
-            silent_machines(world, &voters)
+            silent_machines(world, voters)
         ),
         Outage::NoLeader => {
-            let details = [unreachable_voters(world, &voters), silent_machines(world, &voters)].concat();
-            let details = match details.is_empty() {
-                true => format!("; if this lasts, {}", start::network_advice(world)),
-                false => details,
-            };
+            let mut details = unreachable_voters(world, voters) + &silent_machines(world, voters);
+            if details.is_empty() {
+                details = format!("; if this lasts, {}", start::network_advice(world));
+            }
+
             format!(
                 "{known}, but none can confirm the member list yet: {reason}{details}{}",
-                stopped(world, &voters)
+                stopped_voters(world, voters)
             )
         }
-    };
-    let stalls = voters
-        .intact
-        .iter()
-        .filter_map(|member| Some(format!("; {} {}", member.name, start::stall(member)?)));
-    outage + &String::from_iter(stalls) + &rollback_advice
+    }
 }
 
 /// Returns the member with the restored data, once no previous member is left.
@@ -147,13 +161,15 @@ fn sole_successor(world: &World) -> Option<&Incarnation> {
 }
 
 /// Describes the voters that are down, as a continuation of a message.
-fn stopped(world: &World, voters: &Voters<'_>) -> String {
+fn stopped_voters(world: &World, voters: &Voters<'_>) -> String {
     let down = || voters.intact.iter().filter(|member| world.presence(member) == Presence::Down);
+
     let mut message = String::new();
     let obstacles: Vec<_> = down().filter_map(|member| start::obstacle(member)).collect();
     if !obstacles.is_empty() {
         message = format!("; restarting the others with their existing data: {}", obstacles.join("; "));
     }
+
     if down().any(|member| member.resources.oom_killed.is_some()) {
         message += "; give the members more memory, as the MemoryPressure condition describes";
     } else if let Some(member) = down().find(|member| space::is_full(member)) {
@@ -161,9 +177,11 @@ fn stopped(world: &World, voters: &Voters<'_>) -> String {
     } else if down().any(|member| member.crash_loop_log().is_some()) {
         message += "; if a change of the spec makes etcd exit, revert it";
     }
-    let blocked =
-        down().filter(|member| recreate::loses_data(member) && template::difference(world, member).is_some());
-    let blocked: Vec<_> = blocked.map(|member| member.name.0.as_str()).collect();
+
+    let blocked: Vec<_> = down()
+        .filter(|member| recreate::loses_data(member) && template::difference(world, member).is_some())
+        .map(|member| member.name.0.as_str())
+        .collect();
     if !blocked.is_empty() {
         message += &format!(
             "; the spec change is not applied to {} until quorum is restored, because recreating the Pod would \
@@ -171,6 +189,7 @@ fn stopped(world: &World, voters: &Voters<'_>) -> String {
             blocked.join(", ")
         );
     }
+
     message
 }
 
@@ -187,25 +206,32 @@ fn unreachable_voters(world: &World, voters: &Voters<'_>) -> String {
 
 /// Names the silent machines and, if no quorum is possible without them, the way out.
 fn silent_machines(world: &World, voters: &Voters<'_>) -> String {
-    let silent = voters.unobserved.iter().filter(|member| world.silence(member).is_some());
-    let machines = Vec::from_iter(silent.clone().map(|member| member.node.as_str()).collect::<BTreeSet<_>>());
+    let silent: Vec<_> = voters
+        .unobserved
+        .iter()
+        .filter(|member| world.silence(member).is_some())
+        .collect();
+    let machines: BTreeSet<_> = silent.iter().map(|member| member.node.as_str()).collect();
+    let machines = Vec::from_iter(machines);
     if machines.is_empty() {
         return String::new();
     }
-    let (kind, first) = match world.assigns_hosts() {
-        true => ("hosts", String::new()),
-        false => (
-            "nodes",
-            format!("`{}` and, if data is then reported lost, ", out_of_service(&machines.join(" "))),
-        ),
-    };
-    let named = format!("; silent {kind}: {}", machines.join(", "));
-    match voters.intact.len() - silent.count() < quorum(voters.count) {
-        true => format!(
-            "{named}. The cluster needs them back; if they are powered off and permanently lost, run {first}`quorate recover`"
-        ),
-        false => named,
+
+    let kind = if world.assigns_hosts() { "hosts" } else { "nodes" };
+    let list = format!("; silent {kind}: {}", machines.join(", "));
+    let has_quorum_without_them = voters.intact.len() - silent.len() >= quorum(voters.count);
+    if has_quorum_without_them {
+        return list;
     }
+
+    let first_step = if world.assigns_hosts() {
+        String::new()
+    } else {
+        format!("`{}` and, if data is then reported lost, ", out_of_service(&machines.join(" ")))
+    };
+    format!(
+        "{list}. The cluster needs them back; if they are powered off and permanently lost, run {first_step}`quorate recover`"
+    )
 }
 
 /// Returns the message for the loss of a majority's data, which Quorate never recovers from automatically.
@@ -213,6 +239,7 @@ fn data_lost(world: &World, voters: &Voters<'_>) -> String {
     if voters.lost.is_empty() && voters.intact.is_empty() {
         return "no member exists; restore a backup with `quorate restore`".to_owned();
     }
+
     let lost: Vec<_> = voters
         .lost
         .iter()
@@ -226,17 +253,18 @@ fn data_lost(world: &World, voters: &Voters<'_>) -> String {
         }
     }
 
-    let rest = match usable.is_empty() {
-        true => ". Otherwise, restore a backup with `quorate restore`".to_owned(),
-        false => format!(
+    let fallback = if usable.is_empty() {
+        ". Otherwise, restore a backup with `quorate restore`".to_owned()
+    } else {
+        format!(
             ". Otherwise, run `quorate recover` (on Kubernetes, with -n NAMESPACE) to continue with the \
              data of {}",
             usable.join(", ")
-        ),
+        )
     };
     format!(
         "{}. If you can get the original data directories back, put them in place and the members restart \
-         automatically (do not use an older copy, which would lose acknowledged writes){rest}",
+         automatically (do not use an older copy, which would lose acknowledged writes){fallback}",
         data_loss_message(&lost, voters.count)
     )
 }
@@ -257,9 +285,12 @@ pub fn majority_data_lost(view: &View<'_>) -> Option<String> {
     if !view.majority_data_lost() {
         return None;
     }
-    let evidence =
-        |entry: &ListedMember<'_>| Some(format!("{} ({})", entry.label(), entry.data_loss_evidence()?));
-    let lost: Vec<_> = view.voters.iter().filter_map(evidence).collect();
+
+    let lost: Vec<_> = view
+        .voters
+        .iter()
+        .filter_map(|entry| Some(format!("{} ({})", entry.label(), entry.data_loss_evidence()?)))
+        .collect();
     Some(format!(
         "{}. The cluster is available only while their processes keep running: do not stop them, and take a \
          snapshot immediately with `etcdctl snapshot save`",

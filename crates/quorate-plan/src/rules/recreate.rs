@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// How long a process must run before it no longer counts as crash looping.
-const STEADY: Duration = Duration::from_secs(10);
+const STABLE_UPTIME: Duration = Duration::from_secs(10);
 /// How long running members may take to form a quorum before their template is suspected.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(60);
 /// After this many exits in a row, a member is not expected to recover with its template.
@@ -52,7 +52,7 @@ pub fn stopped(view: &View<'_>) -> Option<Decision> {
 fn next_config(view: &View<'_>, entry: &ListedMember<'_>) -> Option<MemberConfig> {
     let world = view.world;
     let member = entry.incarnation?;
-    if !stays_down(member, view.now) || !is_intact(world, member) || !is_its_turn(view, entry, member) {
+    if !stays_down(member, view.now) || !is_intact(world, member) || !is_next_in_line(view, entry, member) {
         return None;
     }
 
@@ -71,7 +71,7 @@ fn next_config(view: &View<'_>, entry: &ListedMember<'_>) -> Option<MemberConfig
     Some(config)
 }
 
-fn is_its_turn(view: &View<'_>, entry: &ListedMember<'_>, member: &Incarnation) -> bool {
+fn is_next_in_line(view: &View<'_>, entry: &ListedMember<'_>, member: &Incarnation) -> bool {
     template::is_returning(view.world, member) || roll::may_update_next(view, entry)
 }
 
@@ -97,15 +97,11 @@ pub fn without_quorum(world: &World, now: Timestamp) -> Option<Decision> {
     let mut due = failing(world, &members, now).into_iter().chain(stuck(world, &members, now));
     let (member, config) = due.find_map(|member| {
         let config = template::next(world, member)?;
-        let keeps_minor = config.version.minor() == member.version.minor();
-        Some((
-            member,
-            if keeps_minor {
-                config
-            } else {
-                within_minor(world, config, member)?
-            },
-        ))
+        if config.version.minor() == member.version.minor() {
+            return Some((member, config));
+        }
+
+        Some((member, within_minor(world, config, member)?))
     })?;
 
     let action = if template::is_returning(world, member) {
@@ -128,10 +124,7 @@ pub fn without_quorum(world: &World, now: Timestamp) -> Option<Decision> {
 fn failing<'a>(world: &World, members: &[&'a Incarnation], now: Timestamp) -> Vec<&'a Incarnation> {
     let down: Vec<_> = members.iter().copied().filter(|member| is_down(member, now)).collect();
 
-    let is_about_to_test = |member: &&Incarnation| {
-        member.process == Process::NotStarted && configuration::is_testing_candidate(world, member)
-    };
-    if configuration::is_unproven(world) && members.iter().any(is_about_to_test) {
+    if configuration::is_unproven(world) && members.iter().any(|member| is_about_to_test(world, member)) {
         return Vec::new();
     }
 
@@ -142,6 +135,10 @@ fn failing<'a>(world: &World, members: &[&'a Incarnation], now: Timestamp) -> Ve
     };
     due.retain(|member| fails(member) && stays_down(member, now));
     due
+}
+
+fn is_about_to_test(world: &World, member: &Incarnation) -> bool {
+    member.process == Process::NotStarted && configuration::is_testing_candidate(world, member)
 }
 
 /// The edit may be bad too, so one member has to run with it before the next member follows. A retry begins with
@@ -183,22 +180,26 @@ fn has_lasting_failure(member: &Incarnation, now: Timestamp) -> bool {
 /// Returns the running members if they are enough for a quorum, but none has become ready, for example because of a
 /// CPU limit. No client is routed to them, so a restart interrupts nothing.
 fn stuck<'a>(world: &World, members: &[&'a Incarnation], now: Timestamp) -> Vec<&'a Incarnation> {
-    let has_timed_out = |member: &&Incarnation| match (&member.process, member.unready_since) {
-        (Process::Running { since }, Some(unready)) => elapsed(unready.max(*since), now) >= ELECTION_TIMEOUT,
-        _ => false,
-    };
     let running: Vec<_> = members.iter().copied().filter(|member| member.running()).collect();
     let admitted = world.incarnations.iter().filter(|member| member.admission.is_some()).count();
+
     let is_stuck = running.len() >= quorum(admitted)
-        && running.iter().all(has_timed_out)
+        && running.iter().all(|member| has_election_timed_out(member, now))
         && !members.iter().any(|member| is_down(member, now) && touched(world, member));
     if is_stuck { running } else { Vec::new() }
+}
+
+fn has_election_timed_out(member: &Incarnation, now: Timestamp) -> bool {
+    match (&member.process, member.unready_since) {
+        (Process::Running { since }, Some(unready)) => elapsed(unready.max(*since), now) >= ELECTION_TIMEOUT,
+        _ => false,
+    }
 }
 
 fn is_down(member: &Incarnation, now: Timestamp) -> bool {
     match member.process {
         // Without quorum no member reports its status, so only its uptime shows that it has stopped crashing.
-        Process::Running { since } => elapsed(since, now) < STEADY,
+        Process::Running { since } => elapsed(since, now) < STABLE_UPTIME,
         Process::NotStarted => false,
         Process::Exited { .. } | Process::Blocked { .. } => true,
     }
@@ -207,6 +208,10 @@ fn is_down(member: &Incarnation, now: Timestamp) -> bool {
 /// Returns `config` with the member's current version, to fix a failing member whose minor version must not
 /// change yet. Returns `None` if the member is not failing or nothing else would change.
 fn within_minor(world: &World, mut config: MemberConfig, member: &Incarnation) -> Option<MemberConfig> {
+    if !fails(member) {
+        return None;
+    }
+
     config.template.version = member.version;
-    (fails(member) && changes(world, &config, member)).then_some(config)
+    changes(world, &config, member).then_some(config)
 }

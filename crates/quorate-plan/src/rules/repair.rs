@@ -7,10 +7,11 @@ use crate::{
     },
     decision::{Decision, Operation, OperationKind, WaitingOn},
     divergence::{self, Outcome},
+    name::MemberName,
     quorum::quorum,
     retries,
     view::{ListedMember, View},
-    world::{ClusterState, Failure, Incarnation, waited},
+    world::{ClusterState, Failure, Incarnation, World, waited},
 };
 
 /// Replaces a voter whose data is lost or corrupt. The voter is removed first, and its replacement is added
@@ -22,6 +23,7 @@ pub fn replace_lost(view: &View<'_>) -> Option<Decision> {
         .filter_map(|entry| entry.data_loss_evidence().map(|evidence| (entry, evidence)))
         .min_by_key(|(entry, _)| (entry.serving(view.world), !entry.is_drained()))?;
     let reason = format!("replacing {}: {evidence}", entry.label());
+
     let since = entry.incarnation.and_then(|member| member.lost_since);
     if since.is_some_and(|since| waited(since, view.now) < view.world.policy.certain) {
         let member = entry.incarnation.map(|member| member.name.clone());
@@ -31,6 +33,7 @@ pub fn replace_lost(view: &View<'_>) -> Option<Decision> {
             format!("{reason}; waiting briefly in case other members have lost their data too"),
         ));
     }
+
     Some(replace(view, entry, &reason))
 }
 
@@ -40,47 +43,49 @@ fn replace(view: &View<'_>, entry: &ListedMember<'_>, reason: &str) -> Decision 
     let Some(member) = entry.incarnation else {
         return decision;
     };
+
     let is_in_the_way = view.unhealthy_managed().any(|other| !other.is(&member.name))
         || view.managed_voters().count() > view.world.desired_size();
-    match retries::hold(view.world, member, Failure::Data, view.now) {
-        Some(hold) if !is_in_the_way => {
-            let operation = Operation::on_draining(OperationKind::Replace, Some(member));
-            Decision::wait(WaitingOn::Backoff, operation, format!("{reason}; {hold}"))
-        }
-        _ => decision.giving_up(member, Failure::Data),
+    if !is_in_the_way && let Some(hold) = retries::hold(view.world, member, Failure::Data, view.now) {
+        let operation = Operation::on_draining(OperationKind::Replace, Some(member));
+        return Decision::wait(WaitingOn::Backoff, operation, format!("{reason}; {hold}"));
     }
+
+    decision.giving_up(member, Failure::Data)
 }
 
 /// Waits while a voter is unhealthy for a reason that is transient or needs an administrator. Scaling in does
 /// not wait if it removes that voter.
 pub fn wait_for_unhealthy(view: &View<'_>) -> Option<Decision> {
     let member = view.unhealthy_managed().next()?.incarnation?;
-    let detail =
-        view.world
-            .unobserved(member)
-            .or_else(|| start::cause(member))
-            .unwrap_or_else(|| match member.report.as_ref().is_some_and(|report| report.leader.is_none()) {
-                true => "it has no leader, and may be cut off from its peers".into(),
-                false => "it is running but not ready yet".into(),
-            });
-    let successor = reservation::usable(view)
-        .first()
-        .copied()
-        .filter(|_| moves::has_successor(view));
-    let stalled = successor
-        .and_then(start::obstacle)
-        .map(|obstacle| format!("; the new member {obstacle}"));
-    let refused = obstacles::failed_restart(view.world, member).map(|failure| format!("; {failure}"));
-    let detail = detail + &refused.unwrap_or_default();
-    Some(Decision::wait(
-        WaitingOn::Member,
-        Operation {
-            kind: start::return_kind(view.world, member),
-            member: Some(member.name.clone()),
-            since: None,
-        },
-        format!("waiting for {} to become healthy: {detail}{}", member.name, stalled.unwrap_or_default()),
-    ))
+
+    let cause = unhealthy_cause(view.world, member);
+    let mut reason = format!("waiting for {} to become healthy: {cause}", member.name);
+    if let Some(failure) = obstacles::failed_restart(view.world, member) {
+        reason += &format!("; {failure}");
+    }
+    if let Some(successor) = reservation::usable(view).first()
+        && moves::has_successor(view)
+        && let Some(obstacle) = start::obstacle(successor)
+    {
+        reason += &format!("; the new member {obstacle}");
+    }
+
+    let kind = start::return_kind(view.world, member);
+    let operation = Operation { kind, member: Some(member.name.clone()), since: None };
+    Some(Decision::wait(WaitingOn::Member, operation, reason))
+}
+
+fn unhealthy_cause(world: &World, member: &Incarnation) -> String {
+    if let Some(cause) = world.unobserved(member).or_else(|| start::cause(member)) {
+        return cause;
+    }
+
+    if member.report.as_ref().is_some_and(|report| report.leader.is_none()) {
+        "it has no leader, and may be cut off from its peers".into()
+    } else {
+        "it is running but not ready yet".into()
+    }
 }
 
 /// Replaces a voter whose data differs from that of a quorum. The leader goes first, because it would copy
@@ -92,64 +97,82 @@ pub fn replace_corrupt(view: &View<'_>) -> Option<Decision> {
     if !view.world.may_outvote() {
         return None;
     }
-    let hash_of =
-        |entry: &ListedMember<'_>| hashes.iter().find(|(name, _)| entry.is(name)).map(|(_, hash)| *hash);
-    let holders = |hash| view.voters.iter().filter(move |entry| hash_of(entry) == Some(hash));
-    let outvoted = |divergent: &&ListedMember<'_>| {
-        let mut others = hashes
-            .iter()
-            .filter(|(_, hash)| hash_of(divergent).is_some_and(|current| current != *hash));
-        others.any(|(_, hash)| outvote(view, holders(*hash), divergent))
-    };
-    let divergent = view.voters.iter().filter(outvoted);
-    let entry =
-        divergent.min_by_key(|entry| (!entry.is_drained(), view.leader() != Some(entry.listed.id)))?;
+
+    let entry = view
+        .voters
+        .iter()
+        .filter(|entry| is_outvoted(view, hashes, entry))
+        .min_by_key(|entry| (!entry.is_drained(), view.leader() != Some(entry.listed.id)))?;
+
     let reason = format!("replacing {}: {}", entry.label(), divergence::describe(hashes));
     Some(replace(view, entry, &reason))
+}
+
+/// Returns whether an independent quorum agrees on a hash other than that of `voter`.
+fn is_outvoted(view: &View<'_>, hashes: &[(MemberName, u32)], voter: &ListedMember<'_>) -> bool {
+    let Some(own_hash) = find_hash(hashes, voter) else {
+        return false;
+    };
+
+    hashes.iter().filter(|(_, hash)| *hash != own_hash).any(|(_, hash)| {
+        let agreeing = view.voters.iter().filter(|entry| find_hash(hashes, entry) == Some(*hash));
+        is_independent_quorum(view, agreeing, voter)
+    })
+}
+
+fn find_hash(hashes: &[(MemberName, u32)], entry: &ListedMember<'_>) -> Option<u32> {
+    hashes.iter().find(|(name, _)| entry.is(name)).map(|(_, hash)| *hash)
 }
 
 /// Replaces a voter that fails etcd's initial corruption check, once the hashes of all other voters match.
 pub fn replace_outvoted(view: &View<'_>) -> Option<Decision> {
     let (divergent, others): (Vec<&ListedMember<'_>>, Vec<_>) =
         view.voters.iter().partition(|entry| entry.awaits_verdict(view.world));
-    let (entry, compared) = (divergent.first()?, view.world.divergence.as_ref()?);
-    let agree = compared.outcome == Outcome::Agree
-        && compared.voters == others.iter().map(|entry| entry.listed.id).collect()
-        && outvote(view, others.into_iter(), entry);
+    let entry = divergent.first()?;
+    let comparison = view.world.divergence.as_ref()?;
+
+    let other_ids = others.iter().map(|entry| entry.listed.id).collect();
+    let others_agree = comparison.outcome == Outcome::Agree && comparison.voters == other_ids;
+    if !others_agree || !is_independent_quorum(view, others.into_iter(), entry) {
+        return None;
+    }
+
     let reason =
         format!("replacing {}: its data differs from that of all other voters, which agree", entry.label());
-    agree.then(|| replace(view, entry, &reason))
+    Some(replace(view, entry, &reason))
 }
 
 /// Returns whether the `agreeing` voters form a quorum of independent copies against `divergent`. A joining member
 /// copies the leader's data, correct or not, so it counts against an older member only if the hashes of all
 /// voters have matched since it joined.
-fn outvote<'s>(
+fn is_independent_quorum<'s>(
     view: &View<'_>,
     agreeing: impl Iterator<Item = &'s ListedMember<'s>>,
     divergent: &ListedMember<'_>,
 ) -> bool {
-    let until = view
-        .world
-        .findings
-        .agreed
-        .max(divergent.incarnation.map(|member| member.created));
-    let founded = |member: &Incarnation| {
-        member
-            .admission
-            .as_ref()
-            .is_some_and(|admission| admission.state == ClusterState::New)
-    };
+    let divergent_created = divergent.incarnation.map(|member| member.created);
+    let verified_until = view.world.findings.agreed.max(divergent_created);
+
     let witnesses = agreeing
         .filter_map(|entry| entry.incarnation)
-        .filter(|member| founded(member) || Some(member.created) <= until);
+        .filter(|member| is_initial_member(member) || Some(member.created) <= verified_until);
     witnesses.count() >= quorum(view.voters.len())
+}
+
+fn is_initial_member(member: &Incarnation) -> bool {
+    member
+        .admission
+        .as_ref()
+        .is_some_and(|admission| admission.state == ClusterState::New)
 }
 
 /// Blocks planned changes while it is unknown which data is correct. A member is removed only on request.
 pub fn wait_while_data_differs(view: &View<'_>) -> Option<Decision> {
+    if !view.data_differs() {
+        return None;
+    }
+
     let reason = "the members have different data, so planned changes are on hold; compare their data, and \
                   then run `quorate replace` on the member whose data is wrong";
-    view.data_differs()
-        .then(|| Decision::wait(WaitingOn::Administrator, None, reason))
+    Some(Decision::wait(WaitingOn::Administrator, None, reason))
 }

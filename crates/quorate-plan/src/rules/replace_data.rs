@@ -20,18 +20,28 @@ use crate::{
 /// Withdraws a refused request. A member that was refused its data is discarded first: after a crash between the two
 /// steps, a new member is refused again.
 pub fn withdraw(world: &World, _: Timestamp) -> Option<Decision> {
-    let (discard, withdrawal) = match (restore::refusal(world), &world.successor.as_ref()?.member) {
-        (Some(refusal), _) => (None, Withdrawal::Recovery(refusal)),
+    let successor = world.successor.as_ref()?;
+
+    let mut steps = Vec::new();
+    let withdrawal = if let Some(refusal) = restore::refusal(world) {
+        Withdrawal::Recovery(refusal)
+    } else {
+        let member = successor.member.as_ref()?;
+        let Some(Blocker::RestoreRefused(reason)) = &member.blocker else {
+            return None;
+        };
         // Without previous members there is no cluster to go back to, so the request stays.
-        (None, Some(Incarnation { name, blocker: Some(Blocker::RestoreRefused(reason)), .. }))
-            if !world.incarnations.is_empty() =>
-        {
-            (Some(Step::Discard { name: name.clone() }), Withdrawal::Source(reason.clone()))
+        if world.incarnations.is_empty() {
+            return None;
         }
-        (None, _) => return None,
+
+        steps.push(Step::Discard { name: member.name.clone() });
+        Withdrawal::Source(reason.clone())
     };
+
     let reason = format!("withdrawing the request: {withdrawal}");
-    Some(act(discard.into_iter().chain([Step::WithdrawRestore(withdrawal)]).collect(), reason))
+    steps.push(Step::WithdrawRestore(withdrawal));
+    Some(act(steps, reason))
 }
 
 /// Returns the next step of the restore. While there is no step and the existing cluster has quorum, or if the
@@ -42,12 +52,13 @@ pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
         .as_ref()
         .and_then(|member| member.report.as_ref())
         .filter(|report| report.ready);
-    let next = restore::next(waits_for_volume.then_some(world), report.is_some()).ok()?;
+    let cluster_to_recover = if *waits_for_volume { Some(world) } else { None };
+    let next = restore::next(cluster_to_recover, report.is_some()).ok()?;
+
     let Some(member) = member else {
         let steps = found(world, world.domain.as_ref()?);
         return Some(act(steps, "creating a member for the restored data"));
     };
-    let wait = || matches!(world.membership, Membership::Unknown { .. }).then(|| waiting(world, member, now));
 
     let is_failing = configuration::is_suspect(member) || configuration::has_failed(world, member, now);
     if is_failing && report.is_none() && configuration::is_outdated_founder(world, member) {
@@ -55,37 +66,50 @@ pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
         let cause = start::cause(member).unwrap_or_else(|| "it is not becoming ready".into());
         return Some(act(steps, format!("recreating {} from another configuration: {cause}", member.name)));
     }
+
     if let Some(reason) = failure(member) {
         if retries::hold(world, member, Failure::Data, now).is_some() {
-            return wait();
+            return wait_without_quorum(world, member, now);
         }
+
         let steps = vec![Step::Discard { name: member.name.clone() }];
-        return Some(
-            act(steps, format!("recreating {}: {reason}", member.name)).giving_up(member, Failure::Data),
-        );
+        let decision = act(steps, format!("recreating {}: {reason}", member.name));
+        return Some(decision.giving_up(member, Failure::Data));
     }
-    let former = &world.incarnations;
+
+    let previous = &world.incarnations;
     match next {
-        Next::Switch if former.is_empty() => {
+        Next::Switch if previous.is_empty() => {
             let cluster_id = report?.cluster_id;
             let steps = vec![Step::RecordFormed { cluster_id }];
             Some(act(steps, format!("{} has taken over as the cluster, with ID {cluster_id}", member.name)))
         }
         Next::Switch => {
-            Some(discard_previous(former, format!("{} is serving the restored data", member.name)))
+            Some(discard_previous(previous, format!("{} is serving the restored data", member.name)))
         }
         // A recovery was not refused, so these members serve no clients and never will again.
         Next::Load if *waits_for_volume => {
-            Some(discard_previous(former, format!("{} needs the volume of a previous member", member.name)))
+            Some(discard_previous(previous, format!("{} needs the volume of a previous member", member.name)))
         }
-        Next::Load => start::decide(world, &[member], now).or_else(wait),
+        Next::Load => {
+            start::decide(world, &[member], now).or_else(|| wait_without_quorum(world, member, now))
+        }
+    }
+}
+
+fn wait_without_quorum(world: &World, member: &Incarnation, now: Timestamp) -> Option<Decision> {
+    match world.membership {
+        Membership::Known(_) => None,
+        Membership::Unknown { .. } => Some(waiting(world, member, now)),
     }
 }
 
 /// Reports the progress of the restore if no other rule acts. `quorate restore` reads the guard's message from
 /// the reason, so another wait must not hide it.
 pub fn wait(view: &View<'_>, decision: &Decision) -> Option<Decision> {
-    let restore = waiting(view.world, view.world.successor.as_ref()?.member.as_ref()?, view.now);
+    let member = view.world.successor.as_ref()?.member.as_ref()?;
+    let restore = waiting(view.world, member, view.now);
+
     match decision {
         Decision::Settled => Some(restore),
         // The other operation stays, because it decides which members remain drained.
@@ -105,16 +129,20 @@ fn failure(member: &Incarnation) -> Option<String> {
 }
 
 fn waiting(world: &World, member: &Incarnation, now: Timestamp) -> Decision {
-    let held = failure(member).zip(retries::hold(world, member, Failure::Data, now));
-    let cause = held
-        .map(|(failure, hold)| format!("{failure}; {hold}"))
-        .or_else(|| start::cause(member));
+    let cause = if let Some(failure) = failure(member)
+        && let Some(hold) = retries::hold(world, member, Failure::Data, now)
+    {
+        Some(format!("{failure}; {hold}"))
+    } else {
+        start::cause(member)
+    };
     let detail = cause.map(|reason| format!(": {reason}")).unwrap_or_default();
     let rollback_advice = if world.incarnations.is_empty() {
         restore::rollback_advice(world)
     } else {
         String::new()
     };
+
     Decision::wait(
         WaitingOn::Restore,
         operation(),
@@ -124,16 +152,17 @@ fn waiting(world: &World, member: &Incarnation, now: Timestamp) -> Decision {
 
 /// Discards the previous members. Their data is kept (see `Platform::discard` in `quorate-engine`). Members with
 /// data go first: after a crash, the survivors alone could look like a complete cluster.
-fn discard_previous(former: &[Incarnation], reason: String) -> Decision {
-    let mut members: Vec<_> = former.iter().collect();
+fn discard_previous(previous: &[Incarnation], reason: String) -> Decision {
+    let mut members: Vec<_> = previous.iter().collect();
     members.sort_by_key(|member| member.data_loss_evidence().is_some());
+
     let steps = members
         .iter()
         .map(|member| Step::Discard { name: member.name.clone() })
         .collect();
     act(
         steps,
-        format!("{reason}; removing the {} previous members and moving their data aside", former.len()),
+        format!("{reason}; removing the {} previous members and moving their data aside", previous.len()),
     )
 }
 

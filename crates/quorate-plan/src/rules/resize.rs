@@ -14,19 +14,21 @@ use crate::{
     quorum::ClusterSize,
     reason::Reason,
     step::Step,
-    view::{ListedMember, View},
-    world::Change,
+    view::View,
+    world::{Change, Incarnation, World},
 };
 
 /// Removes one surplus voter. All surplus voters are drained together, so that clients move only once and
 /// have left the second voter by the time the first is removed.
 pub fn shrink(view: &View<'_>) -> Option<Decision> {
     let surplus = surplus(view);
-    let victim = surplus.first()?;
+    let leaving = surplus.first()?;
+
     let desired = view.world.desired_size();
     let count = view.managed_voters().count();
-    let reason = format!("removing {} to scale in from {count} to {desired} voters", victim.label());
-    let mut decision = departure::decide_after_comparison(view, victim, Purpose::ScaleIn, &reason);
+    let reason = format!("removing {} to scale in from {count} to {desired} voters", leaving.label());
+    let mut decision = departure::decide_after_comparison(view, leaving, Purpose::ScaleIn, &reason);
+
     if let Decision::Act { steps, .. } = &mut decision
         && matches!(steps.as_slice(), [Step::Drain { .. }])
     {
@@ -34,19 +36,22 @@ pub fn shrink(view: &View<'_>) -> Option<Decision> {
         let draining = others.filter(|member| member.running() && member.draining.is_none());
         steps.extend(draining.map(|member| Step::Drain { name: member.name.clone() }));
     }
+
     Some(decision)
 }
 
 /// Scales in without waiting if a voter is unhealthy or closed to clients, and removes that voter first. Does
 /// nothing while the members' data diverges, because that voter may hold the correct copy.
 pub fn shrink_by_unhealthy(view: &View<'_>) -> Option<Decision> {
-    let open = |entry: &ListedMember<'_>| entry.incarnation.is_none_or(|member| member.closed.is_none());
-    let all_healthy = view.voters.iter().all(|entry| entry.healthy(view.world) && open(entry));
-    if all_healthy || view.data_differs() {
-        None
-    } else {
-        shrink(view)
+    let all_in_service = view.voters.iter().all(|entry| {
+        let is_open = entry.incarnation.is_none_or(|member| member.closed.is_none());
+        entry.healthy(view.world) && is_open
+    });
+    if all_in_service || view.data_differs() {
+        return None;
     }
+
+    shrink(view)
 }
 
 /// Adds a missing voter before any healthy voter is taken down. Otherwise, with two of three voters left, the
@@ -56,10 +61,10 @@ pub fn shrink_by_unhealthy(view: &View<'_>) -> Option<Decision> {
 /// request can be carried out without a third voter.
 pub fn scale_out(view: &View<'_>) -> Option<Decision> {
     if view.data_differs() && !is_below_minimum(view) {
-        None
-    } else {
-        open_sole_voter(view).or_else(|| grow(view))
+        return None;
     }
+
+    open_sole_voter(view).or_else(|| grow(view))
 }
 
 /// Applies `serverOnly` to the only member of a restored cluster. A rolling update needs three voters, and clients
@@ -68,9 +73,11 @@ fn open_sole_voter(view: &View<'_>) -> Option<Decision> {
     let [voter] = view.voters.as_slice() else {
         return None;
     };
-    let member = voter
-        .incarnation
-        .filter(|member| view.world.desired.server_only && !member.server_only)?;
+    let member = voter.incarnation?;
+    if !view.world.desired.server_only || member.server_only {
+        return None;
+    }
+
     // The member holds the only copy of the data, so it must be able to return, and nothing else may change.
     if member.ephemeral
         || obstacles::to_restart(view, voter).is_some()
@@ -79,21 +86,23 @@ fn open_sole_voter(view: &View<'_>) -> Option<Decision> {
     {
         return None;
     }
+
     let config = configuration::build(view.world, member.configuration(), member.transport.clone(), true);
     let operation = Operation::on_draining(OperationKind::Roll, Some(member));
     let change = Change::Restart(config.clone());
     if let Some(trial) = obstacles::trial(view.world, member, change.clone()) {
         return Some(Decision::trials(operation, vec![trial]));
     }
-    view.world.trials.result(&member.name, &change)?.ok()?;
-    Some(Decision::act(
-        operation,
-        vec![recreate::step(member, config)],
-        format!(
-            "restarting {}, the only member, so that it accepts clients without a certificate",
-            member.name
-        ),
-    ))
+    let has_passed_trial = view.world.trials.result(&member.name, &change) == Some(Ok(()));
+    if !has_passed_trial {
+        return None;
+    }
+
+    let reason = format!(
+        "restarting {}, the only member, so that it accepts clients without a certificate",
+        member.name
+    );
+    Some(Decision::act(operation, vec![recreate::step(member, config)], reason))
 }
 
 /// Returns whether a scale-out is waiting although the cluster already has the minimum size. The new member
@@ -104,30 +113,37 @@ pub fn waits_for_more(view: &View<'_>) -> bool {
 
 /// Describes a cluster that cannot get its next member, or else has too few voters to tolerate a failure.
 pub fn shortage(view: &View<'_>) -> Option<(Reason, String)> {
-    let (voters, desired) = (view.voters.len(), view.world.desired_size());
+    let voters = view.voters.len();
+    let desired = view.world.desired_size();
     if voters == 0 || view.managed_voters().count() >= desired {
         return None;
     }
+
     let count = format!("with {voters} of {desired} voters");
-    let few =
-        (voters < ClusterSize::MIN as usize).then(|| format!("{count}, the cluster tolerates no failure"));
-    match (few, obstacle(view)) {
-        (Some(few), Some(reason)) => Some((Reason::TooFewVoters, format!("{few}, and {reason}"))),
-        (None, Some(reason)) => Some((Reason::TooFewVoters, format!("{count}, {reason}"))),
-        (few, None) => Some((Reason::MissingVoters, few?)),
+    if voters >= ClusterSize::MIN as usize {
+        let reason = obstacle(view)?;
+        return Some((Reason::TooFewVoters, format!("{count}, {reason}")));
+    }
+
+    let risk = format!("{count}, the cluster tolerates no failure");
+    match obstacle(view) {
+        Some(reason) => Some((Reason::TooFewVoters, format!("{risk}, and {reason}"))),
+        None => Some((Reason::MissingVoters, risk)),
     }
 }
 
 /// Returns what keeps the next member from being added, if that is more than the usual delay.
 fn obstacle(view: &View<'_>) -> Option<String> {
+    if !view.learners.is_empty() {
+        return None;
+    }
+
     match reservation::usable(view).first() {
-        _ if !view.learners.is_empty() => None,
         Some(member) if !reservation::is_overdue(view, member) => None,
-        Some(member) => Some(format!(
-            "{} cannot be provisioned: {}",
-            member.name,
-            reservation::delay(view.world, member)?
-        )),
+        Some(member) => {
+            let delay = reservation::delay(view.world, member)?;
+            Some(format!("{} cannot be provisioned: {delay}", member.name))
+        }
         // Deleting a removed member frees its host.
         None if !view.world.assigns_hosts() || view.unlisted().next().is_some() => None,
         None => hosts::choose(&view.world.hosts).err(),
@@ -146,63 +162,73 @@ fn grow(view: &View<'_>) -> Option<Decision> {
     if count >= desired {
         return None;
     }
+
     let reason = format!("scaling out from {count} to {desired} voters");
     if let Some(learner) = view.learners.iter().find(|entry| entry.unmanaged) {
-        return Some(Decision::wait(
-            WaitingOn::Administrator,
-            None,
-            format!("{reason}, but etcd already has a learner: {}", learner.unmanaged_message()),
-        ));
+        let reason = format!("{reason}, but etcd already has a learner: {}", learner.unmanaged_message());
+        return Some(Decision::wait(WaitingOn::Administrator, None, reason));
     }
+
     let operation =
         |name: MemberName, since| Operation { kind: OperationKind::ScaleOut, member: Some(name), since };
     let unreserved = reservation::missing(view);
     if let Some(member) = reservation::usable(view).first() {
-        let (name, operation) = (&member.name, operation(member.name.clone(), Some(member.created)));
+        let name = &member.name;
+        let operation = operation(name.clone(), Some(member.created));
         let Some(cause) = reservation::delay(world, member) else {
             return Some(Decision::act(operation, vec![reservation::add_learner(world, member)], reason));
         };
         if unreserved.is_empty() {
-            return Some(Decision::wait(
-                WaitingOn::Room,
-                operation,
-                format!("{reason}; waiting for {name} to be provisioned: {cause}"),
-            ));
+            let reason = format!("{reason}; waiting for {name} to be provisioned: {cause}");
+            return Some(Decision::wait(WaitingOn::Room, operation, reason));
         }
     }
-    if let Some(cause) = hosts::choose(&world.hosts).err().filter(|_| world.assigns_hosts()) {
+
+    if world.assigns_hosts()
+        && let Err(cause) = hosts::choose(&world.hosts)
+    {
         return Some(Decision::wait(WaitingOn::Room, None, format!("{reason}, but {cause}")));
     }
-    let operation = operation(MemberName(unreserved.first()?.member().to_owned()), None);
-    Some(Decision::act(operation, unreserved, reason))
+
+    let name = MemberName(unreserved.first()?.member().to_owned());
+    Some(Decision::act(operation(name, None), unreserved, reason))
 }
 
 /// Deletes members that are not in the confirmed member list, because they were removed or never added.
 pub fn delete_removed(view: &View<'_>) -> Option<Decision> {
     let reserved = reservation::usable(view);
-    let gone: Vec<_> = view
+    let removed: Vec<_> = view
         .unlisted()
         .filter(|member| reserved.iter().all(|kept| kept.name != member.name))
         .collect();
-    let first = gone.first()?;
-    let reason = match first.admission {
-        Some(_) => {
-            format!("deleting {}: etcd confirmed that it is no longer a member", first.name)
-        }
-        None => {
-            let reason = match (view.world.silence(first), &first.misplaced) {
-                (Some(_), _) => &format!("{} does not respond", first.node),
-                (None, Some(reason)) => reason,
-                _ if outgoing::is_on_drained_node(view.world, first) => "its node is being drained",
-                (None, None) => "it is outdated or no longer needed",
-            };
-            format!("deleting {}, which is not in the member list: {reason}", first.name)
-        }
-    };
-    let steps = gone.iter().map(|member| Step::Discard { name: member.name.clone() }).collect();
+    let first = removed.first()?;
+
+    let reason = deletion_reason(view.world, first);
+    let steps = removed
+        .iter()
+        .map(|member| Step::Discard { name: member.name.clone() })
+        .collect();
     let decision = Decision::act(Operation::on_draining(OperationKind::ScaleIn, Some(first)), steps, reason);
+
     Some(match reservation::failure(view, first) {
         Some(failure) => decision.giving_up(first, failure),
         None => decision,
     })
+}
+
+fn deletion_reason(world: &World, member: &Incarnation) -> String {
+    if member.admission.is_some() {
+        return format!("deleting {}: etcd confirmed that it is no longer a member", member.name);
+    }
+
+    let reason = if world.silence(member).is_some() {
+        &format!("{} does not respond", member.node)
+    } else if let Some(difference) = &member.misplaced {
+        difference.as_str()
+    } else if outgoing::is_on_drained_node(world, member) {
+        "its node is being drained"
+    } else {
+        "it is outdated or no longer needed"
+    };
+    format!("deleting {}, which is not in the member list: {reason}", member.name)
 }

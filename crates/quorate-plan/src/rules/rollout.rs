@@ -16,30 +16,36 @@ use crate::{
     configuration,
     decision::{Decision, Operation, WaitingOn},
     view::{ListedMember, View},
-    world::Incarnation,
+    world::World,
 };
 
 /// Updates a running but unhealthy voter before any healthy voter, because the update may fix it.
 pub fn update_unhealthy(view: &View<'_>) -> Option<Decision> {
-    let runs = |member: &Incarnation| member.running() && view.world.silence(member).is_none();
-    let unhealthy =
-        |entry: &&ListedMember<'_>| entry.incarnation.is_some_and(runs) && !entry.healthy(view.world);
     let entry = view
         .voters
         .iter()
-        .filter(unhealthy)
+        .filter(|entry| is_running_but_unhealthy(view.world, entry))
         .find(|entry| can_change(view, entry) && may_update_next(view, entry))?;
+
     obstacles::untried(view, entry).or_else(|| change(view, entry))
+}
+
+fn is_running_but_unhealthy(world: &World, entry: &ListedMember<'_>) -> bool {
+    let is_running = entry
+        .incarnation
+        .is_some_and(|member| member.running() && world.silence(member).is_none());
+    is_running && !entry.healthy(world)
 }
 
 /// Waits for an updated voter to become healthy while other members still have to be updated.
 pub fn wait(view: &View<'_>) -> Option<Decision> {
-    let other = view
+    let outdated_member = view
         .listed_members()
         .filter_map(|entry| entry.incarnation)
         .find(|member| difference(view.world, member).is_some())?;
     let entry = blocking_voter(view)?;
     let member = entry.incarnation?;
+
     let reason = stopped(view).unwrap_or_else(|| {
         format!(
             "waiting for {} to become healthy: {}; {}",
@@ -49,7 +55,7 @@ pub fn wait(view: &View<'_>) -> Option<Decision> {
         )
     });
     let operation = Operation {
-        kind: template::kind(view.world, Some(other)),
+        kind: template::kind(view.world, Some(outdated_member)),
         member: Some(member.name.clone()),
         since: member.draining_since(),
     };
@@ -61,17 +67,18 @@ pub fn next(view: &View<'_>) -> Option<Decision> {
     let leader = view.leader();
     let entry = view.voters.iter().filter(|entry| can_change(view, entry)).min_by_key(|entry| {
         let member = entry.incarnation;
-        let open = member.is_none_or(|member| member.closed.is_none());
+        let is_open = member.is_none_or(|member| member.closed.is_none());
         // A member on a drained node cannot restart, and must not hold up the others.
-        let waits = member.is_some_and(|member| outgoing::is_on_drained_node(view.world, member));
+        let must_wait = member.is_some_and(|member| outgoing::is_on_drained_node(view.world, member));
         (
-            waits,
+            must_wait,
             !entry.is_drained(),
-            open,
+            is_open,
             leader == Some(entry.listed.id),
             member.map(|member| member.created),
         )
     })?;
+
     // The trials also precede the preparation of a minor version change.
     if let Some(trials) = obstacles::untried(view, entry) {
         return Some(trials);
@@ -79,12 +86,13 @@ pub fn next(view: &View<'_>) -> Option<Decision> {
     if let Some(reason) = lagging(view) {
         return Some(Decision::wait(WaitingOn::CatchUp, operation(view, entry), reason));
     }
+
     change(view, entry)
 }
 
 /// Reports an update or restart that does not begin, because a member could not start again.
 pub fn wait_for_preparation(view: &View<'_>) -> Option<Decision> {
-    let mut due = view.voters.iter().filter(|entry| due(view, entry));
+    let mut due = view.voters.iter().filter(|entry| is_due(view, entry));
     let Some(obstacle) = due.find_map(|entry| obstacles::to_restart(view, entry)) else {
         let rejection = configuration::rejection_by_failure(view.world)?;
         return Some(Decision::wait(WaitingOn::Preparation, None, rejection));
@@ -95,11 +103,11 @@ pub fn wait_for_preparation(view: &View<'_>) -> Option<Decision> {
 }
 
 fn can_change(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
-    due(view, entry) && obstacles::to_restart(view, entry).is_none()
+    is_due(view, entry) && obstacles::to_restart(view, entry).is_none()
 }
 
 /// Returns whether a voter has a pending restart, or an update that it can receive.
-fn due(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
+fn is_due(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
     entry
         .incarnation
         .is_some_and(|member| member.restart_due(view.now) || template::next(view.world, member).is_some())
@@ -107,11 +115,16 @@ fn due(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
 
 fn change(view: &View<'_>, entry: &ListedMember<'_>) -> Option<Decision> {
     let member = entry.incarnation?;
-    let desired = template::next(view.world, member);
-    let reason = match &desired {
+    let config = template::next(view.world, member);
+    if let Some(config) = &config
+        && let Some(preparation) = upgrade::prepare(view, entry, config.version)
+    {
+        return Some(preparation);
+    }
+
+    let reason = match config {
         Some(_) => recreate_reason(view, member),
         None => format!("restarting {} on request", member.name),
     };
-    let prepared = desired.and_then(|template| upgrade::prepare(view, entry, template.version));
-    Some(prepared.unwrap_or_else(|| departure::decide(view, entry, Purpose::Change, &reason)))
+    Some(departure::decide(view, entry, Purpose::Change, &reason))
 }

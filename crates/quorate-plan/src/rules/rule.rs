@@ -55,12 +55,12 @@ impl Rule {
         now: Timestamp,
         before: &Decision,
     ) -> Option<Decision> {
-        let formed = world.record.cluster_id.is_some();
+        let has_formed = world.record.cluster_id.is_some();
         match self.decide {
             Always(decide) => decide(world, now),
-            BeforeFormed(decide) if !formed => decide(world, now),
-            AfterFormed(decide) if formed => decide(world, now),
-            WithoutQuorum(decide) if formed && view.is_none() => decide(world, now),
+            BeforeFormed(decide) if !has_formed => decide(world, now),
+            AfterFormed(decide) if has_formed => decide(world, now),
+            WithoutQuorum(decide) if has_formed && view.is_none() => decide(world, now),
             BeforeFormed(_) | AfterFormed(_) | WithoutQuorum(_) => None,
             WithQuorum(decide) | Yielding(decide, _) | Urgent(decide) => decide(view?),
             Last(decide) => decide(view?, before),

@@ -12,27 +12,25 @@ use crate::{
 
 /// Stops all members, once no member is being added or removed.
 pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
-    // Stopping a member on a terminating PVC would delete its data, so its move comes first.
-    if !world.desired.asleep
-        || world
-            .incarnations
-            .iter()
-            .any(|member| member.data.contents == Contents::Terminating)
-    {
+    if !world.desired.asleep {
         return None;
     }
-    if let Membership::Known(list) = &world.membership {
-        let view = View::new(world, list, now);
-        let joins = view.learners.iter().any(|entry| !entry.unmanaged);
-        if joins || view.unlisted().any(|member| member.admission.is_some()) {
+
+    // Stopping a member on a terminating PVC would delete its data, so its move comes first.
+    let has_terminating_pvc = world
+        .incarnations
+        .iter()
+        .any(|member| member.data.contents == Contents::Terminating);
+    if has_terminating_pvc || is_membership_changing(world, now) {
+        return None;
+    }
+
+    if world.sleeps() {
+        // A restore can run while the cluster is asleep, which frees the capacity that its new member needs.
+        if world.successor.as_ref().is_some_and(|successor| !successor.waits_for_volume) {
             return None;
         }
-    }
-    // A restore can run while the cluster is asleep, which frees the capacity that its new member needs.
-    if world.sleeps() && world.successor.as_ref().is_some_and(|next| !next.waits_for_volume) {
-        return None;
-    }
-    if world.sleeps() {
+
         let reason = "the cluster is asleep: all members stay stopped while spec.asleep is true".into();
         return Some(Decision::Wait {
             on: WaitingOn::Administrator,
@@ -41,11 +39,24 @@ pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
             again: world.policy.longest_rest,
         });
     }
+
     let mut running: Vec<_> = world.incarnations.iter().filter(|member| member.running()).collect();
     // Stop the leader last. Otherwise it would wait for a leadership transfer during shutdown.
     running
         .sort_by_key(|member| member.report.as_ref().is_some_and(|report| report.leader == Some(report.id)));
+
     let steps = running.iter().map(|member| Step::Stop { name: member.name.clone() }).collect();
     let reason = "stopping all members because spec.asleep is true; their data is kept";
     Some(Decision::act(Operation::on_cluster(OperationKind::Sleep), steps, reason))
+}
+
+fn is_membership_changing(world: &World, now: Timestamp) -> bool {
+    let Membership::Known(list) = &world.membership else {
+        return false;
+    };
+
+    let view = View::new(world, list, now);
+    let has_learner = view.learners.iter().any(|entry| !entry.unmanaged);
+    let has_removed_member = view.unlisted().any(|member| member.admission.is_some());
+    has_learner || has_removed_member
 }

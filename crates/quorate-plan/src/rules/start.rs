@@ -5,16 +5,15 @@ use jiff::Timestamp;
 use crate::{
     changes::{admission, start},
     decision::Decision,
-    view::{ListedMember, View},
+    view::View,
     world::World,
 };
 
 /// Starts the stopped members that are in etcd's member list.
 pub fn listed(view: &View<'_>) -> Option<Decision> {
-    let needs_admission = |entry: &&ListedMember<'_>| admission::needs_admission(view, entry);
     let listed: Vec<_> = view
         .listed_members()
-        .filter(|entry| !needs_admission(entry))
+        .filter(|entry| !admission::needs_admission(view, entry))
         .filter_map(|entry| entry.incarnation)
         .collect();
     start::decide(view.world, &listed, view.now)

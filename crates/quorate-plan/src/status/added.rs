@@ -76,15 +76,17 @@ pub struct AddedStatus {
 impl AddedStatus {
     /// Returns the fields that follow from an observation and its ruling. The platform reports `restore`.
     pub fn of(world: &World, ruling: &Ruling, now: Timestamp) -> Self {
+        let data_diverged = world
+            .divergence
+            .as_ref()
+            .is_some_and(|last| matches!(last.outcome, Outcome::Differ(_)));
+
         Self {
             decision: DecisionStatus::of(ruling),
-            losses: LossesStatus::of(world),
+            losses: LossesStatus::from_world(world),
             restore: None,
             rejections: rejections::all(world, &ruling.decision, now),
-            data_diverged: world
-                .divergence
-                .as_ref()
-                .is_some_and(|last| matches!(last.outcome, Outcome::Differ(_))),
+            data_diverged,
             role_missing: world.missing_role.is_some(),
             operator_lease: None,
         }
@@ -116,12 +118,18 @@ pub struct DecisionStatus {
 impl DecisionStatus {
     /// Returns `None` if the cluster matches the spec.
     pub fn of(Ruling { rule, decision }: &Ruling) -> Option<Self> {
-        let steps = decision.steps().iter();
-        (*decision != Decision::Settled).then(|| Self {
+        if *decision == Decision::Settled {
+            return None;
+        }
+
+        let steps = decision
+            .steps()
+            .iter()
+            .map(|step| StepStatus { step: step.kind().into(), member: step.member().into() })
+            .collect();
+        Some(Self {
             rule: rule.map(|rule| rule.name.to_owned()),
-            steps: steps
-                .map(|step| StepStatus { step: step.kind().into(), member: step.member().into() })
-                .collect(),
+            steps,
             waiting_on: decision.waiting_on().map(|on| on.to_string()),
         })
     }
@@ -153,7 +161,7 @@ pub struct LossesStatus {
 }
 
 impl LossesStatus {
-    fn of(world: &World) -> Option<Self> {
+    fn from_world(world: &World) -> Option<Self> {
         let Membership::Unknown { hearsay: unconfirmed_members, .. } = &world.membership else {
             return None;
         };
@@ -161,13 +169,15 @@ impl LossesStatus {
         if world.record.cluster_id.is_none() || !matches!(outage, Outage::DataLost) {
             return None;
         }
+
         let restore::Losses { mut survivors, lost } = restore::losses(world).ok()?;
         survivors.sort();
-        let survivor = |name: MemberName| {
+
+        let survivors = survivors.into_iter().map(|name| {
             let member = world.incarnations.iter().find(|member| member.name == name);
             Survivor { name, revision: member.and_then(recoverable_revision) }
-        };
-        Some(Self { survivors: survivors.into_iter().map(survivor).collect(), lost })
+        });
+        Some(Self { survivors: survivors.collect(), lost })
     }
 }
 
@@ -238,11 +248,17 @@ impl RestoreStatus {
     /// Returns the result of this request once it is gone. `cluster_id` is the current ID, and `withdrawal` is the
     /// reason that the operator has recorded, if any.
     pub fn ended(self, cluster_id: Option<&str>, withdrawal: Option<&String>) -> Self {
-        let (phase, message) = match withdrawal {
-            _ if self.has_ended() => return self,
-            _ if cluster_id != self.replaces.as_deref() => (RestorePhase::Completed, None),
-            Some(reason) => (RestorePhase::Withdrawn, Some(reason.clone())),
-            None => (RestorePhase::Canceled, None),
+        if self.has_ended() {
+            return self;
+        }
+
+        let has_new_data = cluster_id != self.replaces.as_deref();
+        let (phase, message) = if has_new_data {
+            (RestorePhase::Completed, None)
+        } else if let Some(reason) = withdrawal {
+            (RestorePhase::Withdrawn, Some(reason.clone()))
+        } else {
+            (RestorePhase::Canceled, None)
         };
         Self { phase: phase.to_string(), message, ..self }
     }

@@ -6,102 +6,126 @@ use jiff::Timestamp;
 use super::{ConditionType::AuthReady, Reason, fact::Fact};
 use crate::{
     World,
-    auth::{ADMIN, MAX_PASSWORD_BYTES, Permission, UserState, password_marks},
+    auth::{ADMIN, AuthStore, MAX_PASSWORD_BYTES, Permission, UserState, Users, password_marks},
     passwords,
     rules::auth,
 };
 
+/// The maximum number of users that a message names.
+const MAX_NAMES: usize = 10;
+
 pub(super) fn ready(world: &World, now: Timestamp) -> Option<Fact> {
     let desired = &world.desired;
-    let users = || desired.users.iter().flatten();
-    if desired.auth.is_none() && users().next().is_none() {
+    let has_users = desired.users.as_ref().is_some_and(|users| !users.is_empty());
+    if desired.auth.is_none() && !has_users {
         return None;
     }
-    let fact = |holds, reason, message: &str| Some(Fact::new(AuthReady, holds, reason, message));
-    let Some(store) = world.auth.as_deref().filter(|_| desired.users.is_some()) else {
-        return match &world.missing_role {
-            Some(missing) => fact(false, Reason::RoleMissing, &missing.to_string()),
-            None if desired.knows_clients() || desired.needs_password() => Some(Fact::unknown(
-                AuthReady,
-                Reason::NotRead,
-                "the etcd users or the EtcdUsers have not been read yet",
-            )),
 
-            None => None,
-        };
+    let Some((store, users)) = world.auth.as_deref().zip(desired.users.as_ref()) else {
+        return not_read(world);
     };
-    let taken = users().filter(|(user, target)| store.state(user, target) == UserState::Taken);
-    let taken: Vec<_> = taken.map(|(user, _)| user.as_str()).take(10).collect();
-    let with_password = || users().filter(|(_, target)| !password_marks(target).is_empty());
-    let hazard = with_password().next().and_then(|_| passwords::gateway_hazard(world, store));
-    let refused = refused_passwords(world);
-    if !auth::changes(world, now).is_empty() {
-        fact(false, Reason::Changing, "updating etcd users and roles")
-    } else if !world.rejected_logins.is_empty() {
-        fact(false, Reason::LoginFailed, &rejected_logins(world))
-    } else if desired.server_only && !passwords::has_server_only_member(world) {
-        fact(false, Reason::Changing, "the members still require client certificates")
-    } else if store.revocations().next().is_some() {
-        fact(
-            false,
-            Reason::EndingWatches,
-            "a user lost access and may keep open watches until every member has restarted",
-        )
-    } else if !taken.is_empty() {
-        fact(
-            false,
-            Reason::NameTaken,
-            &format!(
-                "these users already exist in etcd and are not managed by Quorate: {}",
-                taken.join(", ")
-            ),
-        )
-    } else if let Some(hazard) = hazard {
-        fact(false, Reason::UnsafeGateway, &hazard)
-    } else if !refused.is_empty() {
-        fact(
-            false,
-            Reason::NoPassword,
-            &format!("{}; an existing user keeps its password", refused.join("; ")),
-        )
-    } else if store.enabled && desired.auth == Some(false) {
-        fact(
-            false,
-            Reason::Changing,
-            "authentication stays enabled until all members require client certificates",
-        )
-    } else if store.enabled {
-        fact(true, Reason::Enabled, "authentication is enabled, and all users exist")
-    } else {
-        fact(true, Reason::Disabled, "authentication is disabled, so every client has full access")
+    if let Some((reason, message)) = problem(world, store, users, now) {
+        return Some(Fact::new(AuthReady, false, reason, message));
     }
+
+    let (reason, message) = if store.enabled {
+        (Reason::Enabled, "authentication is enabled, and all users exist")
+    } else {
+        (Reason::Disabled, "authentication is disabled, so every client has full access")
+    };
+    Some(Fact::new(AuthReady, true, reason, message))
+}
+
+/// Returns the condition while the current or the desired users are unknown.
+fn not_read(world: &World) -> Option<Fact> {
+    if let Some(missing) = &world.missing_role {
+        return Some(Fact::new(AuthReady, false, Reason::RoleMissing, missing.to_string()));
+    }
+
+    if world.desired.knows_clients() || world.desired.needs_password() {
+        let message = "the etcd users or the EtcdUsers have not been read yet";
+        return Some(Fact::unknown(AuthReady, Reason::NotRead, message));
+    }
+
+    None
+}
+
+/// Returns the first reason why authentication or the users do not match the spec.
+fn problem(world: &World, store: &AuthStore, users: &Users, now: Timestamp) -> Option<(Reason, String)> {
+    if !auth::changes(world, now).is_empty() {
+        return Some((Reason::Changing, "updating etcd users and roles".into()));
+    }
+    if !world.rejected_logins.is_empty() {
+        return Some((Reason::LoginFailed, rejected_logins(world)));
+    }
+    if world.desired.server_only && !passwords::has_server_only_member(world) {
+        return Some((Reason::Changing, "the members still require client certificates".into()));
+    }
+    if store.revocations().next().is_some() {
+        let message = "a user lost access and may keep open watches until every member has restarted";
+        return Some((Reason::EndingWatches, message.into()));
+    }
+
+    if let Some(names) = names(users, |user, desired| store.state(user, desired) == UserState::Taken) {
+        let message = format!("these users already exist in etcd and are not managed by Quorate: {names}");
+        return Some((Reason::NameTaken, message));
+    }
+
+    let has_password_user = users.values().any(|desired| !password_marks(desired).is_empty());
+    if has_password_user && let Some(hazard) = passwords::gateway_hazard(world, store) {
+        return Some((Reason::UnsafeGateway, hazard));
+    }
+
+    let refusals = refused_passwords(users);
+    if !refusals.is_empty() {
+        let message = format!("{}; an existing user keeps its password", refusals.join("; "));
+        return Some((Reason::NoPassword, message));
+    }
+
+    if store.enabled && world.desired.auth == Some(false) {
+        let message = "authentication stays enabled until all members require client certificates";
+        return Some((Reason::Changing, message.into()));
+    }
+
+    None
 }
 
 fn rejected_logins(world: &World) -> String {
-    let names: Vec<_> = world.rejected_logins.iter().map(String::as_str).take(10).collect();
-    let advice = match world.rejected_logins.contains(ADMIN) {
-        true => format!("set the stored admin password with `etcdctl user passwd {ADMIN}`"),
-        false => "run `etcdctl user delete NAME`, and Quorate creates the user again".to_owned(),
+    let names: Vec<_> = world.rejected_logins.iter().map(String::as_str).take(MAX_NAMES).collect();
+    let advice = if world.rejected_logins.contains(ADMIN) {
+        format!("set the stored admin password with `etcdctl user passwd {ADMIN}`")
+    } else {
+        "run `etcdctl user delete NAME`, and Quorate creates the user again".to_owned()
     };
+
     format!("etcd rejects the published passwords of these users: {}; {advice}", names.join(", "))
 }
 
 /// Returns one message for each reason why passwords cannot be set, with the affected users.
-fn refused_passwords(world: &World) -> Vec<String> {
+fn refused_passwords(users: &Users) -> Vec<String> {
     let overlong = format!("etcd accepts at most {MAX_PASSWORD_BYTES} bytes, so it refuses");
     let causes = [
         (Permission::unknown_password(), "cannot read".to_owned()),
         (Permission::overlong_password(), overlong),
     ];
-    let describe = |(mark, cause): (Permission, String)| {
-        let affected = world
-            .desired
-            .users
-            .iter()
-            .flatten()
-            .filter(|(_, desired)| desired.contains(&mark));
-        let names: Vec<_> = affected.map(|(user, _)| user.as_str()).take(10).collect();
-        (!names.is_empty()).then(|| format!("{cause} the passwords of these users: {}", names.join(", ")))
-    };
-    causes.into_iter().filter_map(describe).collect()
+
+    let mut messages = Vec::new();
+    for (mark, cause) in causes {
+        if let Some(names) = names(users, |_, desired| desired.contains(&mark)) {
+            messages.push(format!("{cause} the passwords of these users: {names}"));
+        }
+    }
+
+    messages
+}
+
+/// Lists the affected users, or returns `None` if there are none.
+fn names(users: &Users, is_affected: impl Fn(&str, &[Permission]) -> bool) -> Option<String> {
+    let names: Vec<_> = users
+        .iter()
+        .filter(|(user, desired)| is_affected(user, desired))
+        .map(|(user, _)| user.as_str())
+        .take(MAX_NAMES)
+        .collect();
+    (!names.is_empty()).then(|| names.join(", "))
 }

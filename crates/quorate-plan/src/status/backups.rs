@@ -28,35 +28,39 @@ pub(super) fn add(
     now: Timestamp,
 ) {
     let generation = status.observed_generation;
-    let new = |fact: Fact| fact.into_condition(generation, previous, now);
-    let reported = |kind| previous?.get(kind).cloned();
+    let to_condition = |fact: Fact| fact.into_condition(generation, previous, now);
+    let previous_condition = |kind| previous?.get(kind).cloned();
+
     match &world.backups {
         Some(backups) => {
             status.backup.clone_from(&backups.newest);
-            let facts = backed_up(backups)
-                .into_iter()
-                .chain(backups.recording.as_ref().map(|state| recording(state, world)));
-            status.conditions.extend(facts.map(new));
+            status.conditions.extend(backed_up(backups).map(to_condition));
+            if let Some(state) = &backups.recording {
+                status.conditions.push(to_condition(recording(state, world)));
+            }
         }
         None => {
             status.backup = previous.and_then(|previous| previous.backup.clone());
-            status.conditions.extend([BackedUp, Recording].into_iter().filter_map(reported));
+            status
+                .conditions
+                .extend([BackedUp, Recording].into_iter().filter_map(previous_condition));
         }
     }
-    let same_data = previous.is_some_and(|previous| previous.cluster_id == status.cluster_id);
-    let restored = world
-        .restored
-        .as_ref()
-        .map(|description| new(Fact::new(Restored, true, Reason::Restored, description)));
-    status
-        .conditions
-        .extend(restored.or_else(|| reported(Restored).filter(|_| same_data)));
+
+    let has_same_data = previous.is_some_and(|previous| previous.cluster_id == status.cluster_id);
+    if let Some(description) = &world.restored {
+        let fact = Fact::new(Restored, true, Reason::Restored, description);
+        status.conditions.push(to_condition(fact));
+    } else if has_same_data {
+        status.conditions.extend(previous_condition(Restored));
+    }
 }
 
 fn backed_up(backups: &Backups) -> Option<Fact> {
     if let Some(reason) = &backups.failure {
         return Some(Fact::new(BackedUp, false, Reason::BackupFailed, reason));
     }
+
     let newest = backups.newest.as_ref()?;
     let mut message = format!(
         "backup {} is verified at revision {} ({})",
@@ -64,11 +68,14 @@ fn backed_up(backups: &Backups) -> Option<Fact> {
         newest.revision,
         amount(newest.bytes)
     );
-    if let Some(range) = newest.restorable.as_ref().filter(|range| !range.other_timelines.is_empty()) {
+    if let Some(range) = &newest.restorable
+        && !range.other_timelines.is_empty()
+    {
         let others = range.other_timelines.join(", ");
         message +=
             &format!("; the store also has timelines that this cluster does not descend from: {others}");
     }
+
     Some(Fact::new(BackedUp, true, Reason::Verified, message))
 }
 
@@ -81,10 +88,12 @@ fn recording(recording: &backups::Recording, world: &World) -> Fact {
             Fact::new(Recording, true, Reason::Recorded, "changes are being written to the backup store")
         }
         backups::Recording::Fails(cause) => {
-            let reason = match (world.desired.paused, world.desired.asleep) {
-                (true, _) => Reason::SpecPaused,
-                (_, true) => Reason::Asleep,
-                _ => Reason::NotRecorded,
+            let reason = if world.desired.paused {
+                Reason::SpecPaused
+            } else if world.desired.asleep {
+                Reason::Asleep
+            } else {
+                Reason::NotRecorded
             };
             Fact::new(Recording, false, reason, cause)
         }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 
 use super::{
     ClusterStatus,
@@ -16,7 +16,7 @@ use super::{
     resources,
 };
 use crate::{
-    Decision, Incarnation, Membership, OperationKind, PlatformKind, Process, Side, WaitingOn,
+    Decision, Incarnation, Membership, OperationKind, PlatformKind, Process, Side, WaitingOn, World,
     certificates::{BACKDATED, Source, awaited},
     changes::{learners, stall},
     configuration,
@@ -34,11 +34,11 @@ use crate::{
 };
 
 /// How long an initial member may take to start before it counts as unhealthy.
-const NEW: Duration = Duration::from_secs(10);
+const START_GRACE_PERIOD: Duration = Duration::from_secs(10);
 /// The same on Kubernetes, which first provisions and attaches a volume, and pulls the images.
-const NEW_POD: Duration = Duration::from_secs(60);
+const POD_START_GRACE_PERIOD: Duration = Duration::from_secs(60);
 /// How long the first member of a restored cluster may take to serve before that counts as an outage.
-const TAKEOVER: Duration = Duration::from_secs(30);
+const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(30);
 /// The alarm that etcd raises when it detects that a member's data differs from that of its peers.
 const CORRUPT: &str = "CORRUPT";
 
@@ -46,66 +46,37 @@ const CORRUPT: &str = "CORRUPT";
 /// `was_stopped` whether it reported a stop on request or preceded a restore.
 pub(super) fn all(
     view: &View<'_>,
-    confirmed: bool,
+    is_confirmed: bool,
     decision: &Decision,
     status: &ClusterStatus,
     was_applied: bool,
     was_stopped: bool,
     now: Timestamp,
 ) -> Vec<Fact> {
-    if view.world.sleeps() {
-        let fact = |kind| {
-            Fact::new(
-                kind,
-                kind == Asleep,
-                Reason::Asleep,
-                "spec.asleep is true: all members are stopped and keep their data",
-            )
-        };
-        let asleep = [Ready, Available, Progressing, Degraded, QuorumLost, Asleep].map(fact);
-        return asleep.into_iter().chain([certificates(view), paused(view)]).collect();
+    if let Some(facts) = inactive(view, now) {
+        return facts;
     }
-    if view.world.is_abandoned() {
-        let fact = |kind| {
-            Fact::new(
-                kind,
-                false,
-                Reason::Abandoned,
-                "the migration was abandoned, and the source members continue on their own",
-            )
-        };
-        return [Ready, Available, Progressing, Degraded, QuorumLost]
-            .map(fact)
-            .into_iter()
-            .chain(join::joined(view))
-            .collect();
-    }
-    if view.world.is_stopped() {
-        let message =
-            "the members were stopped on request and keep their data; run `quorate up` to start them";
-        let stopped = [Ready, Available, Progressing, Degraded, QuorumLost]
-            .map(|kind| Fact::new(kind, false, Reason::Asleep, message));
-        let others = [spec_applied(view), certificates(view), paused(view)];
-        return stopped
-            .into_iter()
-            .chain(others)
-            .chain(auth::ready(view.world, now))
-            .chain(join::joined(view))
-            .collect();
-    }
-    let mut lost = quorum_lost(view, confirmed);
+
+    let mut lost = quorum_lost(view, is_confirmed);
     // This holds for one pass, so the first observation after the start reports any failure.
     if was_stopped && lost.reason == Reason::MajorityDown && starts_all(view, decision) {
         lost = Fact::new(QuorumLost, false, Reason::Forming, "the stopped members are being started");
     }
-    let applied = spec_applied(view);
+
+    let mut applied = spec_applied(view);
     let degraded = degraded(view, &lost, decision, now);
-    let available = available(view, confirmed, &lost);
+    let available = available(view, is_confirmed, &lost);
     let ready = ready(view, status, decision, [&available, &applied, &degraded]);
-    let applied = unfinished(view, decision)
-        .filter(|_| !was_applied && applied.status == Some(true))
-        .unwrap_or(applied);
-    let always = [
+
+    // `Ready` gives its own reasons for an unfinished change, so it is computed first.
+    if !was_applied
+        && applied.status == Some(true)
+        && let Some(unfinished) = unfinished(view, decision)
+    {
+        applied = unfinished;
+    }
+
+    let mut facts = vec![
         ready,
         available,
         progressing(view, decision, &applied),
@@ -115,12 +86,48 @@ pub(super) fn all(
         lost,
         paused(view),
     ];
-    always
+    facts.extend(auth::ready(view.world, now));
+    facts.extend(maintenance::at_risk(view));
+    facts.extend(resources::all(view));
+    facts.extend(join::joined(view));
+    facts
+}
+
+/// Returns the conditions of a cluster that is not meant to run, or `None` for any other cluster.
+fn inactive(view: &View<'_>, now: Timestamp) -> Option<Vec<Fact>> {
+    if view.world.sleeps() {
+        let message = "spec.asleep is true: all members are stopped and keep their data";
+        let mut facts = all_false(Reason::Asleep, message);
+        facts.push(Fact::new(Asleep, true, Reason::Asleep, message));
+        facts.extend([certificates(view), paused(view)]);
+        return Some(facts);
+    }
+
+    if view.world.is_abandoned() {
+        let message = "the migration was abandoned, and the source members continue on their own";
+        let mut facts = all_false(Reason::Abandoned, message);
+        facts.extend(join::joined(view));
+        return Some(facts);
+    }
+
+    if view.world.is_stopped() {
+        let message =
+            "the members were stopped on request and keep their data; run `quorate up` to start them";
+        let mut facts = all_false(Reason::Asleep, message);
+        facts.extend([spec_applied(view), certificates(view), paused(view)]);
+        facts.extend(auth::ready(view.world, now));
+        facts.extend(join::joined(view));
+        return Some(facts);
+    }
+
+    None
+}
+
+/// Returns the conditions that describe a running cluster, each with the status `False`.
+fn all_false(reason: Reason, message: &str) -> Vec<Fact> {
+    [Ready, Available, Progressing, Degraded, QuorumLost]
         .into_iter()
-        .chain(auth::ready(view.world, now))
-        .chain(maintenance::at_risk(view))
-        .chain(resources::all(view))
-        .chain(join::joined(view))
+        .map(|kind| Fact::new(kind, false, reason, message))
         .collect()
 }
 
@@ -133,6 +140,7 @@ pub(super) fn unobserved(reason: &str) -> Vec<Fact> {
         reason: Reason::NotObserved,
         message: format!("cannot reconcile the cluster: {reason}"),
     };
+
     vec![
         fact(Ready, Some(false)),
         fact(Available, None),
@@ -148,10 +156,6 @@ fn ready(
     decision: &Decision,
     [available, applied, degraded]: [&Fact; 3],
 ) -> Fact {
-    let desired = view.world.desired_size() + view.old().count();
-    let members = format!("{} of {desired} members are ready", status.ready_members);
-    let counted = status.members.len() - view.unmanaged().count() + view.old().count();
-    let complete = status.ready_members == i64::try_from(desired).unwrap_or_default() && counted == desired;
     if available.status != Some(true) {
         return Fact::new(Ready, false, available.reason, available.message.clone());
     }
@@ -165,63 +169,71 @@ fn ready(
     if degraded.reason == Reason::DataDiverged {
         return Fact::new(Ready, false, Reason::DataDiverged, degraded.message.clone());
     }
-    match decision.operation() {
-        Some(operation) => Fact::new(Ready, false, Reason::Operation(operation.kind), decision.reason()),
-        None if view
-            .voters
-            .iter()
-            .filter_map(|entry| entry.incarnation)
-            .any(|member| member.data.risk().is_some())
-            || view.majority_data_lost() =>
-        {
-            Fact::new(Ready, false, degraded.reason, degraded.message.clone())
-        }
-        None if decision.waiting_on() == Some(WaitingOn::Preparation) => {
-            Fact::new(Ready, false, Reason::Waiting, decision.reason())
-        }
-        None if complete
-            && view.world.desired.auth == Some(true)
-            && !view.world.auth.as_ref().is_some_and(|store| store.enabled) =>
-        {
-            Fact::new(
-                Ready,
-                false,
-                Reason::Operation(OperationKind::Auth),
-                "etcd authentication is not confirmed to be enabled",
-            )
-        }
-        None if complete => match resources::cpu(view.world).filter(|_| resources::starves_quorum(view)) {
-            Some(starved) => Fact::new(Ready, false, starved.reason, starved.message),
-            None => Fact::new(Ready, true, Reason::AllMembersReady, members),
-        },
-        None => Fact::new(Ready, false, Reason::MembersNotReady, members),
+    if let Some(operation) = decision.operation() {
+        return Fact::new(Ready, false, Reason::Operation(operation.kind), decision.reason());
     }
+
+    let is_data_at_risk = view
+        .voters
+        .iter()
+        .filter_map(|entry| entry.incarnation)
+        .any(|member| member.data.risk().is_some());
+    if is_data_at_risk || view.majority_data_lost() {
+        return Fact::new(Ready, false, degraded.reason, degraded.message.clone());
+    }
+    if decision.waiting_on() == Some(WaitingOn::Preparation) {
+        return Fact::new(Ready, false, Reason::Waiting, decision.reason());
+    }
+
+    ready_when_idle(view, status)
 }
 
-fn available(view: &View<'_>, confirmed: bool, lost: &Fact) -> Fact {
+/// Returns the `Ready` condition of an available cluster that has no operation in progress.
+fn ready_when_idle(view: &View<'_>, status: &ClusterStatus) -> Fact {
+    let desired = view.world.desired_size() + view.old().count();
+    let existing = status.members.len() - view.unmanaged().count() + view.old().count();
+    let summary = format!("{} of {desired} members are ready", status.ready_members);
+    if status.ready_members != i64::try_from(desired).unwrap_or_default() || existing != desired {
+        return Fact::new(Ready, false, Reason::MembersNotReady, summary);
+    }
+
+    let is_auth_enabled = view.world.auth.as_ref().is_some_and(|store| store.enabled);
+    if view.world.desired.auth == Some(true) && !is_auth_enabled {
+        let message = "etcd authentication is not confirmed to be enabled";
+        return Fact::new(Ready, false, Reason::Operation(OperationKind::Auth), message);
+    }
+
+    if let Some(pressure) = resources::cpu(view.world)
+        && resources::starves_quorum(view)
+    {
+        return Fact::new(Ready, false, pressure.reason, pressure.message);
+    }
+
+    Fact::new(Ready, true, Reason::AllMembersReady, summary)
+}
+
+fn available(view: &View<'_>, is_confirmed: bool, lost: &Fact) -> Fact {
     if view.world.record.cluster_id.is_none() {
         return Fact::new(Available, false, Reason::Forming, "the cluster has not formed yet");
     }
-    let healthy = view.voters.iter().filter(|entry| entry.serving(view.world)).count();
     if alarms(view).any(|(alarm, _)| alarm == CORRUPT) {
-        return Fact::new(
-            Available,
-            false,
-            Reason::AlarmActive,
-            "the CORRUPT alarm is raised, so etcd rejects all writes",
-        );
+        let message = "the CORRUPT alarm is raised, so etcd rejects all writes";
+        return Fact::new(Available, false, Reason::AlarmActive, message);
     }
-    if confirmed && healthy >= quorum(view.voters.len()) {
-        let message = format!("{healthy} of {} voters are serving linearizable reads", view.voters.len());
+
+    let serving = view.voters.iter().filter(|entry| entry.serving(view.world)).count();
+    if is_confirmed && serving >= quorum(view.voters.len()) {
+        let message = format!("{serving} of {} voters are serving linearizable reads", view.voters.len());
         return Fact::new(Available, true, Reason::QuorumServes, message);
     }
+
     match lost.status {
         Some(true) => Fact::new(Available, false, lost.reason, lost.message.clone()),
         Some(false) if lost.reason == Reason::Forming => {
             Fact::new(Available, false, lost.reason, lost.message.clone())
         }
         Some(false) => {
-            let message = format!("only {healthy} of {} voters are serving", view.voters.len());
+            let message = format!("only {serving} of {} voters are serving", view.voters.len());
             Fact::new(Available, false, Reason::NoLeader, message)
         }
         None if lost.reason == Reason::Unreachable => {
@@ -236,23 +248,23 @@ fn progressing(view: &View<'_>, decision: &Decision, applied: &Fact) -> Fact {
         let log = stall::last_log(view).map(|log| format!("; {log}")).unwrap_or_default();
         return Fact::new(Progressing, false, Reason::RolloutStopped, reason + &log);
     }
-    if decision.operation().is_none()
+
+    if let Some(operation) = decision.operation() {
+        return Fact::new(Progressing, true, Reason::Operation(operation.kind), decision.reason());
+    }
+    if decision.waiting_on() == Some(WaitingOn::Preparation)
         && let Some(rejection) = configuration::rejection_by_failure(view.world)
-        && decision.waiting_on() == Some(WaitingOn::Preparation)
     {
         return Fact::new(Progressing, false, Reason::RolloutStopped, rejection);
     }
 
-    match decision.operation() {
-        Some(operation) => Fact::new(Progressing, true, Reason::Operation(operation.kind), decision.reason()),
-        None => match decision {
-            Decision::Settled if applied.status == Some(false) => {
-                let message = format!("the spec is not fully applied: {}", applied.message);
-                Fact::new(Progressing, false, Reason::Settled, message)
-            }
-            Decision::Settled => Fact::new(Progressing, false, Reason::Settled, decision.reason()),
-            _ => Fact::new(Progressing, false, Reason::Waiting, decision.reason()),
-        },
+    match decision {
+        Decision::Settled if applied.status == Some(false) => {
+            let message = format!("the spec is not fully applied: {}", applied.message);
+            Fact::new(Progressing, false, Reason::Settled, message)
+        }
+        Decision::Settled => Fact::new(Progressing, false, Reason::Settled, decision.reason()),
+        _ => Fact::new(Progressing, false, Reason::Waiting, decision.reason()),
     }
 }
 
@@ -263,107 +275,157 @@ fn degraded(view: &View<'_>, lost: &Fact, decision: &Decision, now: Timestamp) -
     if lost.status == Some(true) {
         return Fact::new(Degraded, true, lost.reason, lost.message.clone());
     }
-    let raised: Vec<_> = alarms(view)
-        .map(|(alarm, member)| format!("{alarm} on {}", member.name))
-        .collect();
-    if !raised.is_empty() {
-        let mut message = format!("active etcd alarms: {}", raised.join(", "));
-        if alarms(view).any(|(alarm, _)| alarm == CORRUPT) {
-            message += "; to resume writes, replace the corrupt member with `quorate replace`, or run \
-                        `etcdctl alarm disarm`";
-        }
-        message.extend(maintenance::remedy(view.world, decision).map(|advice| format!("; {advice}")));
+    if let Some(message) = describe_alarms(view, decision) {
         return Fact::new(Degraded, true, Reason::AlarmActive, message);
     }
-    let formed = view.world.record.cluster_id.is_some();
-    // If a member list is available, unlisted members are being added or removed and do not count as
-    // unhealthy.
-    let nobody_listed = view.listed_members().next().is_none();
-    let listed = view
-        .listed_members()
-        .filter(|_| formed)
-        .filter_map(|entry| problem_of(view, entry));
-    let others = view.unlisted().filter(|member| {
-        if formed {
-            nobody_listed
-        } else {
-            !is_new(view, member, now)
-        }
-    });
-    let problems: Vec<_> = listed.chain(others.filter_map(|member| problem(view.world, member))).collect();
+    if let Some((reason, message)) = health_problem(view, now) {
+        return Fact::new(Degraded, true, reason, message);
+    }
+    if let Some(missing) = &view.world.missing_role {
+        return Fact::new(Degraded, true, Reason::RoleMissing, missing.to_string());
+    }
+
     let unmanaged: Vec<_> = view
         .unmanaged()
         .filter(|entry| entry.old.is_none())
         .map(ListedMember::unmanaged_message)
         .collect();
-    let mut hosts: Vec<_> = view.world.hosts.iter().filter_map(|host| host.trouble.clone()).collect();
-    let cpu = resources::cpu(view.world).map(|fact| (fact.reason, fact.message));
-    match &view.world.missing_role {
-        _ if !hosts.is_empty() => {
-            hosts.retain(|host| !problems.iter().any(|member| member.contains(host)));
-            Fact::new(Degraded, true, Reason::HostsUnhealthy, [hosts, problems].concat().join("; "))
-        }
-        _ if problems.len() == 1 && view.voters.iter().any(|entry| stall::is_restarting(view, entry)) => {
-            Fact::new(Degraded, true, Reason::Operation(OperationKind::Restart), problems.concat())
-        }
-        _ if !problems.is_empty() => Fact::new(Degraded, true, Reason::MembersUnhealthy, problems.join("; ")),
-        Some(missing) => Fact::new(Degraded, true, Reason::RoleMissing, missing.to_string()),
-        None if !unmanaged.is_empty() => Fact::new(Degraded, true, Reason::AddedByHand, unmanaged.join("; ")),
-        None => match resize::shortage(view).filter(|_| formed).or(cpu) {
-            Some((reason, cause)) => Fact::new(Degraded, true, reason, cause),
-            None if lost.status.is_none() => Fact::unknown(Degraded, lost.reason, lost.message.clone()),
-            None if formed && view.managed_voters().count() < view.world.desired_size() => {
-                let message = format!(
-                    "{} of {} voters exist, and all are healthy",
-                    view.managed_voters().count(),
-                    view.world.desired_size()
-                );
-                Fact::new(Degraded, false, Reason::AsExpected, message)
-            }
-            None => Fact::new(Degraded, false, Reason::AsExpected, "no member is unhealthy"),
-        },
+    if !unmanaged.is_empty() {
+        return Fact::new(Degraded, true, Reason::AddedByHand, unmanaged.join("; "));
+    }
+
+    let has_formed = view.world.record.cluster_id.is_some();
+    if has_formed && let Some((reason, message)) = resize::shortage(view) {
+        return Fact::new(Degraded, true, reason, message);
+    }
+    if let Some(pressure) = resources::cpu(view.world) {
+        return Fact::new(Degraded, true, pressure.reason, pressure.message);
+    }
+
+    if lost.status.is_none() {
+        return Fact::unknown(Degraded, lost.reason, lost.message.clone());
+    }
+
+    let voters = view.managed_voters().count();
+    let desired = view.world.desired_size();
+    if has_formed && voters < desired {
+        let message = format!("{voters} of {desired} voters exist, and all are healthy");
+        return Fact::new(Degraded, false, Reason::AsExpected, message);
+    }
+
+    Fact::new(Degraded, false, Reason::AsExpected, "no member is unhealthy")
+}
+
+fn describe_alarms(view: &View<'_>, decision: &Decision) -> Option<String> {
+    let raised: Vec<_> = alarms(view)
+        .map(|(alarm, member)| format!("{alarm} on {}", member.name))
+        .collect();
+    if raised.is_empty() {
+        return None;
+    }
+
+    let mut message = format!("active etcd alarms: {}", raised.join(", "));
+    if alarms(view).any(|(alarm, _)| alarm == CORRUPT) {
+        message += "; to resume writes, replace the corrupt member with `quorate replace`, or run \
+                    `etcdctl alarm disarm`";
+    }
+    if let Some(advice) = maintenance::remedy(view.world, decision) {
+        message += &format!("; {advice}");
+    }
+
+    Some(message)
+}
+
+/// Describes the unhealthy hosts and members, if there are any.
+fn health_problem(view: &View<'_>, now: Timestamp) -> Option<(Reason, String)> {
+    let problems = member_problems(view, now);
+
+    let mut host_problems: Vec<_> = view.world.hosts.iter().filter_map(|host| host.trouble.clone()).collect();
+    if !host_problems.is_empty() {
+        // The problem of a member may quote that of its host.
+        host_problems.retain(|host| !problems.iter().any(|member| member.contains(host)));
+        return Some((Reason::HostsUnhealthy, [host_problems, problems].concat().join("; ")));
+    }
+    if problems.is_empty() {
+        return None;
+    }
+
+    let is_planned_restart =
+        problems.len() == 1 && view.voters.iter().any(|entry| stall::is_restarting(view, entry));
+    let reason = if is_planned_restart {
+        Reason::Operation(OperationKind::Restart)
+    } else {
+        Reason::MembersUnhealthy
+    };
+    Some((reason, problems.join("; ")))
+}
+
+fn member_problems(view: &View<'_>, now: Timestamp) -> Vec<String> {
+    if view.world.record.cluster_id.is_none() {
+        let overdue = view.unlisted().filter(|member| !is_new(view, member, now));
+        return overdue.filter_map(|member| problem(view.world, member)).collect();
+    }
+
+    // If a member list is available, unlisted members are being added or removed and do not count as
+    // unhealthy.
+    let has_member_list = view.listed_members().next().is_some();
+    if has_member_list {
+        view.listed_members()
+            .filter_map(|entry| listed_member_problem(view, entry))
+            .collect()
+    } else {
+        view.unlisted().filter_map(|member| problem(view.world, member)).collect()
     }
 }
 
 /// Describes the problem of a listed member, if it has one.
-fn problem_of(view: &View<'_>, entry: &ListedMember<'_>) -> Option<String> {
-    match entry.incarnation {
-        None if entry.unmanaged && view.world.record.open_join().is_some() => {
-            (!entry.serving(view.world)).then(|| format!("source member {} is not serving", entry.label()))
-        }
-        None if entry.unmanaged || entry.listed.learner => None,
-        None => Some(format!("{}: the member no longer exists", entry.label())),
-        Some(member) if view.world.findings.defragmenting.as_ref() == Some(&member.name) => None,
-        // A learner may be slow to start, and counts as unhealthy only if it keeps failing.
-        Some(member) if entry.listed.learner => learners::held(view, member)
-            .or_else(|| member.crash_loop_log().and_then(|_| problem(view.world, member))),
-        Some(member) if entry.healthy(view.world) && member.data.risk().is_none() => member
-            .closed
-            .as_ref()
-            .map(|reason| format!("clients are not routed to {}: {reason}", member.name)),
-        Some(member) => {
-            Some(problem(view.world, member).unwrap_or_else(|| format!("{} is not serving", member.name)))
-        }
+fn listed_member_problem(view: &View<'_>, entry: &ListedMember<'_>) -> Option<String> {
+    let world = view.world;
+    if entry.unmanaged && world.record.open_join().is_some() && !entry.serving(world) {
+        return Some(format!("source member {} is not serving", entry.label()));
     }
+
+    let member = match entry.incarnation {
+        Some(member) => member,
+        None if entry.unmanaged || entry.listed.learner => return None,
+        None => return Some(format!("{}: the member no longer exists", entry.label())),
+    };
+    if world.findings.defragmenting.as_ref() == Some(&member.name) {
+        return None;
+    }
+
+    // A learner may be slow to start, and counts as unhealthy only if it keeps failing.
+    if entry.listed.learner {
+        return match learners::held(view, member) {
+            Some(hold) => Some(hold),
+            None if member.crash_loop_log().is_some() => problem(world, member),
+            None => None,
+        };
+    }
+
+    if !entry.healthy(world) || member.data.risk().is_some() {
+        return Some(problem(world, member).unwrap_or_else(|| format!("{} is not serving", member.name)));
+    }
+
+    let reason = member.closed.as_ref()?;
+    Some(format!("clients are not routed to {}: {reason}", member.name))
 }
 
 /// Returns the active alarms, each with the member that reports it.
 fn alarms<'a>(view: &View<'a>) -> impl Iterator<Item = (&'a str, &'a Incarnation)> {
     let members = view.listed_members().filter_map(|entry| entry.incarnation);
     members.flat_map(|member| {
-        member
-            .report
-            .iter()
-            .flat_map(move |report| report.alarms.iter().map(move |alarm| (alarm.as_str(), member)))
+        let alarms = member.report.iter().flat_map(|report| &report.alarms);
+        alarms.map(move |alarm| (alarm.as_str(), member))
     })
 }
 
 /// Returns whether an initial member is still starting up, for example waiting for its Pod or its peers.
 fn is_new(view: &View<'_>, member: &Incarnation, now: Timestamp) -> bool {
     let limit = if view.world.platform == PlatformKind::Kubernetes {
-        NEW_POD
+        POD_START_GRACE_PERIOD
     } else {
-        NEW
+        START_GRACE_PERIOD
     };
     !matches!(member.process, Process::Exited { .. }) && elapsed(member.created, now) < limit
 }
@@ -372,126 +434,161 @@ fn is_new(view: &View<'_>, member: &Incarnation, now: Timestamp) -> bool {
 /// is not a failure, and shows only in the reason and the message.
 fn certificates(view: &View<'_>) -> Fact {
     let world = view.world;
-    let fact = |status, reason, message| Fact { kind: CertificatesReady, status, reason, message };
-    let desired = || {
-        Side::ALL
-            .into_iter()
-            .filter(|side| *world.desired.tls.get(*side) != Source::None)
-    };
-    let (passing, standing): (Vec<_>, Vec<_>) = obstacles(world).partition(|obstacle| obstacle.passes);
+
+    let (transient, lasting): (Vec<_>, Vec<_>) = obstacles(world).partition(|obstacle| obstacle.passes);
     // The first problem determines the reason, and the message covers both peer and client TLS.
-    for (status, obstacles) in [(Some(false), standing), (None, passing)] {
+    for (status, obstacles) in [(Some(false), lasting), (None, transient)] {
         if let Some(first) = obstacles.first() {
             let messages: Vec<_> = obstacles.iter().map(|obstacle| obstacle.message.as_str()).collect();
-            return fact(status, first.reason, messages.join("; "));
+            return Fact {
+                kind: CertificatesReady,
+                status,
+                reason: first.reason,
+                message: messages.join("; "),
+            };
         }
     }
-    if desired().next().is_none() {
-        return fact(Some(true), Reason::Disabled, "peer TLS and client TLS are disabled".into());
+
+    if tls_sides(world).next().is_none() {
+        return Fact::new(CertificatesReady, true, Reason::Disabled, "peer TLS and client TLS are disabled");
     }
-    let leaves = || {
-        desired().flat_map(|side| world.certificates.get(side).leaves.iter().map(move |leaf| (side, leaf)))
-    };
-    if let Some((side, leaf)) = leaves().find(|(_, leaf)| leaf.until <= view.now) {
-        let message =
-            format!("the {side} certificate of {} expired at {}", leaf.holder, format_time(leaf.until));
-        return fact(Some(false), Reason::Expired, message);
+    if let Some((reason, message)) = certificate_problem(world, view.now) {
+        return Fact::new(CertificatesReady, false, reason, message);
     }
-    let authorities = || {
-        desired().flat_map(|side| world.certificates.get(side).authorities.iter().map(move |ca| (side, ca)))
-    };
-    let early = leaves().find_map(|(side, leaf)| {
-        Some((format!("the {side} certificate of {}", leaf.holder), awaited(leaf.since, view.now)?))
-    });
-    let early = early.or_else(|| {
-        authorities()
-            .find_map(|(side, ca)| Some((format!("the {side} CA {}", ca.id), awaited(ca.since, view.now)?)))
-    });
-    if let Some((description, valid)) = early {
-        let message = format!("{description} is not valid before {}; check the clocks", format_time(valid));
-        return fact(Some(false), Reason::NotYetValid, message);
-    }
-    if let Some((member, ahead)) = view
-        .world
-        .incarnations
-        .iter()
-        .find_map(|member| Some((member, wrong_clock(member)?)))
-    {
-        let message = format!(
-            "the clock of {}{} is {} min {} the operator's clock; synchronize the clocks, because new \
-             certificates are backdated by only {} h and are rejected beyond that skew",
-            member.name,
-            if member.node.is_empty() {
-                String::new()
-            } else {
-                format!(" (node {})", member.node)
-            },
-            ahead.abs().as_mins(),
-            if ahead.is_positive() { "ahead of" } else { "behind" },
-            BACKDATED.as_secs() / 3600,
-        );
-        return fact(Some(false), Reason::ClocksDiffer, message);
-    }
-    if let Some(message) = desired().find_map(|side| world.certificates.get(side).shortcoming.clone()) {
-        // Only Kubernetes takes certificates from elsewhere, and only a machine reports its renewals here.
-        let reason = if world.platform == PlatformKind::Kubernetes {
-            Reason::ServersOnly
-        } else {
-            Reason::Failing
-        };
-        return fact(Some(false), reason, message);
-    }
-    let rotations: Vec<_> = desired().filter_map(|side| authorities::rotation(view, side)).collect();
+
+    let rotations: Vec<_> = tls_sides(world)
+        .filter_map(|side| authorities::rotation(view, side))
+        .map(|rotation| format!("{}: {}", rotation.step, rotation.message))
+        .collect();
     if !rotations.is_empty() {
-        let parts: Vec<_> = rotations
-            .into_iter()
-            .map(|rotation| format!("{}: {}", rotation.step, rotation.message))
-            .collect();
-        return fact(Some(true), Reason::Rotating, parts.join("; "));
+        return Fact::new(CertificatesReady, true, Reason::Rotating, rotations.join("; "));
     }
-    let until = |side: Side| {
-        Some(format!(
-            "{side} certificates are valid until {}",
-            format_time(world.certificates.get(side).expires()?)
-        ))
+
+    Fact::new(CertificatesReady, true, Reason::AsExpected, describe_validity(world))
+}
+
+/// Returns the sides on which the spec enables TLS.
+fn tls_sides(world: &World) -> impl Iterator<Item = Side> {
+    Side::ALL
+        .into_iter()
+        .filter(|side| *world.desired.tls.get(*side) != Source::None)
+}
+
+fn certificate_problem(world: &World, now: Timestamp) -> Option<(Reason, String)> {
+    for side in tls_sides(world) {
+        if let Some(leaf) = world.certificates.get(side).leaves.iter().find(|leaf| leaf.until <= now) {
+            let message =
+                format!("the {side} certificate of {} expired at {}", leaf.holder, format_time(leaf.until));
+            return Some((Reason::Expired, message));
+        }
+    }
+
+    if let Some((description, valid_from)) = not_yet_valid(world, now) {
+        let message =
+            format!("{description} is not valid before {}; check the clocks", format_time(valid_from));
+        return Some((Reason::NotYetValid, message));
+    }
+    if let Some(message) = world.incarnations.iter().find_map(describe_clock_skew) {
+        return Some((Reason::ClocksDiffer, message));
+    }
+
+    let message = tls_sides(world).find_map(|side| world.certificates.get(side).shortcoming.clone())?;
+    // Only Kubernetes takes certificates from elsewhere, and only a machine reports its renewals here.
+    let reason = if world.platform == PlatformKind::Kubernetes {
+        Reason::ServersOnly
+    } else {
+        Reason::Failing
     };
-    let parts: Vec<_> = desired().filter_map(until).collect();
-    let message = if parts.is_empty() {
+    Some((reason, message))
+}
+
+/// Names a certificate, or else a CA, that is not valid yet, and returns when it becomes valid.
+fn not_yet_valid(world: &World, now: Timestamp) -> Option<(String, Timestamp)> {
+    for side in tls_sides(world) {
+        for leaf in &world.certificates.get(side).leaves {
+            if let Some(valid_from) = awaited(leaf.since, now) {
+                return Some((format!("the {side} certificate of {}", leaf.holder), valid_from));
+            }
+        }
+    }
+
+    for side in tls_sides(world) {
+        for ca in &world.certificates.get(side).authorities {
+            if let Some(valid_from) = awaited(ca.since, now) {
+                return Some((format!("the {side} CA {}", ca.id), valid_from));
+            }
+        }
+    }
+
+    None
+}
+
+/// Describes the skew of a member's clock, if it exceeds [`CLOCKS_DIFFER`].
+fn describe_clock_skew(member: &Incarnation) -> Option<String> {
+    let offset = member.clock_offset?;
+    if offset.abs() <= CLOCKS_DIFFER {
+        return None;
+    }
+
+    let node = if member.node.is_empty() {
+        String::new()
+    } else {
+        format!(" (node {})", member.node)
+    };
+    let direction = if offset.is_positive() { "ahead of" } else { "behind" };
+    Some(format!(
+        "the clock of {}{node} is {} min {direction} the operator's clock; synchronize the clocks, because new \
+         certificates are backdated by only {} h and are rejected beyond that skew",
+        member.name,
+        offset.abs().as_mins(),
+        BACKDATED.as_secs() / 3600,
+    ))
+}
+
+fn describe_validity(world: &World) -> String {
+    let mut parts = Vec::new();
+    for side in tls_sides(world) {
+        if let Some(expiry) = world.certificates.get(side).expires() {
+            parts.push(format!("{side} certificates are valid until {}", format_time(expiry)));
+        }
+    }
+
+    if parts.is_empty() {
         "no certificate is in use yet".into()
     } else {
         parts.join(", ")
-    };
-    fact(Some(true), Reason::AsExpected, message)
+    }
 }
 
-/// Returns how far a member's clock is ahead (negative if behind), if the skew exceeds [`CLOCKS_DIFFER`].
-fn wrong_clock(member: &Incarnation) -> Option<SignedDuration> {
-    member.clock_offset.filter(|ahead| ahead.abs() > CLOCKS_DIFFER)
-}
-
-fn quorum_lost(view: &View<'_>, confirmed: bool) -> Fact {
+fn quorum_lost(view: &View<'_>, is_confirmed: bool) -> Fact {
     let world = view.world;
     if world.record.cluster_id.is_none() {
         return Fact::new(QuorumLost, false, Reason::Forming, "the cluster has not formed yet");
     }
+
     let successor = world.successor.as_ref().and_then(|successor| successor.member.as_ref());
     let successor = successor.filter(|member| member.report.as_ref().is_some_and(|report| report.ready));
-    if !confirmed && let Some(member) = successor.or_else(|| starting_after_restore(view)) {
+    if !is_confirmed && let Some(member) = successor.or_else(|| starting_after_restore(view)) {
         let message = format!("{} is taking over with the restored data", member.name);
         return Fact::new(QuorumLost, false, Reason::Forming, message);
     }
-    if confirmed {
+
+    if is_confirmed {
         return match outage::majority_data_lost(view) {
             Some(message) => Fact::new(QuorumLost, true, Reason::MajorityDataLost, message),
             None => Fact::new(QuorumLost, false, Reason::QuorumServes, "a quorum confirms the member list"),
         };
     }
+
     let Membership::Unknown { why: reason, hearsay: unconfirmed_members } = &world.membership else {
         return Fact::new(QuorumLost, false, Reason::QuorumServes, "a quorum confirms the member list");
     };
     let message = outage::explain(world, reason, unconfirmed_members);
+    if world.record.open_join().is_some() {
+        return Fact::unknown(QuorumLost, Reason::NoLeader, message);
+    }
+
     match outage::kind(world, &outage::voters(world, unconfirmed_members)) {
-        _ if world.record.open_join().is_some() => Fact::unknown(QuorumLost, Reason::NoLeader, message),
         Outage::DataLost => Fact::new(QuorumLost, true, Reason::MajorityDataLost, message),
         Outage::Down => Fact::new(QuorumLost, true, Reason::MajorityDown, message),
         Outage::Unreachable => Fact::unknown(QuorumLost, Reason::Unreachable, message),
@@ -504,11 +601,13 @@ fn starts_all(view: &View<'_>, decision: &Decision) -> bool {
     let Decision::Act { steps, .. } = decision else {
         return false;
     };
+
     view.world.incarnations.iter().all(|member| {
-        matches!(member.process, Process::Exited { failures: 0, .. })
-            && steps
-                .iter()
-                .any(|step| matches!(step, Step::Start { name, .. } if *name == member.name))
+        let was_stopped_cleanly = matches!(member.process, Process::Exited { failures: 0, .. });
+        let is_started = steps
+            .iter()
+            .any(|step| matches!(step, Step::Start { name, .. } if *name == member.name));
+        was_stopped_cleanly && is_started
     })
 }
 
@@ -517,15 +616,20 @@ fn starting_after_restore<'a>(view: &View<'a>) -> Option<&'a Incarnation> {
     let [member] = view.world.incarnations.as_slice() else {
         return None;
     };
+    if view.world.restored.is_none() || view.voters.len() > 1 {
+        return None;
+    }
+
     let is_starting = matches!(member.process, Process::Running { .. } | Process::Exited { failures: 0, .. })
         && member.data_loss_evidence().is_none()
-        && elapsed(member.created, view.now) < TAKEOVER;
-    (view.world.restored.is_some() && view.voters.len() <= 1 && is_starting).then_some(member)
+        && elapsed(member.created, view.now) < TAKEOVER_TIMEOUT;
+    is_starting.then_some(member)
 }
 
 fn paused(view: &View<'_>) -> Fact {
-    match view.world.desired.paused {
-        true => Fact::new(Paused, true, Reason::SpecPaused, "no changes are made while spec.paused is true"),
-        false => Fact::new(Paused, false, Reason::NotPaused, "the cluster is being reconciled"),
+    if view.world.desired.paused {
+        Fact::new(Paused, true, Reason::SpecPaused, "no changes are made while spec.paused is true")
+    } else {
+        Fact::new(Paused, false, Reason::NotPaused, "the cluster is being reconciled")
     }
 }

@@ -38,21 +38,22 @@ impl Fact {
         previous: Option<&ClusterStatus>,
         now: Timestamp,
     ) -> Condition {
-        let before = previous
-            .and_then(|status| status.get(self.kind))
-            .filter(|old| old.status() == self.status);
+        let last_transition_time = match previous.and_then(|status| status.get(self.kind)) {
+            Some(old) if old.status() == self.status => old.last_transition_time.clone(),
+            _ => format_time(now),
+        };
         let status = match self.status {
             Some(true) => "True",
             Some(false) => "False",
             None => "Unknown",
         };
+
         Condition {
             kind: self.kind.name().to_owned(),
             status: status.to_owned(),
             reason: self.reason.name().to_owned(),
             message: self.message,
-            last_transition_time: before
-                .map_or_else(|| format_time(now), |old| old.last_transition_time.clone()),
+            last_transition_time,
             observed_generation: generation,
         }
     }

@@ -9,6 +9,7 @@ use crate::{
 pub(super) fn joined(view: &View<'_>) -> Option<Fact> {
     let world = view.world;
     let serving = view.healthy().filter(|entry| !entry.unmanaged).count();
+
     let (reason, message) = match (world.record.join()?.phase, world.desired.join_request) {
         (JoinPhase::Joining, None) if serving >= world.desired_size() => (
             Reason::BothServe,
@@ -37,5 +38,6 @@ pub(super) fn joined(view: &View<'_>) -> Option<Fact> {
             (Reason::Abandoned, "the migration was abandoned, and the source members continue on their own")
         }
     };
+
     Some(Fact::new(Joined, reason == Reason::Finished, reason, message))
 }

@@ -12,84 +12,117 @@ use crate::{
 /// Describes the listed and the unlisted members, sorted by name.
 pub(super) fn all(view: &View<'_>, previous: Option<&ClusterStatus>) -> Vec<MemberStatus> {
     let world = view.world;
-    let confirmed = matches!(world.membership, Membership::Known(_));
-    let leader = view.leader().filter(|_| confirmed);
-    let entries = view
+    let is_confirmed = matches!(world.membership, Membership::Known(_));
+    let leader = if is_confirmed { view.leader() } else { None };
+    let mut members: Vec<_> = view
         .listed_members()
-        .map(|entry| listed(view, entry, confirmed, leader == Some(entry.listed.id)));
-    let without_list = world.record.cluster_id.is_some() && view.listed_members().next().is_none();
-    let others = view.unlisted().map(|member| match without_list && member.data.started {
-        true => remembered(existing(world, member), previous),
-        false => existing(world, member),
-    });
-    let mut members: Vec<_> = entries.chain(others).collect();
-    members.sort_by(|a, b| a.name.cmp(&b.name));
-    if world.sleeps() {
-        members
-            .iter_mut()
-            .for_each(|member| member.message = Some("the cluster is asleep".into()));
+        .map(|entry| from_entry(view, entry, is_confirmed, leader == Some(entry.listed.id)))
+        .collect();
+
+    let lacks_member_list = world.record.cluster_id.is_some() && members.is_empty();
+    for member in view.unlisted() {
+        let mut status = from_incarnation(world, member);
+        if lacks_member_list && member.data.started {
+            status = with_last_known(status, previous);
+        }
+        members.push(status);
     }
+    members.sort_by(|a, b| a.name.cmp(&b.name));
+
+    if world.sleeps() {
+        for member in &mut members {
+            member.message = Some("the cluster is asleep".into());
+        }
+    }
+
     members
 }
 
 /// Fills in the last known ID and role of a started member while no member returns the member list.
-fn remembered(member: MemberStatus, previous: Option<&ClusterStatus>) -> MemberStatus {
-    let before = previous.and_then(|status| status.members.iter().find(|known| known.name == member.name));
-    let role = before
-        .and_then(MemberStatus::role)
-        .filter(|role| *role == Role::Learner)
-        .unwrap_or(Role::Voter);
-    MemberStatus { id: member.id.clone().or_else(|| before?.id.clone()), role: role.to_string(), ..member }
-}
-
-fn listed(view: &View<'_>, entry: &ListedMember<'_>, confirmed: bool, leads: bool) -> MemberStatus {
-    let world = view.world;
-    let join = world.record.open_join();
-    let base = match entry.incarnation {
-        Some(member) => existing(world, member),
-        None if entry.unmanaged && join.is_some() => MemberStatus {
-            name: entry.label(),
-            peer_url: entry.listed.peer_urls.join(","),
-            client_url: entry.old.map(|member| member.client_url.clone()).unwrap_or_default(),
-            message: (!entry.serving(world)).then(|| "this source member is not serving".into()),
-            ..reported(entry.report())
-        },
-        None => MemberStatus {
-            name: entry.label(),
-            peer_url: entry.listed.peer_urls.join(","),
-            message: Some(match entry.unmanaged {
-                true => entry.unmanaged_message(),
-                false => "etcd lists this member, but it no longer exists".into(),
-            }),
-            ..MemberStatus::default()
-        },
-    };
-    // A member may have started since the list was read.
-    let unstarted = entry.listed.name.is_empty() && !entry.serving(world);
-    let role = match (leads, entry.listed.learner, unstarted) {
-        (true, ..) => Role::Leader,
-        (_, _, true) => Role::Unstarted,
-        (_, true, _) => Role::Learner,
+fn with_last_known(member: MemberStatus, previous: Option<&ClusterStatus>) -> MemberStatus {
+    let last_known =
+        previous.and_then(|status| status.members.iter().find(|known| known.name == member.name));
+    let id = member.id.clone().or_else(|| last_known?.id.clone());
+    let role = match last_known.and_then(MemberStatus::role) {
+        Some(Role::Learner) => Role::Learner,
         _ => Role::Voter,
     };
-    let retires = entry.unmanaged && join.is_some_and(|join| join.phase == JoinPhase::Retiring);
-    let draining = entry.is_drained() || retires;
+
+    MemberStatus { id, role: role.to_string(), ..member }
+}
+
+fn from_entry(
+    view: &View<'_>,
+    entry: &ListedMember<'_>,
+    is_confirmed: bool,
+    is_leader: bool,
+) -> MemberStatus {
+    let world = view.world;
+    let base = match entry.incarnation {
+        Some(member) => from_incarnation(world, member),
+        None => without_incarnation(world, entry),
+    };
+
+    // A member may have started since the list was read.
+    let is_unstarted = entry.listed.name.is_empty() && !entry.serving(world);
+    let role = if is_leader {
+        Role::Leader
+    } else if is_unstarted {
+        Role::Unstarted
+    } else if entry.listed.learner {
+        Role::Learner
+    } else {
+        Role::Voter
+    };
+
+    let is_retiring =
+        entry.unmanaged && world.record.open_join().is_some_and(|join| join.phase == JoinPhase::Retiring);
+    let is_draining = entry.is_drained() || is_retiring;
     let closed = entry
         .incarnation
         .and_then(|member| member.closed.clone())
         .or_else(|| links::hold(view, entry));
-    let ready = confirmed && !entry.listed.learner && entry.serving(world) && !draining && closed.is_none();
+    let is_serving_voter = is_confirmed && !entry.listed.learner && entry.serving(world);
+    let ready = is_serving_voter && !is_draining && closed.is_none();
+
     let message = if ready {
         None
-    } else {
+    } else if base.message.is_some() {
         base.message
-            .or_else(|| draining.then(|| "its clients are being drained".into()))
-            .or(closed.map(|reason| format!("clients are not routed to it: {reason}")))
+    } else if is_draining {
+        Some("its clients are being drained".into())
+    } else {
+        closed.map(|reason| format!("clients are not routed to it: {reason}"))
     };
+
     MemberStatus { id: Some(entry.listed.id.to_string()), role: role.to_string(), ready, message, ..base }
 }
 
-fn existing(world: &World, member: &Incarnation) -> MemberStatus {
+/// Describes an entry of the member list that has no member on the platform.
+fn without_incarnation(world: &World, entry: &ListedMember<'_>) -> MemberStatus {
+    let name = entry.label();
+    let peer_url = entry.listed.peer_urls.join(",");
+
+    let is_source_member = entry.unmanaged && world.record.open_join().is_some();
+    if is_source_member {
+        let client_url = entry.old.map(|member| member.client_url.clone()).unwrap_or_default();
+        let message = if entry.serving(world) {
+            None
+        } else {
+            Some("this source member is not serving".into())
+        };
+        return MemberStatus { name, peer_url, client_url, message, ..from_report(entry.report()) };
+    }
+
+    let message = if entry.unmanaged {
+        entry.unmanaged_message()
+    } else {
+        "etcd lists this member, but it no longer exists".into()
+    };
+    MemberStatus { name, peer_url, message: Some(message), ..MemberStatus::default() }
+}
+
+fn from_incarnation(world: &World, member: &Incarnation) -> MemberStatus {
     let report = member.report.as_ref();
     MemberStatus {
         name: member.name.0.clone(),
@@ -100,11 +133,11 @@ fn existing(world: &World, member: &Incarnation) -> MemberStatus {
         client_url: member.client_url.clone(),
         node: member.node.clone(),
         message: problem(world, member),
-        ..reported(report)
+        ..from_report(report)
     }
 }
 
-fn reported(report: Option<&Report>) -> MemberStatus {
+fn from_report(report: Option<&Report>) -> MemberStatus {
     MemberStatus {
         id: report.map(|report| report.id.to_string()),
         version: report.map(|report| report.version.clone()),
@@ -118,16 +151,18 @@ fn reported(report: Option<&Report>) -> MemberStatus {
 
 /// Describes why a member is not serving, if the cause is known.
 pub(super) fn problem(world: &World, member: &Incarnation) -> Option<String> {
-    if let Some(reason) = member
+    let reason = member
         .data_loss_evidence()
         .or_else(|| world.unobserved(member))
-        .or_else(|| member.data.risk())
-    {
+        .or_else(|| member.data.risk());
+    if let Some(reason) = reason {
         return Some(format!("{}: {reason}", member.name));
     }
+
     if let Some(stall) = start::stall(member) {
         return Some(format!("{} {stall}", member.name));
     }
+
     match &member.process {
         Process::Running { .. } if member.report.is_none() => {
             Some(format!("{} is running but not responding yet", member.name))

@@ -32,7 +32,7 @@ pub use self::{
     unobserved::{MAX_AGE, unobserved, with_age},
 };
 use super::{
-    Decision, Incarnation, Listed, MemberName, Membership, Side, World, backups::VerifiedBackup,
+    Decision, Incarnation, MemberName, Membership, Side, World, backups::VerifiedBackup,
     certificates::Source, changes::template, configuration, join::Join, rules::authorities, view::View,
 };
 
@@ -251,52 +251,74 @@ pub fn describe(
     previous: Option<&ClusterStatus>,
     now: Timestamp,
 ) -> ClusterStatus {
-    let (list, confirmed): (&[Listed], bool) = match &world.membership {
-        Membership::Known(list) => (list, true),
-        Membership::Unknown { hearsay: unconfirmed_members, .. } => (unconfirmed_members, false),
-    };
+    let is_confirmed = matches!(world.membership, Membership::Known(_));
+    let (Membership::Known(list) | Membership::Unknown { hearsay: list, .. }) = &world.membership;
     let view = View::new(world, list, now);
-    let members = members::all(&view, previous);
-    let reports = || world.incarnations.iter().filter_map(|member| member.report.as_ref());
-    let newest = reports().max_by_key(|report| report.term);
+    let mut status = without_conditions(&view, decision, generation, previous);
+
+    let was_applied = previous.is_some_and(|previous| {
+        previous.observed_generation == generation && previous.holds(ConditionType::SpecApplied)
+    });
+    // A restore leaves its member stopped, and `quorate up` may follow much later.
+    let was_restored =
+        world.restored.is_some() && previous.is_none_or(|previous| previous.cluster_id != status.cluster_id);
+    let was_asleep =
+        previous.is_some_and(|previous| previous.reason(ConditionType::QuorumLost) == Some(Reason::Asleep));
+    let was_stopped = was_restored || was_asleep;
+
+    let facts = conditions::all(&view, is_confirmed, decision, &status, was_applied, was_stopped, now);
+    status.conditions = facts
+        .into_iter()
+        .map(|fact| fact.into_condition(generation, previous, now))
+        .collect();
+    if status.reason(ConditionType::Available) == Some(Reason::Unreachable) {
+        status.ready = format!("?/{}", world.desired_size());
+    }
+
+    backups::add(&mut status, world, previous, now);
+    status
+}
+
+fn without_conditions(
+    view: &View<'_>,
+    decision: &Decision,
+    generation: Option<i64>,
+    previous: Option<&ClusterStatus>,
+) -> ClusterStatus {
+    let world = view.world;
+
+    let members = members::all(view, previous);
     let ready = members.iter().filter(|member| member.ready).count();
-    let mut status = ClusterStatus {
+    let updated = world.incarnations.iter().filter(|member| is_updated(world, member)).count();
+    let leader = members.iter().find(|member| member.role() == Some(Role::Leader));
+    let largest_db = members.iter().filter_map(|member| member.db_size).max();
+    let lowest_version = members
+        .iter()
+        .filter_map(|member| member.version.clone())
+        .min_by_key(|version| version.parse::<semver::Version>().ok());
+
+    let reports = || world.incarnations.iter().filter_map(|member| member.report.as_ref());
+    let term = reports().map(|report| report.term).max();
+    let previous_revision = previous.and_then(|status| status.revision);
+    let revision = reports().map(|report| report.revision).chain(previous_revision).max();
+
+    ClusterStatus {
         observed_generation: generation,
         cluster_id: world.record.cluster_id.map(|id| id.to_string()),
-        version: members
-            .iter()
-            .filter_map(|member| member.version.clone())
-            .min_by_key(|v| v.parse::<semver::Version>().ok()),
+        version: lowest_version,
         size: count(members.len()),
         ready: format!("{ready}/{}", world.desired_size() + view.old().count()),
         ready_members: count(ready),
-        updated_members: count(
-            world
-                .incarnations
-                .iter()
-                .filter(|member| updated(world, member) && member.in_place.due.is_none())
-                .count(),
-        ),
-        leader: members
-            .iter()
-            .find(|member| member.role() == Some(Role::Leader))
-            .map(|member| member.name.clone()),
-        term: newest.map(|report| report.term.cast_signed()).filter(|term| *term > 0),
-        revision: reports()
-            .map(|report| report.revision)
-            .chain(previous.and_then(|status| status.revision))
-            .max(),
+        updated_members: count(updated),
+        leader: leader.map(|member| member.name.clone()),
+        term: term.map(u64::cast_signed).filter(|term| *term > 0),
+        revision,
         backup: None,
         join: world.record.join.clone(),
         daily_growth: world.findings.growth(0).map(|(daily, _)| daily),
-        db: members
-            .iter()
-            .filter_map(|member| member.db_size)
-            .max()
-            .map(amount)
-            .unwrap_or_default(),
+        db: largest_db.map(amount).unwrap_or_default(),
         members,
-        certificates: certificates(&view),
+        certificates: certificates(view),
         operation: decision.operation().map(|operation| OperationStatus {
             kind: operation.kind.name().to_owned(),
             member: operation.member.as_ref().map(|name| name.0.clone()),
@@ -305,50 +327,46 @@ pub fn describe(
         }),
         conditions: Vec::new(),
         selector: format!("quorate.dev/cluster={}", world.cluster),
-    };
-    let was_applied = previous.is_some_and(|previous| {
-        previous.observed_generation == generation && previous.holds(ConditionType::SpecApplied)
-    });
-    // A restore leaves its member stopped, and `quorate up` may follow much later.
-    let was_restored =
-        world.restored.is_some() && previous.is_none_or(|previous| previous.cluster_id != status.cluster_id);
-    let was_stopped = was_restored
-        || previous
-            .is_some_and(|previous| previous.reason(ConditionType::QuorumLost) == Some(Reason::Asleep));
-    status.conditions = conditions::all(&view, confirmed, decision, &status, was_applied, was_stopped, now)
-        .into_iter()
-        .map(|fact| fact.into_condition(generation, previous, now))
-        .collect();
-    if status.reason(ConditionType::Available) == Some(Reason::Unreachable) {
-        status.ready = format!("?/{}", world.desired_size());
     }
-    backups::add(&mut status, world, previous, now);
-    status
 }
 
 fn certificates(view: &View<'_>) -> Option<CertificatesStatus> {
-    let side = |side: Side| {
-        let source = *view.world.desired.tls.get(side);
-        let known = view.world.certificates.get(side);
-        let rotation = authorities::rotation(view, side);
-        (source != Source::None).then(|| SideStatus {
-            source: source.name().to_owned(),
-            authority: known.issuer.as_ref().map(|id| id.0.clone()),
-            authority_expires: known.authority_expires().map(format_time),
-            expires: known.expires().map(format_time),
-            step: rotation.as_ref().map(|rotation| rotation.step.to_owned()),
-            message: rotation.map(|rotation| rotation.message),
-        })
-    };
-    let (peer, client) = (side(Side::Peer), side(Side::Client));
-    (peer.is_some() || client.is_some()).then_some(CertificatesStatus { peer, client })
+    let peer = side_status(view, Side::Peer);
+    let client = side_status(view, Side::Client);
+    if peer.is_none() && client.is_none() {
+        return None;
+    }
+
+    Some(CertificatesStatus { peer, client })
+}
+
+fn side_status(view: &View<'_>, side: Side) -> Option<SideStatus> {
+    let source = *view.world.desired.tls.get(side);
+    if source == Source::None {
+        return None;
+    }
+
+    let certificates = view.world.certificates.get(side);
+    let rotation = authorities::rotation(view, side);
+    Some(SideStatus {
+        source: source.name().to_owned(),
+        authority: certificates.issuer.as_ref().map(|id| id.0.clone()),
+        authority_expires: certificates.authority_expires().map(format_time),
+        expires: certificates.expires().map(format_time),
+        step: rotation.as_ref().map(|rotation| rotation.step.to_owned()),
+        message: rotation.map(|rotation| rotation.message),
+    })
 }
 
 /// Returns whether a member matches the current spec, including its placement and storage.
-fn updated(world: &World, member: &Incarnation) -> bool {
+fn is_updated(world: &World, member: &Incarnation) -> bool {
     let lacks_rejected_edit =
         configuration::is_rejected(world) && !configuration::matches_spec(world, member);
-    !lacks_rejected_edit && template::difference(world, member).is_none() && member.misplaced.is_none()
+
+    !lacks_rejected_edit
+        && template::difference(world, member).is_none()
+        && member.misplaced.is_none()
+        && member.in_place.due.is_none()
 }
 
 /// Returns the members that clients may be routed to: all voters that are not drained. Each member's own
@@ -359,6 +377,7 @@ pub fn in_service(world: &World) -> Option<Vec<MemberName>> {
     let Membership::Known(list) = &world.membership else {
         return None;
     };
+
     let view = View::new(world, list, Timestamp::UNIX_EPOCH);
     let voters = view
         .voters
@@ -381,14 +400,18 @@ fn count(number: usize) -> i64 {
 
 /// Formats a number of bytes as a short Kubernetes quantity, such as `1.2Gi`.
 pub fn amount(bytes: i64) -> String {
-    let (mut tenths, mut unit) = (bytes.saturating_mul(10), "");
+    let mut tenths = bytes.saturating_mul(10);
+    let mut unit = "";
     for larger in ["Ki", "Mi", "Gi", "Ti"] {
         if tenths < 10 * 1024 {
             break;
         }
-        (tenths, unit) = (tenths / 1024, larger);
+        tenths /= 1024;
+        unit = larger;
     }
-    let (integer, tenth) = (tenths / 10, tenths % 10);
+
+    let integer = tenths / 10;
+    let tenth = tenths % 10;
     if integer < 10 && tenth > 0 {
         format!("{integer}.{tenth}{unit}")
     } else {

@@ -26,20 +26,23 @@ pub fn add_failures(
     previous: Option<&ClusterStatus>,
     now: Timestamp,
 ) {
-    for (part, kind) in [
+    let conditions = [
         (OptionalPart::Hooks, ConditionType::HooksReady),
         (OptionalPart::Metrics, ConditionType::MetricsReady),
-    ] {
+    ];
+
+    for (part, kind) in conditions {
         let messages: Vec<_> = failures
             .iter()
-            .filter(|(of, _)| *of == part)
-            .map(|(_, reason)| &**reason)
+            .filter(|(failed_part, _)| *failed_part == part)
+            .map(|(_, message)| message.as_str())
             .collect();
-        if !messages.is_empty() {
-            let fact = Fact::new(kind, false, Reason::Failing, messages.join("; "));
-            status
-                .conditions
-                .push(fact.into_condition(status.observed_generation, previous, now));
+        if messages.is_empty() {
+            continue;
         }
+
+        let fact = Fact::new(kind, false, Reason::Failing, messages.join("; "));
+        let condition = fact.into_condition(status.observed_generation, previous, now);
+        status.conditions.push(condition);
     }
 }

@@ -9,11 +9,14 @@ pub(super) fn risk(view: &View<'_>) -> Option<(Reason, String)> {
     if view.managed_voters().count() != view.world.desired_size() {
         return None;
     }
+
     let can_add_node = view.world.incarnations.iter().any(|member| member.on_cloud_node);
-    let node = concentration_risk(view, "node", |host| &host.name, can_add_node);
-    let zone = || concentration_risk(view, "zone", |host| &host.zone, false);
-    node.map(|message| (Reason::MembersShareNode, message))
-        .or_else(|| Some((Reason::MembersShareZone, zone()?)))
+    if let Some(message) = concentration_risk(view, "node", |host| &host.name, can_add_node) {
+        return Some((Reason::MembersShareNode, message));
+    }
+
+    let message = concentration_risk(view, "zone", |host| &host.zone, false)?;
+    Some((Reason::MembersShareZone, message))
 }
 
 fn concentration_risk(
@@ -22,29 +25,37 @@ fn concentration_risk(
     domain_of: impl Fn(&Host) -> &str,
     can_add: bool,
 ) -> Option<String> {
-    let (world, voters) = (view.world, view.voters.len());
+    let world = view.world;
+    let voters = view.voters.len();
     let domains = || world.hosts.iter().map(&domain_of).filter(|name| !name.is_empty());
-    let members = |name: &str| -> Vec<&Incarnation> {
-        let all = view.voters.iter().filter_map(|entry| entry.incarnation);
-        all.filter(|member| world.host_of(member).is_some_and(|host| domain_of(host) == name))
+    let voters_in = |name: &str| -> Vec<&Incarnation> {
+        view.voters
+            .iter()
+            .filter_map(|entry| entry.incarnation)
+            .filter(|member| world.host_of(member).is_some_and(|host| domain_of(host) == name))
             .collect()
     };
-    let crowded = domains().find(|name| voters - members(name).len() < quorum(voters))?;
+
+    let crowded = domains().find(|name| voters - voters_in(name).len() < quorum(voters))?;
     let has_other = domains().any(|name| name != crowded);
     if !has_other && !can_add {
         return None;
     }
-    let members = members(crowded);
+
+    let members = voters_in(crowded);
     // The youngest member is the least likely to lead, and the advice stays the same across elections.
-    let moved = members.iter().max_by_key(|member| member.created)?;
-    let advice = match world.assigns_hosts() {
-        true => format!("add a host in another zone, and run `quorate host remove {}`", moved.node),
-        false if !has_other => format!(
+    let youngest = members.iter().max_by_key(|member| member.created)?;
+    let advice = if world.assigns_hosts() {
+        format!("add a host in another zone, and run `quorate host remove {}`", youngest.node)
+    } else if has_other {
+        format!("once another {kind} can take a member, run `quorate replace {}`", youngest.name)
+    } else {
+        format!(
             "add nodes, which an autoscaler does only for a required anti-affinity, and run `quorate replace {}`",
-            moved.name
-        ),
-        false => format!("once another {kind} can take a member, run `quorate replace {}`", moved.name),
+            youngest.name
+        )
     };
+
     Some(format!(
         "{kind} {crowded} has {} of {voters} voters, so losing it loses the quorum: {advice}",
         members.len()

@@ -11,6 +11,7 @@ pub fn delay(old: &Status, new: &Status, policy: &Policy) -> Duration {
     if old.added.losses != new.added.losses {
         return Duration::ZERO;
     }
+
     let delay = due_after(old, new, policy);
     if old.added == new.added {
         delay
@@ -22,14 +23,18 @@ pub fn delay(old: &Status, new: &Status, policy: &Policy) -> Duration {
 /// Returns the minimum delay between two values of the released fields. A change to a condition's status or reason
 /// is published immediately.
 pub fn due_after(old: &ClusterStatus, new: &ClusterStatus, policy: &Policy) -> Duration {
-    let (old, new) = (without_sizes(old), without_sizes(new));
+    let old = without_sizes(old);
+    let new = without_sizes(new);
     if old == new {
         return policy.sizes;
     }
-    let (old, new) = (without_messages(old), without_messages(new));
+
+    let old = without_messages(old);
+    let new = without_messages(new);
     if old == new {
         return policy.words;
     }
+
     if without_members(old) == without_members(new) {
         policy.members
     } else {
@@ -42,11 +47,13 @@ fn without_sizes(status: &ClusterStatus) -> ClusterStatus {
     status.db.clear();
     status.revision = None;
     status.daily_growth = None;
+
     for member in &mut status.members {
         member.db_size = None;
         member.db_size_in_use = None;
         member.raft_index = None;
     }
+
     status
 }
 
@@ -60,6 +67,7 @@ fn without_messages(mut status: ClusterStatus) -> ClusterStatus {
     if let Some(operation) = &mut status.operation {
         operation.reason.clear();
     }
+
     status
 }
 

@@ -43,6 +43,10 @@ pub struct Rejection {
 }
 
 impl Rejection {
+    fn new(kind: RejectionKind, message: String) -> Self {
+        Self { kind: kind.to_string(), member: None, message }
+    }
+
     /// Returns the kind of change, if this release knows it.
     pub fn kind(&self) -> Option<RejectionKind> {
         RejectionKind::from_name(&self.kind)
@@ -50,44 +54,84 @@ impl Rejection {
 }
 
 pub(crate) fn all(world: &World, decision: &Decision, now: Timestamp) -> Vec<Rejection> {
-    let new = |kind: RejectionKind, member, message| Rejection { kind: kind.to_string(), member, message };
-    let mut all =
-        Vec::from_iter(upgrade::refusal(world).map(|cause| new(RejectionKind::Version, None, cause)));
-    all.extend(
-        world
-            .desired
-            .rejected
-            .iter()
-            .map(|cause| new(RejectionKind::Setting, None, cause.clone())),
-    );
-    let differs = |member: &Incarnation| template::difference(world, member).is_some();
-    let mut update = configuration::rejection(world);
-    let Some(view) = view_of(world, now) else {
-        all.extend(update.map(|cause| new(RejectionKind::Update, None, cause)));
-        return all;
-    };
-    let updated = stall::blocking_voter(&view).and_then(|entry| entry.incarnation);
-    if updated.is_some_and(|member| member.draining.is_some() && member.crash_loop_log().is_some()) {
-        update = update.or_else(|| stall::stopped(&view));
+    let mut rejections = Vec::new();
+    if let Some(cause) = upgrade::refusal(world) {
+        rejections.push(Rejection::new(RejectionKind::Version, cause));
     }
+    for cause in &world.desired.rejected {
+        rejections.push(Rejection::new(RejectionKind::Setting, cause.clone()));
+    }
+
+    let Some(view) = view_of(world, now) else {
+        if let Some(cause) = configuration::rejection(world) {
+            rejections.push(Rejection::new(RejectionKind::Update, cause));
+        }
+        return rejections;
+    };
+
+    let blocked = blocked_voters(&view, decision);
+    for (member, cause) in &blocked {
+        if member.restart_due(now) {
+            let rejection = Rejection::new(RejectionKind::Restart, cause.clone());
+            rejections.push(Rejection { member: Some(member.name.0.clone()), ..rejection });
+        }
+    }
+
+    if let Some(cause) = rejected_update(&view, &blocked) {
+        rejections.push(Rejection::new(RejectionKind::Update, cause));
+    }
+    if let Some(cause) = no_new_member(&view, decision) {
+        rejections.push(Rejection::new(RejectionKind::NewMember, cause));
+    }
+
+    rejections
+}
+
+/// Returns the voters that cannot be restarted until an administrator acts, each with the cause.
+fn blocked_voters<'a>(view: &View<'a>, decision: &Decision) -> Vec<(&'a Incarnation, String)> {
+    let Some(waiting_on) = decision.waiting_on() else {
+        return Vec::new();
+    };
+
     // Any other operation, such as a replacement, may yet remove the cause.
-    let is_stuck = matches!(decision.waiting_on(), Some(WaitingOn::Preparation | WaitingOn::Certificates));
-    let unreadable = decision.waiting_on().and_then(|_| unreadable_data(&view));
+    let is_stuck = matches!(waiting_on, WaitingOn::Preparation | WaitingOn::Certificates);
+    let unreadable = unreadable_data(view);
+
+    let mut blocked = Vec::new();
     for entry in &view.voters {
-        let cause = obstacles::rejection(&view, entry)
-            .filter(|_| is_stuck)
-            .or_else(|| unreadable.clone().filter(|_| obstacles::to_restart(&view, entry).is_some()));
-        let Some((member, cause)) = entry.incarnation.zip(cause) else {
+        let Some(member) = entry.incarnation else {
             continue;
         };
-        if member.restart_due(now) {
-            all.push(new(RejectionKind::Restart, Some(member.name.0.clone()), cause.clone()));
+
+        if is_stuck && let Some(cause) = obstacles::rejection(view, entry) {
+            blocked.push((member, cause));
+        } else if let Some(cause) = &unreadable
+            && obstacles::to_restart(view, entry).is_some()
+        {
+            blocked.push((member, cause.clone()));
         }
-        update = update.or(differs(member).then_some(cause));
     }
-    all.extend(update.map(|cause| new(RejectionKind::Update, None, cause)));
-    all.extend(no_new_member(&view, decision).map(|cause| new(RejectionKind::NewMember, None, cause)));
-    all
+
+    blocked
+}
+
+/// Returns why the rolling update cannot proceed.
+fn rejected_update(view: &View<'_>, blocked_voters: &[(&Incarnation, String)]) -> Option<String> {
+    if let Some(cause) = configuration::rejection(view.world) {
+        return Some(cause);
+    }
+
+    let updated_member = stall::blocking_voter(view).and_then(|entry| entry.incarnation);
+    let has_crashed =
+        updated_member.is_some_and(|member| member.draining.is_some() && member.crash_loop_log().is_some());
+    if has_crashed && let Some(cause) = stall::stopped(view) {
+        return Some(cause);
+    }
+
+    blocked_voters
+        .iter()
+        .find(|(member, _)| template::difference(view.world, member).is_some())
+        .map(|(_, cause)| cause.clone())
 }
 
 /// Describes a voter that holds up all planned restarts until an administrator repairs or replaces it.
@@ -111,5 +155,6 @@ fn no_new_member(view: &View<'_>, decision: &Decision) -> Option<String> {
         }),
         _ => false,
     };
+
     is_proven.then(|| decision.reason().to_owned())
 }

@@ -50,19 +50,19 @@ fn memory(view: &View<'_>) -> Option<Fact> {
 }
 
 pub(super) fn cpu(world: &World) -> Option<Fact> {
-    let starved = short_of(world, Shortage::Starved).map(|names| {
-        (
-            Reason::CpuStarved,
-            format!("other processes starve {names} of CPU: raise resources.requests.cpu {OF_CONTAINER}"),
-        )
-    });
-    let throttled = short_of(world, Shortage::Throttled).map(|names| {
-        (
-            Reason::CpuThrottled,
-            format!("the CPU limit throttles {names}: raise or remove resources.limits.cpu {OF_CONTAINER}"),
-        )
-    });
-    Fact::of_problems(CpuPressure, starved.into_iter().chain(throttled))
+    let mut problems = Vec::new();
+    if let Some(names) = short_of(world, Shortage::Starved) {
+        let message =
+            format!("other processes starve {names} of CPU: raise resources.requests.cpu {OF_CONTAINER}");
+        problems.push((Reason::CpuStarved, message));
+    }
+    if let Some(names) = short_of(world, Shortage::Throttled) {
+        let message =
+            format!("the CPU limit throttles {names}: raise or remove resources.limits.cpu {OF_CONTAINER}");
+        problems.push((Reason::CpuThrottled, message));
+    }
+
+    Fact::of_problems(CpuPressure, problems)
 }
 
 /// Returns whether every quorum includes a starved voter, so that all writes wait for one.
@@ -76,7 +76,11 @@ pub(super) fn starves_quorum(view: &View<'_>) -> bool {
 
 fn evicted(view: &View<'_>) -> Option<Fact> {
     let evictions = view.world.incarnations.iter().filter_map(|member| {
-        let eviction = member.resources.eviction.as_ref().filter(|last| elapsed(last.at, view.now) < REPORTED_FOR)?;
+        let eviction = member.resources.eviction.as_ref()?;
+        if elapsed(eviction.at, view.now) >= REPORTED_FOR {
+            return None;
+        }
+
         let message = format!(
             "the kubelet evicted {} ({}): raise that resource in resources.requests and resources.limits {OF_CONTAINER}",
             member.name,
@@ -84,6 +88,7 @@ fn evicted(view: &View<'_>) -> Option<Fact> {
         );
         Some((Reason::Evicted, message))
     });
+
     Fact::of_problems(Evicted, evictions)
 }
 

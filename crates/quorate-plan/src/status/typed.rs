@@ -88,18 +88,24 @@ impl ClusterStatus {
     /// Returns whether the cluster is ready, or would be without a NOSPACE alarm, a lack of CPU or a spec that cannot be
     /// applied. A command that waits for a change of the members need not wait for that.
     pub fn members_are_ready(&self) -> bool {
-        let otherwise_ready =
-            matches!(self.reason(ConditionType::Ready), Some(Reason::AlarmActive | Reason::CpuStarved))
-                && self.reason(ConditionType::Progressing) == Some(Reason::Settled)
-                && self.holds(ConditionType::Available)
-                && self.holds(ConditionType::SpecApplied)
-                && self.ready_members == self.size;
-        let keeps_old_spec =
-            matches!(self.reason(ConditionType::Ready), Some(Reason::NotApplied | Reason::RolloutStopped))
-                && self.operation.is_none()
-                && self.get(ConditionType::Degraded).is_some_and(Condition::is_false)
-                && self.ready_members == self.size;
-        self.holds(ConditionType::Ready) || otherwise_ready || keeps_old_spec
+        if self.holds(ConditionType::Ready) {
+            return true;
+        }
+        if self.ready_members != self.size {
+            return false;
+        }
+
+        match self.reason(ConditionType::Ready) {
+            Some(Reason::AlarmActive | Reason::CpuStarved) => {
+                self.reason(ConditionType::Progressing) == Some(Reason::Settled)
+                    && self.holds(ConditionType::Available)
+                    && self.holds(ConditionType::SpecApplied)
+            }
+            Some(Reason::NotApplied | Reason::RolloutStopped) => {
+                self.operation.is_none() && self.get(ConditionType::Degraded).is_some_and(Condition::is_false)
+            }
+            _ => false,
+        }
     }
 }
 

@@ -19,6 +19,7 @@ pub fn with_age(cause: &str, age: Duration) -> String {
         _ => 60,
     };
     let age = SignedDuration::from_secs((age.as_secs() / step * step).cast_signed());
+
     format!("{cause} (last observed {age:#} ago)")
 }
 
@@ -37,21 +38,22 @@ pub fn unobserved(previous: Option<&ClusterStatus>, reason: &str, now: Timestamp
         member.ready = false;
         member.message = Some("its state is unknown, because the cluster cannot be observed".into());
     }
+
+    let mut facts = conditions::unobserved(reason);
+    if status.holds(Recording) {
+        let message = format!("cannot confirm that changes are recorded: {reason}");
+        facts.push(Fact::unknown(Recording, Reason::NotObserved, message));
+    }
+
     let generation = status.observed_generation;
-    let recording = status.holds(Recording).then(|| {
-        Fact::unknown(
-            Recording,
-            Reason::NotObserved,
-            format!("cannot confirm that changes are recorded: {reason}"),
-        )
-    });
-    for fact in conditions::unobserved(reason).into_iter().chain(recording) {
+    for fact in facts {
         let condition = fact.into_condition(generation, previous, now);
-        match status.conditions.iter_mut().find(|known| known.kind == condition.kind) {
-            Some(known) => *known = condition,
+        match status.conditions.iter_mut().find(|existing| existing.kind == condition.kind) {
+            Some(existing) => *existing = condition,
             None => status.conditions.push(condition),
         }
     }
+
     status
 }
 

@@ -123,7 +123,7 @@ fn with_mark(world: World, mark: Option<Permission>) -> World {
             .unwrap()
             .get_mut("billing")
             .unwrap()
-            .extend(mark.clone())
+            .extend(mark.clone());
     })
 }
 

@@ -26,7 +26,7 @@ fn done(world: World, serials: &[u64]) -> World {
         world
             .findings
             .defragmented
-            .extend(serials.iter().map(|serial| (name(*serial), (ago(5), None))))
+            .extend(serials.iter().map(|serial| (name(*serial), (ago(5), None))));
     })
 }
 
@@ -99,7 +99,7 @@ fn a_cluster_that_rejects_writes_is_not_ready() {
 fn space_is_reclaimed_within_the_retention() {
     let later = |failure: Option<&'static str>| {
         move |world: &mut World| {
-            _ = world.findings.defragmented.insert(name(2), (ago(700), failure.map(Into::into)))
+            _ = world.findings.defragmented.insert(name(2), (ago(700), failure.map(Into::into)));
         }
     };
     check([

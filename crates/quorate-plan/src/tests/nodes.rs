@@ -19,7 +19,7 @@ fn on_nodes(world: World, zones: &str) -> World {
 /// Makes the platform report the machine of a member as silent. The member itself still responds.
 fn silent(world: World, serial: u64) -> World {
     world.with(|world| {
-        world.hosts[serial as usize - 1].trouble = Some(format!("host{serial} is silent; run `x`"))
+        world.hosts[serial as usize - 1].trouble = Some(format!("host{serial} is silent; run `x`"));
     })
 }
 

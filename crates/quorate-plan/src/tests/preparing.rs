@@ -102,7 +102,7 @@ fn a_voter_stops_only_after_the_trial_of_exactly_that_change() {
 fn only_proof_rejects_a_change() {
     let rejected = || all(outdated).refused(3, "a wrong flag");
     let timed_out = |world: &mut World| {
-        world.trials.finished[0].result = Err(crate::TrialError::Unknown("timed out".into()))
+        world.trials.finished[0].result = Err(crate::TrialError::Unknown("timed out".into()));
     };
     let unfit = |world: &mut World| world.desired.unfit.push("no binary".into());
     for (case, world, expected) in [

@@ -164,9 +164,10 @@ fn arb_world() -> impl Strategy<Value = World> {
             world.record.cluster_id = formed.then_some(CLUSTER);
             world.record.serial = serial;
             world.incarnations = incarnations.into_iter().flatten().collect();
-            world.membership = match known {
-                true => Membership::Known(list),
-                false => Membership::Unknown { why: "no answer".into(), hearsay: list },
+            world.membership = if known {
+                Membership::Known(list)
+            } else {
+                Membership::Unknown { why: "no answer".into(), hearsay: list }
             };
         })
     })

@@ -49,7 +49,7 @@ fn running_members_are_recreated_only_if_they_should_have_formed_a_quorum() {
         |seconds| all(outdated_without_quorum(), |member| member.unready_since = Some(ago(seconds)));
     let updated = |seconds| {
         move |member: &mut Incarnation| {
-            (member.drift, member.process) = (None, Process::Running { since: ago(seconds) })
+            (member.drift, member.process) = (None, Process::Running { since: ago(seconds) });
         }
     };
     check([

@@ -295,7 +295,7 @@ fn reports(world: World, change: impl Fn(&mut Report)) -> World {
             .incarnations
             .iter_mut()
             .filter_map(|member| member.report.as_mut())
-            .for_each(change)
+            .for_each(change);
     })
 }
 

@@ -87,7 +87,7 @@ impl World {
             world
                 .incarnations
                 .iter_mut()
-                .for_each(|member| listens(member, listen, &["1a2b"]))
+                .for_each(|member| listens(member, listen, &["1a2b"]));
         })
     }
 
@@ -130,7 +130,7 @@ impl World {
                 (Step::Drain { .. }, Some(member)) => member.draining = Some(Draining::seen(ago(10))),
                 (Step::Undrain { .. }, Some(member)) => member.draining = None,
                 (Step::Recreate { recipe: template, .. }, Some(one)) => {
-                    set_transport(one, &template.transport)
+                    set_transport(one, &template.transport);
                 }
                 (Step::MoveLeader { to, .. }, _) => {
                     for report in self.incarnations.iter_mut().filter_map(|member| member.report.as_mut()) {

@@ -88,12 +88,17 @@ impl Desired {
                 Source::None
             }
         });
-        (self.client_plaintext, self.asleep, self.maintenance.make_space) = (false, false, false);
-        (self.auth, self.users) = (None, None);
+        self.client_plaintext = false;
         self.server_only = false;
+        self.auth = None;
+        self.users = None;
+
+        self.asleep = false;
+        self.maintenance.make_space = false;
         if self.version.minor() != join.version.minor() {
             self.version = join.version;
         }
+
         self.warnings.push(
             "changes to the minor version, TLS, users and spec.asleep are deferred until the migration is \
              finished"
@@ -110,9 +115,10 @@ impl Desired {
     /// asks for a password.
     pub fn needs_password(&self) -> bool {
         let mut users = self.users.iter().flat_map(Users::values);
-        match self.knows_clients() {
-            true => users.any(|desired| !password_marks(desired).is_empty()),
-            false => self.auth == Some(true) || users.next().is_some(),
+        if self.knows_clients() {
+            users.any(|permissions| !password_marks(permissions).is_empty())
+        } else {
+            self.auth == Some(true) || users.next().is_some()
         }
     }
 }

@@ -221,6 +221,7 @@ impl Incarnation {
     ) -> Self {
         let MemberTemplate { version, options, transport } = template;
         let (options, server_only) = options.split_server_only();
+
         Self {
             name,
             version,
@@ -294,28 +295,32 @@ impl Incarnation {
         if self.data.is_unreadable() {
             return None;
         }
-        let settled = match self.process {
+
+        let should_have_files = match self.process {
             // A process that is not responding yet may not have created its files yet.
             Process::Running { .. } => self.report.is_some(),
             Process::NotStarted | Process::Exited { .. } | Process::Blocked { .. } => true,
         };
-        if self.data.started && self.data.is_absent() && settled {
-            return Some(match &self.process {
-                // Without a volume, there is no directory that could be empty.
-                Process::Blocked { why: reason, .. } if self.blocker == Some(Blocker::Volume) => {
-                    reason.clone()
-                }
-                Process::Running { .. } => "its data directory or its volume was deleted".into(),
-                // A first start may have failed before it wrote anything, so the log can name the cause.
-                Process::Exited { failures: 1.., last_words: log, .. }
-                    if let Some(line) = evidence::exit_cause(log) =>
-                {
-                    format!("{EMPTY}; last log line: {}", evidence::shorten(line))
-                }
-                _ => EMPTY.into(),
-            });
+        if self.data.started && self.data.is_absent() && should_have_files {
+            return Some(self.describe_missing_data());
         }
+
         evidence::of_damage(self.data.is_truncated(), self.data.integrity(), self.crash_loop_log()?)
+    }
+
+    fn describe_missing_data(&self) -> String {
+        match &self.process {
+            // Without a volume, there is no directory that could be empty.
+            Process::Blocked { why: reason, .. } if self.blocker == Some(Blocker::Volume) => reason.clone(),
+            Process::Running { .. } => "its data directory or its volume was deleted".into(),
+            // A first start may have failed before it wrote anything, so the log can name the cause.
+            Process::Exited { failures: 1.., last_words: log, .. }
+                if let Some(line) = evidence::exit_cause(log) =>
+            {
+                format!("{EMPTY}; last log line: {}", evidence::shorten(line))
+            }
+            _ => EMPTY.into(),
+        }
     }
 
     /// Returns whether the member was created on a previous cluster's volume.

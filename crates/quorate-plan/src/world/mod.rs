@@ -133,6 +133,7 @@ impl World {
         for member in self.incarnations.iter().filter(|member| member.admission.is_some()) {
             version::transition(member.version, self.desired.version)?;
         }
+
         Ok(self.desired.version)
     }
 
@@ -174,14 +175,14 @@ impl World {
 
     /// Returns whether a command has stopped all members, and nothing is wrong with their data.
     pub(super) fn is_stopped(&self) -> bool {
-        let is_stopped = |member: &Incarnation| {
-            member.blocker == Some(Blocker::Stopped)
-                && member.data_loss_evidence().is_none()
-                && member.data.risk().is_none()
-        };
-        self.record.cluster_id.is_some()
-            && !self.incarnations.is_empty()
-            && self.incarnations.iter().all(is_stopped)
+        if self.record.cluster_id.is_none() || self.incarnations.is_empty() {
+            return false;
+        }
+
+        self.incarnations.iter().all(|member| {
+            let has_intact_data = member.data_loss_evidence().is_none() && member.data.risk().is_none();
+            member.blocker == Some(Blocker::Stopped) && has_intact_data
+        })
     }
 
     /// Returns whether the cluster is asleep, with all members stopped.

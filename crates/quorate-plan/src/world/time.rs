@@ -16,9 +16,10 @@ pub fn elapsed(since: Timestamp, now: Timestamp) -> Duration {
 /// Returns how long a wait that began at `since` has lasted. If `since` is far in the future, the clock has
 /// been set back, and the wait counts as over instead of blocking until that time.
 pub(crate) fn waited(since: Timestamp, now: Timestamp) -> Duration {
-    match now.duration_since(since) < -CLOCKS_DIFFER {
-        true => Duration::MAX,
-        false => elapsed(since, now),
+    if now.duration_since(since) < -CLOCKS_DIFFER {
+        Duration::MAX
+    } else {
+        elapsed(since, now)
     }
 }
 

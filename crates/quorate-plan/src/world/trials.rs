@@ -70,13 +70,15 @@ impl Trials {
 
     /// Returns the result for a change of a member, or `None` if that change has not been tried.
     pub fn result(&self, member: &MemberName, change: &Change) -> Option<Result<(), &TrialError>> {
-        match self
+        let trial = self
             .finished
             .iter()
-            .find(|trial| trial.member == *member && trial.change == *change)
-        {
+            .find(|trial| trial.member == *member && trial.change == *change);
+
+        match trial {
             Some(trial) => Some(trial.result.as_ref().copied()),
-            None => self.are_waived.then_some(Ok(())),
+            None if self.are_waived => Some(Ok(())),
+            None => None,
         }
     }
 }
