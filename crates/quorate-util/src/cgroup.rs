@@ -28,22 +28,16 @@ pub struct Throttling {
 impl Cgroup {
     /// Finds the cgroup of a running process.
     pub fn of(pid: u32) -> Option<Self> {
-        Self::locate(&fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?, Path::new("/sys/fs/cgroup"))
+        let membership = fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?;
+        Self::locate(&membership, Path::new("/sys/fs/cgroup"))
     }
 
     /// `membership` has one line `ID:CONTROLLERS:PATH` for each hierarchy. The line of version 2 names no controller.
     fn locate(membership: &str, root: &Path) -> Option<Self> {
-        let dir = |controller: &str| {
-            let mut hierarchies =
-                membership.lines().filter_map(|line| line.split_once(':')?.1.split_once(':'));
-            let (_, path) = hierarchies.find(|(names, _)| names.split(',').any(|name| name == controller))?;
-            let mount = root.join(controller);
-            let nested = mount.join(path.trim_start_matches('/'));
-            // A container without a cgroup namespace sees the host's path, but has its own cgroup at the mount point.
-            Some(if nested.is_dir() { nested } else { mount })
+        let dir = |controller| {
+            controller_dir(membership, root, controller).or_else(|| controller_dir(membership, root, ""))
         };
-        let of_either_version = |controller| dir(controller).or_else(|| dir(""));
-        Some(Self { memory: of_either_version("memory")?, cpu: of_either_version("cpu")? })
+        Some(Self { memory: dir("memory")?, cpu: dir("cpu")? })
     }
 
     /// Returns the memory limit in bytes, or `None` if there is no limit.
@@ -58,19 +52,17 @@ impl Cgroup {
     /// because it grows to any limit without harm.
     pub fn unreclaimable_memory(&self) -> Option<u64> {
         let stat = self.read_memory("memory.stat")?;
-        Some(
-            field(&stat, "anon").or_else(|| field(&stat, "rss"))? + field(&stat, "shmem").unwrap_or_default(),
-        )
+        let anonymous = field(&stat, "anon").or_else(|| field(&stat, "rss"))?;
+        let tmpfs = field(&stat, "shmem").unwrap_or_default();
+        Some(anonymous + tmpfs)
     }
 
     /// Returns how many of the cgroup's processes were killed because the cgroup or the machine ran out of memory.
     pub fn oom_kills(&self) -> Option<u64> {
-        field(
-            &self
-                .read_memory("memory.events")
-                .or_else(|| self.read_memory("memory.oom_control"))?,
-            "oom_kill",
-        )
+        let events = self
+            .read_memory("memory.events")
+            .or_else(|| self.read_memory("memory.oom_control"))?;
+        field(&events, "oom_kill")
     }
 
     /// Returns how often the CPU limit was reached.
@@ -82,6 +74,16 @@ impl Cgroup {
     fn read_memory(&self, file: &str) -> Option<String> {
         fs::read_to_string(self.memory.join(file)).ok()
     }
+}
+
+fn controller_dir(membership: &str, root: &Path, controller: &str) -> Option<PathBuf> {
+    let mut hierarchies = membership.lines().filter_map(|line| line.split_once(':')?.1.split_once(':'));
+    let (_, path) = hierarchies.find(|(names, _)| names.split(',').any(|name| name == controller))?;
+
+    let mount = root.join(controller);
+    let nested = mount.join(path.trim_start_matches('/'));
+    // A container without a cgroup namespace sees the host's path, but has its own cgroup at the mount point.
+    Some(if nested.is_dir() { nested } else { mount })
 }
 
 /// Returns the number in the line `NAME NUMBER`.

@@ -88,7 +88,8 @@ pub fn write(path: &Path, text: &str) -> Result<(), FileError> {
 /// # Errors
 /// Returns an error if the file cannot be written.
 pub fn write_for_owner(path: &Path, text: &str) -> Result<(), FileError> {
-    write_with_mode(path, text, 0o666, path.ancestors().find_map(|model| fs::metadata(model).ok()).as_ref())
+    let owner = path.ancestors().find_map(|ancestor| fs::metadata(ancestor).ok());
+    write_with_mode(path, text, 0o666, owner.as_ref())
 }
 
 /// Like [`write_yaml`], with the owner that [`write_for_owner`] chooses.
@@ -109,30 +110,40 @@ pub fn write_private(path: &Path, text: &str) -> Result<(), FileError> {
 
 fn write_with_mode(path: &Path, text: &str, mode: u32, owner: Option<&Metadata>) -> Result<(), FileError> {
     let temp = path.with_extension("new");
-    let write_out = || -> io::Result<()> {
-        // A temporary file left by a crash may have broader permissions.
-        let _ = fs::remove_file(&temp);
-        let mut file = File::options()
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .create_new(owner.is_some())
-            .mode(mode)
-            .open(&temp)?;
-        if let Some(owner) = owner {
-            // Only root may give a file away, and some file systems have no owners.
-            let _ = std::os::unix::fs::fchown(&file, Some(owner.uid()), Some(owner.gid()));
-        }
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&temp, path)?;
-        sync_parent(path)
-    };
-    write_out().map_err(|source| {
+    write_and_rename(&temp, path, text, mode, owner).map_err(|source| {
         // Remove the partial file. A failure to do so would only obscure the original error.
         let _ = fs::remove_file(&temp);
         FileError::io("writing", path, source)
     })
+}
+
+fn write_and_rename(
+    temp: &Path,
+    path: &Path,
+    text: &str,
+    mode: u32,
+    owner: Option<&Metadata>,
+) -> io::Result<()> {
+    // A temporary file left by a crash may have broader permissions.
+    let _ = fs::remove_file(temp);
+    let mut file = File::options()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .create_new(owner.is_some())
+        .mode(mode)
+        .open(temp)?;
+
+    if let Some(owner) = owner {
+        // Only root may give a file away, and some file systems have no owners.
+        let _ = std::os::unix::fs::fchown(&file, Some(owner.uid()), Some(owner.gid()));
+    }
+
+    file.write_all(text.as_bytes())?;
+    file.sync_all()?;
+
+    fs::rename(temp, path)?;
+    sync_parent(path)
 }
 
 /// Renames a file or directory durably.
@@ -140,15 +151,18 @@ fn write_with_mode(path: &Path, text: &str, mode: u32, owner: Option<&Metadata>)
 /// # Errors
 /// Returns an error if the rename or the sync of a parent directory fails.
 pub fn rename(from: &Path, to: &Path) -> Result<(), FileError> {
-    let renamed = fs::rename(from, to)
+    fs::rename(from, to)
         .and_then(|()| sync_parent(from))
-        .and_then(|()| sync_parent(to));
-    renamed.map_err(|error| FileError::io("renaming", from, error))
+        .and_then(|()| sync_parent(to))
+        .map_err(|error| FileError::io("renaming", from, error))
 }
 
 /// Syncs the parent directory of `path`, which makes a rename durable.
 fn sync_parent(path: &Path) -> io::Result<()> {
-    path.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())
+    match path.parent() {
+        Some(parent) => File::open(parent)?.sync_all(),
+        None => Ok(()),
+    }
 }
 
 /// Returns the metadata of a file or directory, or `None` if it is proven not to exist.
@@ -158,10 +172,11 @@ fn sync_parent(path: &Path) -> io::Result<()> {
 /// the target may be on a disk that is not mounted.
 pub fn metadata(path: &Path) -> Result<Option<Metadata>, FileError> {
     match fs::metadata(path) {
-        Ok(found) => Ok(Some(found)),
+        Ok(metadata) => Ok(Some(metadata)),
         Err(error) if error.kind() == io::ErrorKind::NotADirectory => Ok(None),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            match path.ancestors().find(|step| step.is_symlink() && !step.exists()) {
+            let dangling_link = path.ancestors().find(|ancestor| ancestor.is_symlink() && !ancestor.exists());
+            match dangling_link {
                 Some(link) => Err(FileError::io("following the link", link, error)),
                 None => Ok(None),
             }
@@ -183,7 +198,7 @@ pub fn exists(path: &Path) -> Result<bool, FileError> {
 /// # Errors
 /// See [`metadata`].
 pub fn is_dir(path: &Path) -> Result<bool, FileError> {
-    Ok(metadata(path)?.is_some_and(|found| found.is_dir()))
+    Ok(metadata(path)?.is_some_and(|metadata| metadata.is_dir()))
 }
 
 /// Like [`Path::is_file`], but does not take an error for absence.
@@ -191,7 +206,7 @@ pub fn is_dir(path: &Path) -> Result<bool, FileError> {
 /// # Errors
 /// See [`metadata`].
 pub fn is_file(path: &Path) -> Result<bool, FileError> {
-    Ok(metadata(path)?.is_some_and(|found| found.is_file()))
+    Ok(metadata(path)?.is_some_and(|metadata| metadata.is_file()))
 }
 
 /// Reads a text file. Returns `None` if the file does not exist.
@@ -213,18 +228,20 @@ pub fn read(path: &Path) -> Result<Option<String>, FileError> {
 /// # Errors
 /// Returns an error if the directory cannot be read.
 pub fn names(dir: &Path) -> Result<Vec<String>, FileError> {
-    let listed = || -> io::Result<Vec<String>> {
-        let entries = fs::read_dir(dir)?;
-        entries
-            .map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()))
-            .collect()
-    };
-    let mut names = match listed() {
+    let mut names = match read_names(dir) {
+        Ok(names) => names,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        listed => listed.map_err(|error| FileError::io("reading", dir, error))?,
+        Err(error) => return Err(FileError::io("reading", dir, error)),
     };
+
     names.sort();
     Ok(names)
+}
+
+fn read_names(dir: &Path) -> io::Result<Vec<String>> {
+    fs::read_dir(dir)?
+        .map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()))
+        .collect()
 }
 
 /// Reads a YAML file. Returns `None` if the file does not exist.
@@ -235,6 +252,7 @@ pub fn read_yaml<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, FileErro
     let Some(text) = read(path)? else {
         return Ok(None);
     };
+
     let value =
         yaml::from_str(&text).map_err(|source| FileError::Content { path: path.to_owned(), source })?;
     Ok(Some(value))
@@ -242,8 +260,8 @@ pub fn read_yaml<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, FileErro
 
 /// Returns the device and inode numbers that identify a file or directory, or `None` if its metadata could
 /// not be read.
-pub fn identity(found: io::Result<Metadata>) -> Option<(u64, u64)> {
-    found.map(|meta| (meta.dev(), meta.ino())).ok()
+pub fn identity(metadata: io::Result<Metadata>) -> Option<(u64, u64)> {
+    metadata.map(|meta| (meta.dev(), meta.ino())).ok()
 }
 
 /// Deletes a file. Succeeds if the file does not exist.

@@ -44,7 +44,11 @@ impl AbortSignals {
     /// # Errors
     /// Returns an error if a signal handler cannot be installed.
     pub fn listen() -> io::Result<Self> {
-        let hangup = (!ignores_hangup()).then(|| signal(SignalKind::hangup())).transpose()?;
+        let hangup = if ignores_hangup() {
+            None
+        } else {
+            Some(signal(SignalKind::hangup())?)
+        };
         Ok(Self { hangup, quit: signal(SignalKind::quit())? })
     }
 

@@ -15,7 +15,7 @@ const PROXIES: [&str; 2] = ["HTTP_PROXY", "HTTPS_PROXY"];
 ///
 /// This process's environment has the credentials and the proxy of the backup store, which etcd must not use.
 pub fn command(binary: &Path, flags: &[String]) -> Command {
-    inheriting(binary, flags, |name| INHERITED.contains(&name))
+    command_with_env(binary, flags, |name| INHERITED.contains(&name))
 }
 
 /// Like [`command`], for the etcd of a container, whose environment is meant for etcd. Proxy variables are left out,
@@ -23,7 +23,7 @@ pub fn command(binary: &Path, flags: &[String]) -> Command {
 pub fn command_in_container(binary: &Path, flags: &[String]) -> Command {
     // etcd exits with an error if a variable and a flag set the same option, and Kubernetes injects ETCD_*
     // variables for a Service named etcd.
-    inheriting(binary, flags, |name| !name.starts_with("ETCD_") && !is_proxy(name))
+    command_with_env(binary, flags, |name| !name.starts_with("ETCD_") && !is_proxy(name))
 }
 
 /// Returns whether an environment variable selects a proxy for etcd.
@@ -31,7 +31,7 @@ pub fn is_proxy(variable: &str) -> bool {
     PROXIES.iter().any(|proxy| proxy.eq_ignore_ascii_case(variable))
 }
 
-fn inheriting(binary: &Path, flags: &[String], is_inherited: impl Fn(&str) -> bool) -> Command {
+fn command_with_env(binary: &Path, flags: &[String], is_inherited: impl Fn(&str) -> bool) -> Command {
     let mut command = Command::new(binary);
     // With a separate process group, Ctrl-C reaches only the parent, which then stops etcd gracefully.
     command.args(flags).stdin(Stdio::null()).process_group(0);
@@ -54,22 +54,22 @@ impl Watchdog {
     /// Starts the watchdog of a [`command`] that has not been spawned yet. Returns `None` if there is no shell,
     /// as in etcd's image, where the end of the container kills the program.
     pub fn over(command: &mut Command) -> Option<Self> {
-        let mut shell = Command::new("/bin/sh");
-        shell
+        let shell = Command::new("/bin/sh")
             .args(["-c", "read -r line; kill -s KILL 0"])
             .env_clear()
             .current_dir("/")
-            .process_group(0);
-        let shell = shell
+            .process_group(0)
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()
             .ok()?;
+
         let group = i32::try_from(shell.id()?).ok()?;
         // Under QEMU, `spawn` can return before the shell has created its group, so the parent creates it too. The
         // call fails if the shell is already running, and then the group exists.
         let _ = setpgid(Pid::from_raw(group), None);
+
         command.process_group(group);
         Some(Self { _shell: shell })
     }
@@ -78,8 +78,9 @@ impl Watchdog {
 /// Quotes `text` as a single POSIX shell word, if quoting is needed.
 pub fn quoted(text: impl ToString) -> String {
     let text = text.to_string();
-    let plain = !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_./:=,@".contains(c));
-    if plain {
+    let is_plain =
+        !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_./:=,@".contains(c));
+    if is_plain {
         text
     } else {
         format!("'{}'", text.replace('\'', r"'\''"))

@@ -32,6 +32,7 @@ pub fn split(text: &str) -> impl Iterator<Item = Document<'_>> {
     let mut documents = Vec::new();
     let mut start = 0;
     let mut offset = 0;
+
     for line in text.split_inclusive('\n') {
         if opens_document(line) {
             documents.push((start, offset));
@@ -44,6 +45,7 @@ pub fn split(text: &str) -> impl Iterator<Item = Document<'_>> {
         }
     }
     documents.push((start, offset));
+
     documents
         .into_iter()
         .map(move |(start, end)| Document { text, start, end })
@@ -71,19 +73,15 @@ fn has_content(line: &str) -> bool {
 }
 
 fn blank_outside(text: &str, start: usize, end: usize) -> String {
-    let blank = |part: Option<&str>| -> String {
-        // Replace each byte, not each character, with a space to preserve byte offsets.
-        part.unwrap_or_default()
-            .bytes()
-            .map(|byte| if byte == b'\n' { '\n' } else { ' ' })
-            .collect()
-    };
-    format!(
-        "{}{}{}",
-        blank(text.get(..start)),
-        text.get(start..end).unwrap_or_default(),
-        blank(text.get(end..))
-    )
+    let before = blank(text.get(..start).unwrap_or_default());
+    let inside = text.get(start..end).unwrap_or_default();
+    let after = blank(text.get(end..).unwrap_or_default());
+    format!("{before}{inside}{after}")
+}
+
+/// Replaces each byte, not each character, with a space to preserve byte offsets.
+fn blank(text: &str) -> String {
+    text.bytes().map(|byte| if byte == b'\n' { '\n' } else { ' ' }).collect()
 }
 
 #[cfg(test)]

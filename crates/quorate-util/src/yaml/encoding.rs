@@ -8,20 +8,27 @@ use super::{Error, Position};
 /// Returns an error with the position of the first invalid character.
 pub fn decode(bytes: &[u8]) -> Result<String, Error> {
     match bytes {
-        [0xff, 0xfe, wide @ ..] | wide @ [_, 0, ..] => decode_wide(wide, u16::from_le_bytes),
-        [0xfe, 0xff, wide @ ..] | wide @ [0, _, ..] => decode_wide(wide, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, text @ ..] | text => {
-            let read = str::from_utf8(text).map(normalize_line_endings);
-            read.map_err(|error| unreadable(&String::from_utf8_lossy(text.split_at(error.valid_up_to()).0)))
+        [0xff, 0xfe, wide @ ..] | wide @ [_, 0, ..] => decode_utf16(wide, u16::from_le_bytes),
+        [0xfe, 0xff, wide @ ..] | wide @ [0, _, ..] => decode_utf16(wide, u16::from_be_bytes),
+        [0xef, 0xbb, 0xbf, text @ ..] | text => decode_utf8(text),
+    }
+}
+
+fn decode_utf8(bytes: &[u8]) -> Result<String, Error> {
+    match str::from_utf8(bytes) {
+        Ok(text) => Ok(normalize_line_endings(text)),
+        Err(error) => {
+            let (valid, _) = bytes.split_at(error.valid_up_to());
+            Err(encoding_error(&String::from_utf8_lossy(valid)))
         }
     }
 }
 
-fn decode_wide(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, Error> {
+fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, Error> {
     let (pairs, _) = bytes.as_chunks::<2>();
     let mut text = String::new();
     for character in char::decode_utf16(pairs.iter().map(|pair| unit(*pair))) {
-        text.push(character.map_err(|_| unreadable(&text))?);
+        text.push(character.map_err(|_| encoding_error(&text))?);
     }
     Ok(normalize_line_endings(&text))
 }
@@ -36,10 +43,11 @@ fn normalize_line_endings(text: &str) -> String {
 }
 
 /// Returns the error for an invalid character that follows the text `before`.
-fn unreadable(before: &str) -> Error {
+fn encoding_error(before: &str) -> Error {
     let line = before.rsplit('\n').next().unwrap_or_default();
     let at =
         Position { line: before.matches('\n').count() as u64 + 1, column: line.chars().count() as u64 + 1 };
+
     let message = "invalid character encoding: save the file as UTF-8".to_owned();
     Error { at: Some(at), message, missing: None }
 }

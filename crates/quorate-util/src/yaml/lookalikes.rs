@@ -8,56 +8,73 @@ const QUOTES: [char; 8] = ['“', '”', '„', '‘', '’', '‚', '«', '»']
 
 /// Rejects values in typographic quotes, because YAML treats the quotes as part of the value.
 pub(super) fn refuse_quotes(text: &str) -> Result<(), Error> {
-    let quoted = |text: &str| text.starts_with(QUOTES) && text.ends_with(QUOTES);
-    let nodes = outline(text).unwrap_or_default();
-    match nodes
-        .iter()
-        .find(|node| matches!(&node.shape, Shape::Plain(text) if quoted(text)))
-    {
-        Some(node) => {
-            Err(error(node.at, "typographic quotes would be part of the value: use straight quotes"))
+    for node in outline(text).unwrap_or_default() {
+        if let Shape::Plain(value) = &node.shape
+            && value.starts_with(QUOTES)
+            && value.ends_with(QUOTES)
+        {
+            return Err(error(node.at, "typographic quotes would be part of the value: use straight quotes"));
         }
-        None => Ok(()),
     }
+    Ok(())
 }
 
 /// Returns the likely cause of a parse error, if a line has a lookalike of a space, a colon or a comment, or
 /// a Markdown code fence.
 pub(super) fn cause(text: &str) -> Option<Error> {
-    text.lines().zip(1..).find_map(|(line, number)| {
-        let content = line.trim_start_matches([' ', '-']);
-        let key = |c: char| c.is_ascii_alphanumeric() || "._-/\"'".contains(c);
-        let is_comment = content.starts_with("//");
-        let behind = if is_comment {
-            content
-        } else {
-            content.trim_start_matches(key).trim_start_matches([':', ' '])
-        };
-        let message = match behind.chars().next()? {
-            '：' => "found a full-width colon: use an ASCII colon",
-            '/' if is_comment => "found a // comment: YAML comments begin with #",
-            '\t' if content.starts_with('\t') && !text.trim_start().starts_with('{') => {
-                "found a tab in the indentation: use spaces"
-            }
-            '`' if behind.starts_with("```") => "found a Markdown code fence: remove it",
-            c if !c.is_ascii() && (c.is_whitespace() || matches!(c, '\u{200b}' | '\u{feff}')) => {
-                "found a non-ASCII space, possibly pasted from a web page: use a regular space"
-            }
-            _ => return None,
-        };
-        let column = line.chars().count() - behind.chars().count() + 1;
-        Some(error(Position { line: number, column: column as u64 }, message))
-    })
+    let is_json = text.trim_start().starts_with('{');
+    text.lines()
+        .zip(1..)
+        .find_map(|(line, number)| cause_in_line(line, number, is_json))
+}
+
+fn cause_in_line(line: &str, number: u64, is_json: bool) -> Option<Error> {
+    let content = line.trim_start_matches([' ', '-']);
+    let is_comment = content.starts_with("//");
+    let rest = if is_comment {
+        content
+    } else {
+        content.trim_start_matches(is_key_character).trim_start_matches([':', ' '])
+    };
+
+    let message = match rest.chars().next()? {
+        '：' => "found a full-width colon: use an ASCII colon",
+        '/' if is_comment => "found a // comment: YAML comments begin with #",
+        '\t' if content.starts_with('\t') && !is_json => "found a tab in the indentation: use spaces",
+        '`' if rest.starts_with("```") => "found a Markdown code fence: remove it",
+        c if is_non_ascii_space(c) => {
+            "found a non-ASCII space, possibly pasted from a web page: use a regular space"
+        }
+        _ => return None,
+    };
+
+    let column = line.chars().count() - rest.chars().count() + 1;
+    Some(error(Position { line: number, column: column as u64 }, message))
+}
+
+fn is_key_character(c: char) -> bool {
+    c.is_ascii_alphanumeric() || "._-/\"'".contains(c)
+}
+
+fn is_non_ascii_space(c: char) -> bool {
+    !c.is_ascii() && (c.is_whitespace() || matches!(c, '\u{200b}' | '\u{feff}'))
 }
 
 /// Returns the cause of an error at `at` if the value there begins with a character that YAML reserves, as
 /// schedules and wildcard names do.
 pub(super) fn unquoted(text: &str, at: Position) -> Option<Error> {
-    let line = text.lines().nth(usize::try_from(at.line.checked_sub(1)?).ok()?)?;
-    let mut value = line.chars().skip(usize::try_from(at.column.checked_sub(1)?).ok()?);
-    let first = value.next().filter(|first| "*@".contains(*first))?;
+    let line_index = usize::try_from(at.line.checked_sub(1)?).ok()?;
+    let column_index = usize::try_from(at.column.checked_sub(1)?).ok()?;
+    let mut value = text.lines().nth(line_index)?.chars().skip(column_index);
+
+    let first = value.next()?;
+    let is_reserved = "*@".contains(first);
     let is_alias = first == '*' && value.next().is_some_and(|c| c.is_alphanumeric() || c == '_');
-    (!is_alias).then(|| error(at, &format!("a value that begins with {first} must be in quotes")))
+    if !is_reserved || is_alias {
+        return None;
+    }
+
+    Some(error(at, &format!("a value that begins with {first} must be in quotes")))
 }
 
 fn error(at: Position, message: &str) -> Error {

@@ -96,7 +96,7 @@ pub fn from_str<T: DeserializeOwned>(text: &str) -> Result<T, Error> {
 /// See [`from_str`].
 pub fn parse<T: DeserializeOwned>(text: &str) -> Result<T, ParseError> {
     serde_saphyr::from_str_with_options(text, options()).map_err(|error| {
-        let error = ParseError::of(&error);
+        let error = ParseError::new(&error);
         let cause = lookalikes::cause(text).or_else(|| lookalikes::unquoted(text, error.error.at?));
         cause.map_or(error, ParseError::from)
     })
@@ -141,14 +141,16 @@ fn options() -> serde_saphyr::Options {
 }
 
 impl ParseError {
-    fn of(error: &serde_saphyr::Error) -> Self {
+    fn new(error: &serde_saphyr::Error) -> Self {
         use serde_saphyr::Error as E;
+
         let mut cause = error.without_snippet();
         while let E::AliasError { error, .. } = cause {
             cause = error;
         }
+
         let wrong_type = |expected: &str| {
-            let expected = described(expected);
+            let expected = describe_type(expected);
             (ErrorKind::WrongType(expected.to_owned()), format!("this is not {expected}"))
         };
         let (kind, message) = match cause {
@@ -163,9 +165,12 @@ impl ParseError {
             E::NullIntoString { .. } => {
                 (ErrorKind::Other, "expected a string, but the value is empty".into())
             }
-            E::Unexpected { expected, .. } => (ErrorKind::Other, format!("expected {}", described(expected))),
+            E::Unexpected { expected, .. } => {
+                (ErrorKind::Other, format!("expected {}", describe_type(expected)))
+            }
             other => (ErrorKind::Other, UserMessageFormatter.format_message(other).into_owned()),
         };
+
         let missing = match cause {
             E::SerdeMissingField { field, .. } => Some(*field),
             _ => None,
@@ -177,7 +182,7 @@ impl ParseError {
 }
 
 /// Translates the parser's name of an expected type for use in an error message.
-fn described(expected: &str) -> &str {
+fn describe_type(expected: &str) -> &str {
     match expected {
         "i64" | "u64" | "i32" | "u32" | "u8" => "an integer",
         "f64" | "f32" => "a number",

@@ -55,7 +55,7 @@ impl Node {
 /// # Errors
 /// Returns an error if the text is not YAML.
 pub fn outline(text: &str) -> Result<Vec<Node>, Error> {
-    let mut walk = Walk { nodes: Vec::new(), open: Vec::new() };
+    let mut walker = Walker { nodes: Vec::new(), open: Vec::new() };
     for event in Parser::new_from_str(text) {
         let (event, span) = event.map_err(|error| Error {
             at: Some(Position {
@@ -65,13 +65,13 @@ pub fn outline(text: &str) -> Result<Vec<Node>, Error> {
             message: error.info(),
             missing: None,
         })?;
-        walk.visit(event, span);
+        walker.visit(event, span);
     }
-    Ok(walk.nodes)
+    Ok(walker.nodes)
 }
 
 /// A mapping or sequence whose end has not been parsed yet.
-struct Open {
+struct OpenContainer {
     path: Vec<String>,
     entry: Entry,
 }
@@ -83,12 +83,12 @@ enum Entry {
     Item(usize),
 }
 
-struct Walk {
+struct Walker {
     nodes: Vec<Node>,
-    open: Vec<Open>,
+    open: Vec<OpenContainer>,
 }
 
-impl Walk {
+impl Walker {
     fn visit(&mut self, event: Event<'_>, span: Span) {
         match event {
             Event::MappingStart(..) => self.container(Shape::Object, Entry::Key, span),
@@ -109,17 +109,17 @@ impl Walk {
             self.value(shape, span);
             return;
         };
-        let key = if let Shape::Plain(text) | Shape::Text(text) = shape {
-            text
-        } else {
-            "*".into()
+
+        let key = match shape {
+            Shape::Plain(text) | Shape::Text(text) => text,
+            _ => "*".into(),
         };
         open.entry = Entry::Value(key, position(span));
     }
 
     fn container(&mut self, shape: Shape, entry: Entry, span: Span) {
         let path = self.value(shape, span);
-        self.open.push(Open { path, entry });
+        self.open.push(OpenContainer { path, entry });
     }
 
     /// Records a value, advances its container to the next entry, and returns the value's path.
@@ -127,6 +127,7 @@ impl Walk {
         let at = position(span);
         let mut key = at;
         let mut path = Vec::new();
+
         if let Some(open) = self.open.last_mut() {
             path.clone_from(&open.path);
             match std::mem::replace(&mut open.entry, Entry::Key) {
@@ -145,6 +146,7 @@ impl Walk {
                 }
             }
         }
+
         self.nodes
             .push(Node { path: path.clone(), key, at, bytes: span.byte_range(), shape });
         path
