@@ -37,34 +37,34 @@ impl Authorities {
     /// Parses the stored entries. An unusable entry is recorded as a problem instead of returning an error,
     /// because running members do not depend on these entries.
     pub fn of(entries: &BTreeMap<String, String>) -> Self {
-        let mut found = Self::default();
+        let mut authorities = Self::default();
         let mut problems = Vec::new();
         for (name, pem) in entries.iter().filter(|(name, _)| name.ends_with(".crt")) {
             match Certificate::read(pem) {
-                Ok(facts) => found.trusted.push((facts, pem.clone())),
+                Ok(facts) => authorities.trusted.push((facts, pem.clone())),
                 Err(error) => problems.push(format!("{name}: {error}")),
             }
         }
+
         let newest = entries.get(NEWEST).map(|text| text.trim());
-        found
+        authorities
             .trusted
             .sort_by_key(|(facts, _)| (newest == Some(&*facts.id.0), facts.since, facts.id.clone()));
-        let id = |(facts, _): &(Certificate, String)| facts.id.0.clone();
-        let appointed = entries.get(ISSUER).map(|text| text.trim().to_owned());
-        match appointed
-            .or_else(|| found.trusted.first().map(id))
-            .map(|id| found.load(entries, &id))
-        {
-            Some(Ok(authority)) => found.issuer = Some(authority),
-            Some(Err(error)) => problems.push(error),
-            None => problems.push("no CA certificate found".to_owned()),
+
+        match authorities.load_issuer(entries) {
+            Ok(issuer) => authorities.issuer = Some(issuer),
+            Err(error) => problems.push(error),
         }
+
         // The next CA must be able to sign before members are configured to trust it.
-        let signs = |id: &String| found.issuer.as_ref().is_some_and(|issuer| issuer.id().0 == *id);
-        let next = found.trusted.last().map(id).filter(|next| !signs(next));
-        problems.extend(next.and_then(|next| found.load(entries, &next).err()));
-        found.problem = problems.first().map(|cause| found.problem_message(cause));
-        found
+        if let Some(next) = authorities.next_issuer()
+            && let Err(error) = authorities.load(entries, &next.0)
+        {
+            problems.push(error);
+        }
+
+        authorities.problem = problems.first().map(|cause| authorities.problem_message(cause));
+        authorities
     }
 
     /// Returns whether `name` is the name of a CA entry.
@@ -74,19 +74,20 @@ impl Authorities {
 
     /// Creates a set of externally managed CAs. `issuer` is set only if Quorate signs certificates with one.
     pub(super) fn external(trusted: Vec<(Certificate, String)>, issuer: Option<Authority>) -> Self {
-        let mut found = Self { trusted, issuer, problem: None };
-        found.trusted.sort_by_key(|(facts, _)| (facts.since, facts.id.clone()));
-        found.trusted.dedup_by(|(a, _), (b, _)| a.id == b.id);
-        found
+        let mut authorities = Self { trusted, issuer, problem: None };
+        authorities.trusted.sort_by_key(|(facts, _)| (facts.since, facts.id.clone()));
+        authorities.trusted.dedup_by(|(a, _), (b, _)| a.id == b.id);
+        authorities
     }
 
     /// Also trusts these PEM certificates, which are listed after the others.
     pub fn also_trusting<'p>(mut self, certificates: impl IntoIterator<Item = &'p String>) -> Self {
         for pem in certificates {
-            let new = Certificate::read(pem)
-                .ok()
-                .filter(|facts| self.certificate(&facts.id).is_none());
-            self.trusted.extend(new.map(|facts| (facts, pem.clone())));
+            if let Ok(facts) = Certificate::read(pem)
+                && self.certificate(&facts.id).is_none()
+            {
+                self.trusted.push((facts, pem.clone()));
+            }
         }
         self
     }
@@ -111,9 +112,33 @@ impl Authorities {
         Self { problem: Some(reason), ..Self::default() }
     }
 
+    /// Loads the CA that the `issuer` entry names, or else the oldest CA.
+    fn load_issuer(&self, entries: &BTreeMap<String, String>) -> Result<Authority, String> {
+        if let Some(id) = entries.get(ISSUER) {
+            return self.load(entries, id.trim());
+        }
+
+        let (oldest, _) = self.trusted.first().ok_or("no CA certificate found")?;
+        self.load(entries, &oldest.id.0)
+    }
+
+    /// Returns the newest CA, unless it signs already.
+    fn next_issuer(&self) -> Option<&AuthorityId> {
+        let (newest, _) = self.trusted.last()?;
+        if self.is_issuer(&newest.id) {
+            return None;
+        }
+        Some(&newest.id)
+    }
+
+    fn is_issuer(&self, id: &AuthorityId) -> bool {
+        self.issuer.as_ref().is_some_and(|issuer| issuer.id() == id)
+    }
+
     fn load(&self, entries: &BTreeMap<String, String>, id: &str) -> Result<Authority, String> {
         let known = self.trusted.iter().find(|(facts, _)| facts.id.0 == id);
         let (_, pem) = known.ok_or_else(|| format!("{} is missing", certificate(id)))?;
+
         let name = key(id);
         let text = entries.get(&name).ok_or_else(|| format!("{name} is missing"))?;
         Authority::load(pem, SecretKey::new(text.as_str())).map_err(|error| format!("{name}: {error}"))
@@ -140,9 +165,9 @@ impl Authorities {
     /// Returns the trusted CAs in the order in which to look for the issuer of a certificate. The signing CA comes first,
     /// because a CA that was renewed with the same key matches the same certificates as its predecessor.
     pub fn candidates(&self) -> Vec<Certificate> {
-        let mut all = self.certificates();
-        all.sort_by_key(|ca| self.issuer().is_none_or(|issuer| *issuer.id() != ca.id));
-        all
+        let mut candidates = self.certificates();
+        candidates.sort_by_key(|ca| !self.is_issuer(&ca.id));
+        candidates
     }
 
     /// Returns the PEM certificate of the trusted CA with the given ID.
@@ -179,19 +204,20 @@ impl Authorities {
     /// # Errors
     /// Returns an error if the key or the certificate cannot be generated.
     pub fn with_another(&self, name: &str, now: Timestamp, lifetime: Duration) -> Result<Entries, PkiError> {
-        let signs = self.issuer.as_ref().map(Authority::id);
-        if self.trusted.last().is_some_and(|(newest, _)| Some(&newest.id) != signs) {
+        if self.next_issuer().is_some() {
             return Ok(Entries::new());
         }
+
         let generated = Authority::generate(name, now, lifetime)?;
         let id = &generated.id().0;
         // Always store the issuer: earlier releases omit the entry, and then the oldest CA signs implicitly.
-        let signs = signs.map_or(id, |signs| &signs.0);
+        let issuer_id = self.issuer.as_ref().map_or(id, |issuer| &issuer.id().0);
+
         Ok(Entries::from([
             (certificate(id), Some(generated.certificate().to_owned())),
             (key(id), Some(generated.key().reveal().to_owned())),
             (NEWEST.to_owned(), Some(id.clone())),
-            (ISSUER.to_owned(), Some(signs.clone())),
+            (ISSUER.to_owned(), Some(issuer_id.clone())),
         ]))
     }
 
@@ -201,12 +227,17 @@ impl Authorities {
     /// # Errors
     /// Returns an error if a certificate cannot be parsed, or if the key belongs to none of the CAs.
     pub fn taken_over(pem: &str, secret: &SecretKey) -> Result<BTreeMap<String, String>, PkiError> {
-        let (mut entries, mut signs) = (BTreeMap::new(), Err(PkiError::Mismatch));
+        let mut entries = BTreeMap::new();
+        let mut issuer = Err(PkiError::Mismatch);
         for block in blocks(pem) {
-            signs = signs.or_else(|_| Authority::load(&block, secret.clone()));
-            entries.insert(certificate(&Certificate::read(&block)?.id.0), block);
+            if issuer.is_err() {
+                issuer = Authority::load(&block, secret.clone());
+            }
+            let id = Certificate::read(&block)?.id;
+            entries.insert(certificate(&id.0), block);
         }
-        let id = signs?.id().0.clone();
+
+        let id = issuer?.id().0.clone();
         entries.extend([
             (key(&id), secret.reveal().to_owned()),
             (NEWEST.to_owned(), id.clone()),

@@ -44,10 +44,12 @@ impl Authority {
     /// Returns an error if the key or the certificate cannot be generated.
     pub fn generate(common_name: &str, now: Timestamp, lifetime: Duration) -> Result<Self, PkiError> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(generation_error)?;
+
         let mut params = params(common_name, now, lifetime);
         // A path length of 0 allows end-entity certificates but no intermediate CAs.
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+
         let certificate = params.self_signed(&key).map_err(generation_error)?.pem();
         let facts = Certificate::read(&certificate)?;
         Ok(Self { certificate, key: SecretKey::new(key.serialize_pem()), facts })
@@ -63,10 +65,12 @@ impl Authority {
         if !facts.is_authority {
             return Err(PkiError::NoAuthority);
         }
-        let pair = Signer::of(&key).ok_or(PkiError::NoKey)?;
-        if pair.subject_public_key_info() != facts.public_key {
+
+        let signer = Signer::of(&key).ok_or(PkiError::NoKey)?;
+        if signer.subject_public_key_info() != facts.public_key {
             return Err(PkiError::Mismatch);
         }
+
         Ok(Self { certificate: certificate.to_owned(), key, facts })
     }
 
@@ -101,22 +105,25 @@ impl Authority {
     /// # Errors
     /// Returns an error if a name is neither a DNS name nor an IP address, or if signing fails.
     pub fn issue(&self, request: &Request, now: Timestamp, lifetime: Duration) -> Result<Issued, PkiError> {
-        let pair = Signer::of(&self.key).ok_or(PkiError::NoKey)?;
-        let left = Duration::try_from(self.facts.until.duration_since(now)).unwrap_or_default();
-        let mut params = params(&request.common_name, now, lifetime.min(left));
+        let signer = Signer::of(&self.key).ok_or(PkiError::NoKey)?;
+
+        let ca_lifetime = Duration::try_from(self.facts.until.duration_since(now)).unwrap_or_default();
+        let mut params = params(&request.common_name, now, lifetime.min(ca_lifetime));
         params.subject_alt_names = request
             .names
             .iter()
             .map(|name| subject_alt_name(name))
             .collect::<Result<_, _>>()?;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params.extended_key_usages = match request.names.is_empty() {
-            true => vec![ExtendedKeyUsagePurpose::ClientAuth],
-            false => vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth],
+        params.extended_key_usages = if request.names.is_empty() {
+            vec![ExtendedKeyUsagePurpose::ClientAuth]
+        } else {
+            vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth]
         };
         params.use_authority_key_identifier_extension = true;
+
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(generation_error)?;
-        let certificate = sign(&params, &key, &self.facts, &pair).map_err(generation_error)?;
+        let certificate = sign(&params, &key, &self.facts, &signer).map_err(generation_error)?;
         Ok(Issued { certificate, key: SecretKey::new(key.serialize_pem()) })
     }
 }
@@ -124,28 +131,31 @@ impl Authority {
 fn params(common_name: &str, now: Timestamp, lifetime: Duration) -> CertificateParams {
     let epoch = date_time_ymd(1970, 1, 1);
     let now = Duration::from_secs(now.as_second().try_into().unwrap_or_default());
+
     let mut params = CertificateParams::default();
     params.not_before = epoch + now.saturating_sub(BACKDATED);
     params.not_after = epoch + now.saturating_add(lifetime);
+
     params.distinguished_name = DistinguishedName::new();
-    match common_name {
+    if common_name.is_empty() {
         // A subject must not be empty.
-        "" => params
+        params
             .distinguished_name
-            .push(DnType::OrganizationName, "Quorate password login"),
-        name => params.distinguished_name.push(DnType::CommonName, name),
+            .push(DnType::OrganizationName, "Quorate password login");
+    } else {
+        params.distinguished_name.push(DnType::CommonName, common_name);
     }
+
     params
 }
 
 fn subject_alt_name(name: &str) -> Result<SanType, PkiError> {
-    match name.parse::<IpAddr>() {
-        Ok(address) => Ok(SanType::IpAddress(address)),
-        Err(_) => match name.try_into() {
-            Ok(dns) => Ok(SanType::DnsName(dns)),
-            Err(_) => Err(PkiError::Name(name.to_owned())),
-        },
+    if let Ok(address) = name.parse::<IpAddr>() {
+        return Ok(SanType::IpAddress(address));
     }
+
+    let dns_name = name.try_into().map_err(|_| PkiError::Name(name.to_owned()))?;
+    Ok(SanType::DnsName(dns_name))
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "`map_err` passes the error by value")]

@@ -26,41 +26,45 @@ impl ExternalCertificate {
     /// returning an error, because running members do not depend on the Secret.
     pub fn of(entries: &BTreeMap<String, String>, now: Timestamp) -> Self {
         let pair = pair(entries);
-        let authority = match &pair {
-            Ok(pair) if Certificate::read(&pair.certificate).is_ok_and(|facts| facts.is_authority) => {
-                Some(signing(pair, now))
-            }
-            _ => None,
-        };
-        let mut problem = None;
-        let mut report = |cause: String| {
-            problem.get_or_insert_with(|| {
-                format!("{cause}; fix the Secret. Until then, members keep their current certificates")
-            });
-        };
+        let is_ca = pair.as_ref().is_ok_and(is_ca);
+        let mut problems = Vec::new();
+
         let bundle =
             entry(entries, "ca.crt").and_then(|pem| blocks(pem).map_err(|error| format!("ca.crt: {error}")));
         let mut trusted = match bundle {
             Ok(trusted) => trusted,
             // A signing CA is trusted implicitly, so ca.crt is optional in that case.
-            Err(_) if authority.is_some() && !entries.contains_key("ca.crt") => Vec::new(),
+            Err(_) if is_ca && !entries.contains_key("ca.crt") => Vec::new(),
             Err(error) => {
-                report(error);
+                problems.push(error);
                 Vec::new()
             }
         };
-        let issuer = authority.map(|authority| authority.map_err(&mut report).ok());
-        if let Some(Some(issuer)) = &issuer {
-            trusted.push((issuer.facts().clone(), issuer.certificate().to_owned()));
-        }
         // The same order as in `Authorities`, in case two CAs share a key.
         trusted.sort_by_key(|(facts, _)| (facts.since, facts.id.clone()));
-        let known: Vec<_> = trusted.iter().map(|(facts, _)| facts.clone()).collect();
-        let leaf = match (&issuer, pair) {
-            (Some(_), _) => None,
-            (None, pair) => pair.and_then(|pair| usable(pair, &known, now)).map_err(report).ok(),
-        };
-        let authorities = Authorities::external(trusted, issuer.flatten()).with_problem(problem);
+
+        let mut issuer = None;
+        let mut leaf = None;
+        if is_ca {
+            match pair.and_then(|pair| load_issuer(&pair, now)) {
+                Ok(authority) => {
+                    trusted.push((authority.facts().clone(), authority.certificate().to_owned()));
+                    issuer = Some(authority);
+                }
+                Err(error) => problems.push(error),
+            }
+        } else {
+            let cas: Vec<_> = trusted.iter().map(|(facts, _)| facts.clone()).collect();
+            match pair.and_then(|pair| load_leaf(pair, &cas, now)) {
+                Ok(certificate) => leaf = Some(certificate),
+                Err(error) => problems.push(error),
+            }
+        }
+
+        let problem = problems.first().map(|cause| {
+            format!("{cause}; fix the Secret. Until then, members keep their current certificates")
+        });
+        let authorities = Authorities::external(trusted, issuer).with_problem(problem);
         Self { authorities, leaf }
     }
 
@@ -76,12 +80,14 @@ impl ExternalCertificate {
                 missing.join(", ")
             ));
         }
-        let uses = Certificate::read(&issued.certificate).ok()?;
-        let missing = |required, allowed: bool| required && !allowed;
-        let usage = match (missing(server, uses.for_servers), missing(client, uses.for_clients)) {
-            (true, _) => "serverAuth",
-            (_, true) => "clientAuth",
-            _ => return None,
+
+        let certificate = Certificate::read(&issued.certificate).ok()?;
+        let usage = if server && !certificate.for_servers {
+            "serverAuth"
+        } else if client && !certificate.for_clients {
+            "clientAuth"
+        } else {
+            return None;
         };
         Some(format!(
             "tls.crt lacks the extended key usage {usage}: reissue the certificate with this usage added"
@@ -93,6 +99,10 @@ impl ExternalCertificate {
 fn pair(entries: &BTreeMap<String, String>) -> Result<Issued, String> {
     let certificate = entry(entries, "tls.crt")?.to_owned();
     Ok(Issued { certificate, key: SecretKey::new(entry(entries, "tls.key")?) })
+}
+
+fn is_ca(pair: &Issued) -> bool {
+    Certificate::read(&pair.certificate).is_ok_and(|facts| facts.is_authority)
 }
 
 fn entry<'a>(entries: &'a BTreeMap<String, String>, name: &str) -> Result<&'a str, String> {
@@ -113,15 +123,15 @@ fn blocks(pem: &str) -> Result<Vec<(Certificate, String)>, PkiError> {
 }
 
 /// Loads `tls.crt` and `tls.key` as a signing CA.
-fn signing(pair: &Issued, now: Timestamp) -> Result<Authority, String> {
+fn load_issuer(pair: &Issued, now: Timestamp) -> Result<Authority, String> {
     let authority =
         Authority::load(&pair.certificate, pair.key.clone()).map_err(|error| format!("tls.key: {error}"))?;
-    valid(authority.facts().since, authority.facts().until, now)?;
+    check_validity(authority.facts().since, authority.facts().until, now)?;
     Ok(authority)
 }
 
 /// Checks that `now` is within the validity period of `tls.crt`.
-fn valid(since: Timestamp, until: Timestamp, now: Timestamp) -> Result<(), String> {
+fn check_validity(since: Timestamp, until: Timestamp, now: Timestamp) -> Result<(), String> {
     if now >= until {
         Err(format!("tls.crt expired at {until:.0}"))
     } else if now < since {
@@ -131,7 +141,7 @@ fn valid(since: Timestamp, until: Timestamp, now: Timestamp) -> Result<(), Strin
     }
 }
 
-fn usable(pair: Issued, trusted: &[Certificate], now: Timestamp) -> Result<(LeafFacts, Issued), String> {
+fn load_leaf(pair: Issued, trusted: &[Certificate], now: Timestamp) -> Result<(LeafFacts, Issued), String> {
     let facts = match stored_certificate(Some((&pair.certificate, &pair.key)), trusted) {
         StoredCertificate::Leaf(facts) => facts,
         StoredCertificate::Unreadable { why: reason } => {
@@ -139,13 +149,18 @@ fn usable(pair: Issued, trusted: &[Certificate], now: Timestamp) -> Result<(Leaf
         }
         StoredCertificate::Missing => return Err("tls.crt is missing".into()),
     };
+
     if !trusted.iter().any(|ca| ca.id == facts.issuer) {
         return Err("tls.crt is not signed by any CA in ca.crt".into());
     }
-    valid(facts.not_before, facts.not_after, now)?;
-    if let Some(ca) = first_expiring_ca(&pair.certificate, trusted).filter(|ca| ca.until <= now) {
+
+    check_validity(facts.not_before, facts.not_after, now)?;
+    if let Some(ca) = first_expiring_ca(&pair.certificate, trusted)
+        && ca.until <= now
+    {
         return Err(format!("the CA of tls.crt expired at {:.0}", ca.until));
     }
+
     Ok((facts, pair))
 }
 

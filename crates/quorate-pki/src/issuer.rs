@@ -23,13 +23,14 @@ pub(super) fn sign(
     placeholder.key_identifier_method =
         authority.key_id.clone().map_or(KeyIdMethod::Sha256, KeyIdMethod::PreSpecified);
     let draft = params.signed_by(key, &Issuer::new(placeholder, signer))?;
+
     let [body, algorithm, _]: [Vec<u8>; 3] =
         fields(draft.der())?.try_into().map_err(|_| Error::CouldNotParseCertificate)?;
     let mut body = fields(&body)?;
-    body.get_mut(ISSUER_FIELD)
-        .ok_or(Error::CouldNotParseCertificate)?
-        .clone_from(&authority.subject);
+    let issuer = body.get_mut(ISSUER_FIELD).ok_or(Error::CouldNotParseCertificate)?;
+    issuer.clone_from(&authority.subject);
     let body = sequence(&body);
+
     let signature = signer.sign(&body)?;
     let signature = yasna::construct_der(|writer| writer.write_bitvec_bytes(&signature, signature.len() * 8));
     let certificate = Pem::new("CERTIFICATE", sequence(&[body, algorithm, signature]));
@@ -44,6 +45,10 @@ fn fields(der: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
 
 fn sequence(fields: &[Vec<u8>]) -> Vec<u8> {
     yasna::construct_der(|writer| {
-        writer.write_sequence(|writer| fields.iter().for_each(|field| writer.next().write_der(field)));
+        writer.write_sequence(|writer| {
+            for field in fields {
+                writer.next().write_der(field);
+            }
+        });
     })
 }

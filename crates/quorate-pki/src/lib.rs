@@ -7,7 +7,8 @@
 //!
 //! use quorate_pki::{Authority, Certificate, Request};
 //!
-//! let (now, day) = (jiff::Timestamp::now(), Duration::from_secs(24 * 3600));
+//! let now = jiff::Timestamp::now();
+//! let day = Duration::from_secs(24 * 3600);
 //! let ca = Authority::generate("demo peer CA", now, 365 * day)?;
 //! let request = Request { common_name: "demo-a".into(), names: vec!["127.0.0.1".into()] };
 //! let issued = ca.issue(&request, now, 30 * day)?;

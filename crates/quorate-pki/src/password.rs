@@ -28,7 +28,10 @@ impl Password {
     /// with a backup.
     pub fn of_login(username: Option<&String>, password: Option<&String>) -> Option<Self> {
         let password = Self::new(password?);
-        (username? == ADMIN && !password.0.is_empty()).then_some(password)
+        if username? != ADMIN || password.0.is_empty() {
+            return None;
+        }
+        Some(password)
     }
 
     /// Generates a password with 122 random bits.
@@ -51,14 +54,14 @@ impl Password {
         if user == ADMIN {
             self.clone()
         } else {
-            Self(self.derived(user, 16))
+            Self(self.derive(user, 16))
         }
     }
 
     /// Returns a short identifier that does not reveal the password. It cannot collide with a derived
     /// password, because no user name begins with a colon.
     pub fn fingerprint(&self) -> String {
-        self.derived(":fingerprint", 6)
+        self.derive(":fingerprint", 6)
     }
 
     /// Returns the mark for a user's password. It is keyed with this admin password, so it does not help to guess a
@@ -67,11 +70,12 @@ impl Password {
         if password.is_too_long() {
             return Permission::overlong_password();
         }
-        Permission::password_mark(&self.derived(&format!(":mark:{user}:{}", password.0), 8))
+        Permission::password_mark(&self.derive(&format!(":mark:{user}:{}", password.0), 8))
     }
 
-    fn derived(&self, name: &str, bytes: usize) -> String {
-        let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, self.0.as_bytes()), name.as_bytes());
+    fn derive(&self, name: &str, bytes: usize) -> String {
+        let key = hmac::Key::new(hmac::HMAC_SHA256, self.0.as_bytes());
+        let tag = hmac::sign(&key, name.as_bytes());
         hex(tag.as_ref().get(..bytes).unwrap_or_default())
     }
 }

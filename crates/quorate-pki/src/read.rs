@@ -65,30 +65,41 @@ impl Certificate {
     /// The signature is verified only if a key identifier is missing. That is enough to distinguish a cluster's CAs, and
     /// etcd and its clients verify signatures themselves.
     pub fn is_signed_by(&self, authority: &Certificate) -> bool {
-        self.issuer == authority.subject
-            && match (&self.issuer_key_id, &authority.key_id) {
-                (Some(named), Some(own_key_id)) => named == own_key_id,
-                _ => !self.has_wrong_signature(&authority.public_key),
-            }
+        if self.issuer != authority.subject {
+            return false;
+        }
+
+        match (&self.issuer_key_id, &authority.key_id) {
+            (Some(issuer_key_id), Some(key_id)) => issuer_key_id == key_id,
+            _ => !self.has_wrong_signature(&authority.public_key),
+        }
     }
 
     /// A signature whose algorithm is not supported does not count as wrong.
     fn has_wrong_signature(&self, public_key: &[u8]) -> bool {
-        let parsed = X509Certificate::from_der(&self.der)
-            .ok()
-            .zip(SubjectPublicKeyInfo::from_der(public_key).ok());
-        parsed.is_some_and(|((_, certificate), (_, key))| {
-            certificate.verify_signature(Some(&key)) == Err(X509Error::SignatureVerificationError)
-        })
+        let Ok((_, certificate)) = X509Certificate::from_der(&self.der) else {
+            return false;
+        };
+        let Ok((_, key)) = SubjectPublicKeyInfo::from_der(public_key) else {
+            return false;
+        };
+
+        certificate.verify_signature(Some(&key)) == Err(X509Error::SignatureVerificationError)
     }
 
     /// Returns whether `key` is the private key of this certificate. Accepts ECDSA, RSA and Ed25519 keys in
     /// any PEM format that rustls supports.
     pub fn fits(&self, key: &SecretKey) -> bool {
-        let key = PrivateKeyDer::from_pem_slice(key.reveal().as_bytes()).ok();
-        let key = key.and_then(|key| any_supported_type(&key).ok());
-        key.and_then(|key| Some(key.public_key()?.as_ref() == self.public_key))
-            .unwrap_or(false)
+        let Ok(der) = PrivateKeyDer::from_pem_slice(key.reveal().as_bytes()) else {
+            return false;
+        };
+        let Ok(signing_key) = any_supported_type(&der) else {
+            return false;
+        };
+
+        signing_key
+            .public_key()
+            .is_some_and(|public_key| public_key.as_ref() == self.public_key)
     }
 }
 
@@ -97,83 +108,88 @@ impl Certificate {
 /// # Errors
 /// Returns an error if the bundle has no certificate or a malformed one.
 pub fn bundle(pem: &str) -> Result<Vec<Certificate>, PkiError> {
-    let broken = |reason: &dyn std::fmt::Display| PkiError::NoCertificate(reason.to_string());
-    let mut found = Vec::new();
+    let mut certificates = Vec::new();
     for block in Pem::iter_from_buffer(pem.as_bytes()) {
-        let block = block.map_err(|error| broken(&error))?;
+        let block = block.map_err(invalid_certificate)?;
         if block.label != "CERTIFICATE" {
             continue;
         }
-        let parsed = block.parse_x509().map_err(|error| broken(&error))?;
-        found.push(facts(&parsed, &block.contents)?);
+
+        let parsed = block.parse_x509().map_err(invalid_certificate)?;
+        certificates.push(from_x509(&parsed, &block.contents)?);
     }
-    if found.is_empty() {
-        Err(broken(&"the input has no BEGIN CERTIFICATE line"))
-    } else {
-        Ok(found)
+
+    if certificates.is_empty() {
+        return Err(invalid_certificate("the input has no BEGIN CERTIFICATE line"));
     }
+    Ok(certificates)
+}
+
+fn invalid_certificate(reason: impl std::fmt::Display) -> PkiError {
+    PkiError::NoCertificate(reason.to_string())
 }
 
 /// Splits a PEM bundle into one PEM string per certificate.
 pub fn blocks(pem: &str) -> Vec<String> {
     const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
     const END: &str = "-----END CERTIFICATE-----";
+
     let parts = pem
         .split_inclusive(END)
         .filter_map(|part| part.find(BEGIN).and_then(|at| part.get(at..)));
     parts.map(|part| format!("{}\n", part.trim())).collect()
 }
 
-fn facts(parsed: &X509Certificate<'_>, der: &[u8]) -> Result<Certificate, PkiError> {
-    let timestamp = |seconds: i64| {
-        Timestamp::from_second(seconds)
-            .map_err(|_| PkiError::NoCertificate("the validity period is out of range".into()))
-    };
+fn from_x509(parsed: &X509Certificate<'_>, der: &[u8]) -> Result<Certificate, PkiError> {
     let extensions = || parsed.extensions().iter().map(|extension| extension.parsed_extension());
     let names = extensions().find_map(|extension| match extension {
         ParsedExtension::SubjectAlternativeName(names) => {
-            Some(names.general_names.iter().filter_map(name).collect())
+            Some(names.general_names.iter().filter_map(format_name).collect())
         }
         _ => None,
     });
-    let uses = extensions().find_map(|extension| match extension {
-        ParsedExtension::ExtendedKeyUsage(uses) => Some(uses),
+    let usages = extensions().find_map(|extension| match extension {
+        ParsedExtension::ExtendedKeyUsage(usages) => Some(usages),
         _ => None,
     });
+    let key_id = extensions().find_map(|extension| match extension {
+        ParsedExtension::SubjectKeyIdentifier(id) => Some(id.0.to_vec()),
+        _ => None,
+    });
+    let issuer_key_id = extensions().find_map(|extension| match extension {
+        ParsedExtension::AuthorityKeyIdentifier(id) => Some(id.key_identifier.as_ref()?.0.to_vec()),
+        _ => None,
+    });
+
     // Version 1 has no basic constraints. etcd and rustls accept such a certificate as a root CA.
     let is_v1_root =
         parsed.version() == X509Version::V1 && parsed.subject().as_raw() == parsed.issuer().as_raw();
     let hash = digest::digest(&digest::SHA256, der);
+    let common_name = parsed.subject().iter_common_name().find_map(|name| name.as_str().ok());
+
     Ok(Certificate {
         id: AuthorityId(hex(hash.as_ref().get(..ID_LENGTH).unwrap_or_default())),
-        common_name: parsed
-            .subject()
-            .iter_common_name()
-            .find_map(|name| name.as_str().ok())
-            .unwrap_or_default()
-            .to_owned(),
+        common_name: common_name.unwrap_or_default().to_owned(),
         names: names.unwrap_or_default(),
         since: timestamp(parsed.validity().not_before.timestamp())?,
         until: timestamp(parsed.validity().not_after.timestamp())?,
         is_authority: parsed.is_ca() || is_v1_root,
-        for_servers: uses.is_none_or(|uses| uses.any || uses.server_auth),
-        for_clients: uses.is_none_or(|uses| uses.any || uses.client_auth),
+        for_servers: usages.is_none_or(|usages| usages.any || usages.server_auth),
+        for_clients: usages.is_none_or(|usages| usages.any || usages.client_auth),
         public_key: parsed.public_key().raw.to_vec(),
         subject: parsed.subject().as_raw().to_vec(),
         issuer: parsed.issuer().as_raw().to_vec(),
         der: der.to_vec(),
-        key_id: extensions().find_map(|extension| match extension {
-            ParsedExtension::SubjectKeyIdentifier(id) => Some(id.0.to_vec()),
-            _ => None,
-        }),
-        issuer_key_id: extensions().find_map(|extension| match extension {
-            ParsedExtension::AuthorityKeyIdentifier(id) => Some(id.key_identifier.as_ref()?.0.to_vec()),
-            _ => None,
-        }),
+        key_id,
+        issuer_key_id,
     })
 }
 
-fn name(name: &GeneralName<'_>) -> Option<String> {
+fn timestamp(seconds: i64) -> Result<Timestamp, PkiError> {
+    Timestamp::from_second(seconds).map_err(|_| invalid_certificate("the validity period is out of range"))
+}
+
+fn format_name(name: &GeneralName<'_>) -> Option<String> {
     match name {
         GeneralName::DNSName(name) => Some(name.to_ascii_lowercase()),
         GeneralName::IPAddress(bytes) => match *bytes {

@@ -14,6 +14,7 @@ use super::read::hex;
 pub fn seal(shared: &str, purpose: &str, text: &str) -> Option<String> {
     let tag = derive(shared, &["nonce", purpose, text]);
     let nonce = *tag.as_ref().first_chunk::<NONCE_LEN>()?;
+
     let mut bytes = text.as_bytes().to_vec();
     key(shared, purpose)?
         .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::empty(), &mut bytes)
@@ -23,27 +24,33 @@ pub fn seal(shared: &str, purpose: &str, text: &str) -> Option<String> {
 
 /// Reverses [`seal`]. Returns `None` if the secret or the purpose differs, or if `sealed` was changed.
 pub fn unseal(shared: &str, purpose: &str, sealed: &str) -> Option<String> {
-    let byte = |digits| u8::from_str_radix(str::from_utf8(digits).ok()?, 16).ok();
-    let mut bytes: Vec<_> = sealed.as_bytes().chunks(2).map(byte).collect::<Option<_>>()?;
+    let mut bytes = decode_hex(sealed)?;
     let (nonce, rest) = bytes.split_first_chunk_mut::<NONCE_LEN>()?;
+
     let text = key(shared, purpose)?
         .open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::empty(), rest)
         .ok()?;
     String::from_utf8(text.to_vec()).ok()
 }
 
+fn decode_hex(text: &str) -> Option<Vec<u8>> {
+    text.as_bytes()
+        .chunks(2)
+        .map(|digits| u8::from_str_radix(str::from_utf8(digits).ok()?, 16).ok())
+        .collect()
+}
+
 fn key(shared: &str, purpose: &str) -> Option<LessSafeKey> {
-    UnboundKey::new(&CHACHA20_POLY1305, derive(shared, &["key", purpose]).as_ref())
-        .ok()
-        .map(LessSafeKey::new)
+    let material = derive(shared, &["key", purpose]);
+    let key = UnboundKey::new(&CHACHA20_POLY1305, material.as_ref()).ok()?;
+    Some(LessSafeKey::new(key))
 }
 
 /// The input starts with a colon, so that it differs from the user names from which passwords are derived.
 fn derive(shared: &str, parts: &[&str]) -> hmac::Tag {
-    hmac::sign(
-        &hmac::Key::new(hmac::HMAC_SHA256, shared.as_bytes()),
-        format!(":seal:{}", parts.join("\0")).as_bytes(),
-    )
+    let key = hmac::Key::new(hmac::HMAC_SHA256, shared.as_bytes());
+    let input = format!(":seal:{}", parts.join("\0"));
+    hmac::sign(&key, input.as_bytes())
 }
 
 #[cfg(test)]

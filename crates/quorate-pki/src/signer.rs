@@ -18,16 +18,19 @@ pub(super) struct Signer {
 
 impl Signer {
     pub fn of(key: &SecretKey) -> Option<Self> {
-        let key = any_supported_type(&PrivateKeyDer::from_pem_slice(key.reveal().as_bytes()).ok()?).ok()?;
-        let known = [
+        let der = PrivateKeyDer::from_pem_slice(key.reveal().as_bytes()).ok()?;
+        let key = any_supported_type(&der).ok()?;
+
+        let algorithms = [
             (SignatureScheme::ECDSA_NISTP256_SHA256, &rcgen::PKCS_ECDSA_P256_SHA256),
             (SignatureScheme::ECDSA_NISTP384_SHA384, &rcgen::PKCS_ECDSA_P384_SHA384),
             (SignatureScheme::RSA_PKCS1_SHA256, &rcgen::PKCS_RSA_SHA256),
             (SignatureScheme::ED25519, &rcgen::PKCS_ED25519),
         ];
-        let (signer, algorithm) = known
+        let (signer, algorithm) = algorithms
             .into_iter()
             .find_map(|(scheme, algorithm)| Some((key.choose_scheme(&[scheme])?, algorithm)))?;
+
         let public = SubjectPublicKeyInfo::from_der(&key.public_key()?).ok()?;
         Some(Self { signer, algorithm, public })
     }

@@ -17,6 +17,7 @@ pub fn stored_certificate(
     let Some((certificate, key)) = pair else {
         return StoredCertificate::Missing;
     };
+
     let facts = match Certificate::read(certificate) {
         Ok(facts) => facts,
         Err(error) => return StoredCertificate::Unreadable { why: error.to_string() },
@@ -26,9 +27,13 @@ pub fn stored_certificate(
             why: "the private key is missing or does not match the certificate".into(),
         };
     }
+
+    let issuer = match issuer(certificate, &facts, authorities) {
+        Some(ca) => ca.id.clone(),
+        None => AuthorityId("(unknown)".into()),
+    };
     StoredCertificate::Leaf(LeafFacts {
-        issuer: issuer(certificate, &facts, authorities)
-            .map_or_else(|| AuthorityId("(unknown)".into()), |ca| ca.id.clone()),
+        issuer,
         names: facts.names.into_iter().collect(),
         not_before: facts.since,
         not_after: facts.until,
@@ -58,10 +63,13 @@ pub fn first_expiring_ca(pem: &str, authorities: &[Certificate]) -> Option<Certi
     let (leaf, intermediates) = chain.split_first()?;
     let roots = authorities.chunks(1).filter_map(|ca| issuer(pem, leaf, ca));
     let root = roots.max_by_key(|ca| ca.until)?;
-    let is_needed = |ca: &&Certificate| ca.subject != root.subject && !leaf.is_signed_by(root);
+
+    if intermediates.is_empty() || leaf.is_signed_by(root) {
+        return Some(root.clone());
+    }
     intermediates
         .iter()
-        .filter(is_needed)
+        .filter(|ca| ca.subject != root.subject)
         .chain([root])
         .min_by_key(|ca| ca.until)
         .cloned()
@@ -71,13 +79,15 @@ pub fn first_expiring_ca(pem: &str, authorities: &[Certificate]) -> Option<Certi
 fn issuer<'a>(pem: &str, leaf: &Certificate, authorities: &'a [Certificate]) -> Option<&'a Certificate> {
     let chain = bundle(pem).unwrap_or_default();
     let mut top = leaf;
+
     // Limit the steps to the length of the chain, so that a cycle terminates.
     for _ in 0..=chain.len() {
-        if let Some(found) = authorities.iter().find(|ca| top.is_signed_by(ca)) {
-            return Some(found);
+        if let Some(authority) = authorities.iter().find(|ca| top.is_signed_by(ca)) {
+            return Some(authority);
         }
         top = chain.iter().find(|ca| ca.id != top.id && top.is_signed_by(ca))?;
     }
+
     None
 }
 

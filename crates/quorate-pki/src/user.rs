@@ -47,13 +47,14 @@ impl Authorities {
         now: Timestamp,
         lifetime: Duration,
     ) -> Result<BTreeMap<String, String>, PkiError> {
-        let (password, renamed) = (admin.map(|admin| admin.of_user(user)), &BTreeMap::new());
-        self.files_of(
-            &UserCredentials { name: user, endpoints, password, logs_in: false, renamed },
-            data,
-            now,
-            lifetime,
-        )
+        let credentials = UserCredentials {
+            name: user,
+            endpoints,
+            password: admin.map(|admin| admin.of_user(user)),
+            logs_in: false,
+            renamed: &BTreeMap::new(),
+        };
+        self.files_of(&credentials, data, now, lifetime)
     }
 
     /// Returns a user's connection files. The certificate in the existing files, `data`, is reused until it is due
@@ -68,48 +69,49 @@ impl Authorities {
         now: Timestamp,
         lifetime: Duration,
     ) -> Result<BTreeMap<String, String>, PkiError> {
-        let data = |file: &str| data.get(user.name_of(file)).map(String::as_str);
+        let existing = |file: &str| data.get(user.name_of(file)).map(String::as_str);
         let mut files: BTreeMap<_, _> = USER_FILES
             .into_iter()
-            .filter_map(|file| Some((file, data(file)?.to_owned())))
+            .filter_map(|file| Some((file, existing(file)?.to_owned())))
             .collect();
-        let hosts = user
-            .endpoints
-            .split(',')
-            .map(|url| url.split_once("://").map_or(url, |(_, host)| host));
-        files.insert("hosts", Vec::from_iter(hosts).join(","));
+
+        files.insert("hosts", strip_schemes(user.endpoints));
         files.insert("endpoints", user.endpoints.to_owned());
         files.insert("username", user.name.to_owned());
-        let [certificate, key] = ["tls.crt", "tls.key"].map(|file| data(file).unwrap_or_default());
-        let held_name = Certificate::read(certificate).ok().map(|certificate| certificate.common_name);
-        match &user.password {
-            Some(password) => _ = files.insert("password", password.reveal().to_owned()),
+
+        let certificate = existing("tls.crt").unwrap_or_default();
+        let stored_name = Certificate::read(certificate).ok().map(|certificate| certificate.common_name);
+        if let Some(password) = &user.password {
+            files.insert("password", password.reveal().to_owned());
+        } else if stored_name.as_deref() == Some("") {
             // The user no longer has spec.password.
-            None if held_name.as_deref() == Some("") => _ = files.remove("password"),
-            None => {}
+            files.remove("password");
         }
-        files.extend(
-            Some(self.bundle())
-                .filter(|bundle| !bundle.is_empty())
-                .map(|bundle| ("ca.crt", bundle)),
-        );
+
+        let bundle = self.bundle();
+        if !bundle.is_empty() {
+            files.insert("ca.crt", bundle);
+        }
+
         if let Some(issuer) = self.issuer() {
-            let stored = stored_certificate(Some((certificate, &SecretKey::new(key))), &self.candidates());
-            let request =
-                Request { common_name: if user.logs_in { "" } else { user.name }.into(), names: Vec::new() };
-            if issuer.renews(&stored, &request, now).is_some()
-                || held_name.as_ref() != Some(&request.common_name)
-            {
+            let key = SecretKey::new(existing("tls.key").unwrap_or_default());
+            let stored = stored_certificate(Some((certificate, &key)), &self.candidates());
+            let common_name = if user.logs_in { "" } else { user.name };
+            let request = Request { common_name: common_name.into(), names: Vec::new() };
+
+            let is_due = issuer.renews(&stored, &request, now).is_some();
+            let has_other_name = stored_name.as_deref() != Some(common_name);
+            if is_due || has_other_name {
                 let issued = issuer.issue(&request, now, lifetime)?;
-                files.extend([("tls.key", issued.key.reveal().to_owned()), ("tls.crt", issued.certificate)]);
+                files.insert("tls.key", issued.key.reveal().to_owned());
+                files.insert("tls.crt", issued.certificate);
             }
         } else if user.password.is_none() {
             return Err(PkiError::Unmade("the key of the client CA is not available".into()));
         }
-        Ok(files
-            .into_iter()
-            .map(|(file, text)| (user.name_of(file).to_owned(), text))
-            .collect())
+
+        let renamed_files = files.into_iter().map(|(file, text)| (user.name_of(file).to_owned(), text));
+        Ok(renamed_files.collect())
     }
 
     /// Returns a fingerprint of the trusted CAs and the signing CA. When it changes, user files need an
@@ -118,6 +120,15 @@ impl Authorities {
         let trusted = self.certificates().into_iter().map(|ca| ca.id.0);
         trusted.chain(self.issuer().map(|ca| ca.id().0.clone())).collect()
     }
+}
+
+/// Removes the scheme from each URL of a comma-separated list.
+fn strip_schemes(urls: &str) -> String {
+    let hosts: Vec<_> = urls
+        .split(',')
+        .map(|url| url.split_once("://").map_or(url, |(_, host)| host))
+        .collect();
+    hosts.join(",")
 }
 
 #[cfg(test)]

@@ -61,12 +61,13 @@ pub enum Rejection {
 /// # Errors
 /// Returns an error only if etcd would reject the certificate for one of `usages`.
 pub fn verify(chain: &str, trusted: &str, usages: &[Usage], now: Timestamp) -> Result<(), Rejection> {
-    usages
-        .iter()
-        .try_for_each(|usage| match verify_strictly(chain, trusted, &[*usage], now) {
-            Err(Rejection::Unsupported(_)) => Ok(()),
-            verdict => verdict,
-        })
+    for usage in usages {
+        match verify_strictly(chain, trusted, &[*usage], now) {
+            Ok(()) | Err(Rejection::Unsupported(_)) => {}
+            Err(rejection) => return Err(rejection),
+        }
+    }
+    Ok(())
 }
 
 /// Like [`verify`], for a certificate that Quorate's own clients and servers must accept too.
@@ -79,70 +80,95 @@ pub fn verify_strictly(
     usages: &[Usage],
     now: Timestamp,
 ) -> Result<(), Rejection> {
-    let (chain, trusted) = (bundle(chain)?, bundle(trusted)?);
+    let chain = bundle(chain)?;
+    let trusted = bundle(trusted)?;
     let (leaf, intermediates) = chain.split_first().ok_or(Rejection::Untrusted)?;
-    usages.iter().try_for_each(|usage| {
-        allows(leaf, *usage, now)?;
-        let mut rejection = Rejection::Untrusted;
-        for authority in &trusted {
-            match verify_against(leaf, intermediates, authority, *usage, now) {
-                Ok(()) => return Ok(()),
-                Err(Rejection::Untrusted) => {}
-                // One chain that etcd may accept outweighs the others.
-                Err(_) if matches!(rejection, Rejection::Unsupported(_)) => {}
-                Err(other) => rejection = other,
-            }
+
+    for usage in usages {
+        check_validity_and_usage(leaf, *usage, now)?;
+        verify_against_any(leaf, intermediates, &trusted, *usage, now)?;
+    }
+    Ok(())
+}
+
+fn verify_against_any(
+    leaf: &Certificate,
+    intermediates: &[Certificate],
+    trusted: &[Certificate],
+    usage: Usage,
+    now: Timestamp,
+) -> Result<(), Rejection> {
+    let mut rejection = Rejection::Untrusted;
+    for authority in trusted {
+        match verify_against(leaf, intermediates, authority, usage, now) {
+            Ok(()) => return Ok(()),
+            Err(Rejection::Untrusted) => {}
+            // One chain that etcd may accept outweighs the others.
+            Err(_) if matches!(rejection, Rejection::Unsupported(_)) => {}
+            Err(other) => rejection = other,
         }
-        Err(rejection)
-    })
+    }
+    Err(rejection)
 }
 
 /// Returns whether the name constraints of `authority` permit a DNS name or an IP address. A single name that they do
 /// not permit invalidates a whole certificate.
 pub fn may_certify(authority: &Certificate, name: &str) -> bool {
-    let matches = |subtrees: &Option<Vec<GeneralSubtree<'_>>>| -> Vec<bool> {
-        subtrees
-            .iter()
-            .flatten()
-            .filter_map(|subtree| is_within(name, &subtree.base))
-            .collect()
+    !has_extension(authority, |extension| forbids_name(extension, name))
+}
+
+fn forbids_name(extension: &ParsedExtension<'_>, name: &str) -> bool {
+    let ParsedExtension::NameConstraints(constraints) = extension else {
+        return false;
     };
-    !has_extension(authority, |extension| {
-        let ParsedExtension::NameConstraints(constraints) = extension else {
-            return false;
-        };
-        let permitted = matches(&constraints.permitted_subtrees);
-        matches(&constraints.excluded_subtrees).contains(&true)
-            || !(permitted.is_empty() || permitted.contains(&true))
-    })
+
+    let permitted = match_subtrees(name, constraints.permitted_subtrees.as_deref());
+    let excluded = match_subtrees(name, constraints.excluded_subtrees.as_deref());
+    let is_permitted = permitted.is_empty() || permitted.contains(&true);
+    let is_excluded = excluded.contains(&true);
+    is_excluded || !is_permitted
+}
+
+/// Returns, for each subtree that constrains this kind of name, whether `name` is within it.
+fn match_subtrees(name: &str, subtrees: Option<&[GeneralSubtree<'_>]>) -> Vec<bool> {
+    subtrees
+        .into_iter()
+        .flatten()
+        .filter_map(|subtree| is_within(name, &subtree.base))
+        .collect()
 }
 
 /// Returns `None` if the subtree constrains another kind of name.
 fn is_within(name: &str, subtree: &GeneralName<'_>) -> Option<bool> {
     match (name.parse::<IpAddr>(), subtree) {
-        (Ok(address), GeneralName::IPAddress(range)) => {
-            let address = match address {
-                IpAddr::V4(address) => address.octets().to_vec(),
-                IpAddr::V6(address) => address.octets().to_vec(),
-            };
-            let (network, mask) = range.split_at(range.len() / 2);
-            let mut bytes = address.iter().zip(network).zip(mask);
-            Some(
-                address.len() == network.len()
-                    && bytes.all(|((own, other), mask)| own & mask == other & mask),
-            )
-        }
-        (Err(_), GeneralName::DNSName(domain)) => {
-            let (name, domain) = (name.to_ascii_lowercase(), domain.to_ascii_lowercase());
-            // A leading dot leaves out the domain itself.
-            Some(
-                domain.is_empty()
-                    || name == domain
-                    || name.ends_with(&format!(".{}", domain.trim_start_matches('.'))),
-            )
-        }
+        (Ok(address), GeneralName::IPAddress(range)) => Some(is_in_range(address, range)),
+        (Err(_), GeneralName::DNSName(domain)) => Some(is_in_domain(name, domain)),
         _ => None,
     }
+}
+
+/// `range` is a network address followed by its mask.
+fn is_in_range(address: IpAddr, range: &[u8]) -> bool {
+    let address = match address {
+        IpAddr::V4(address) => address.octets().to_vec(),
+        IpAddr::V6(address) => address.octets().to_vec(),
+    };
+    let (network, mask) = range.split_at(range.len() / 2);
+    if address.len() != network.len() {
+        return false;
+    }
+
+    let mut bytes = address.iter().zip(network).zip(mask);
+    bytes.all(|((address, network), mask)| address & mask == network & mask)
+}
+
+fn is_in_domain(name: &str, domain: &str) -> bool {
+    let name = name.to_ascii_lowercase();
+    let domain = domain.to_ascii_lowercase();
+
+    // A leading dot leaves out the domain itself.
+    let is_subdomain = name.ends_with(&format!(".{}", domain.trim_start_matches('.')));
+    domain.is_empty() || name == domain || is_subdomain
 }
 
 fn verify_against(
@@ -154,6 +180,7 @@ fn verify_against(
 ) -> Result<(), Rejection> {
     let chain = || std::iter::once(leaf).chain(intermediates);
     let outcome = build_chain(leaf, intermediates, authority, usage, now);
+
     // Go accepts a certificate that is itself trusted.
     if leaf == authority {
         return outcome.map_err(|error| Rejection::Unsupported(error.to_string()));
@@ -161,13 +188,16 @@ fn verify_against(
     if outcome.is_err() && !chain().any(|certificate| certificate.is_signed_by(authority)) {
         return Err(Rejection::Untrusted);
     }
-    allows(authority, usage, now)?;
+
+    check_validity_and_usage(authority, usage, now)?;
     if has_extension(authority, forbids_signing) {
         return Err(Rejection::KeyUsage(authority.common_name.clone(), "keyCertSign"));
     }
+
     let Err(error) = outcome else {
         return Ok(());
     };
+
     let has_other_names = chain()
         .chain([authority])
         .any(|certificate| has_extension(certificate, has_unsupported_names));
@@ -180,9 +210,9 @@ fn verify_against(
             return Err(Rejection::NameConstraints(leaf.names.clone()));
         }
         Error::CertExpired { .. } | Error::CertNotValidYet { .. } | Error::RequiredEkuNotFoundContext(_) => {
-            intermediates
-                .iter()
-                .try_for_each(|intermediate| allows(intermediate, usage, now))?;
+            for intermediate in intermediates {
+                check_validity_and_usage(intermediate, usage, now)?;
+            }
         }
         _ => {}
     }
@@ -196,7 +226,8 @@ fn build_chain(
     usage: Usage,
     now: Timestamp,
 ) -> Result<(), Error> {
-    let (leaf, authority) = (der(leaf), der(authority));
+    let leaf = der(leaf);
+    let authority = der(authority);
     let intermediates: Vec<_> = intermediates.iter().map(der).collect();
     let anchors = [anchor_from_trusted_cert(&authority)?];
     let time = UnixTime::since_unix_epoch(Duration::from_secs(now.as_second().max(0).unsigned_abs()));
@@ -204,6 +235,7 @@ fn build_chain(
         Usage::Server => KeyUsage::server_auth(),
         Usage::Client => KeyUsage::client_auth(),
     };
+
     let leaf = EndEntityCert::try_from(&leaf)?;
     leaf.verify_for_usage(ALL_VERIFICATION_ALGS, &anchors, &intermediates, time, usage, None, None)?;
     Ok(())
@@ -214,11 +246,16 @@ fn der(certificate: &Certificate) -> CertificateDer<'_> {
 }
 
 /// Checks the validity period and the extended key usage.
-fn allows(certificate: &Certificate, usage: Usage, now: Timestamp) -> Result<(), Rejection> {
+fn check_validity_and_usage(
+    certificate: &Certificate,
+    usage: Usage,
+    now: Timestamp,
+) -> Result<(), Rejection> {
     let name = certificate.common_name.clone();
     if now < certificate.since || now > certificate.until {
         return Err(Rejection::Validity(name, certificate.since, certificate.until));
     }
+
     match usage {
         Usage::Server if !certificate.for_servers => Err(Rejection::KeyUsage(name, "serverAuth")),
         Usage::Client if !certificate.for_clients => Err(Rejection::KeyUsage(name, "clientAuth")),
@@ -226,9 +263,14 @@ fn allows(certificate: &Certificate, usage: Usage, now: Timestamp) -> Result<(),
     }
 }
 
-fn has_extension(certificate: &Certificate, wanted: impl Fn(&ParsedExtension<'_>) -> bool) -> bool {
-    X509Certificate::from_der(&certificate.der)
-        .is_ok_and(|(_, parsed)| parsed.extensions().iter().any(|one| wanted(one.parsed_extension())))
+fn has_extension(certificate: &Certificate, predicate: impl Fn(&ParsedExtension<'_>) -> bool) -> bool {
+    let Ok((_, parsed)) = X509Certificate::from_der(&certificate.der) else {
+        return false;
+    };
+    parsed
+        .extensions()
+        .iter()
+        .any(|extension| predicate(extension.parsed_extension()))
 }
 
 fn forbids_signing(extension: &ParsedExtension<'_>) -> bool {
