@@ -31,13 +31,20 @@ impl MemberClient {
         let Some(login) = self.inner.http.credentials().login.clone() else {
             return Ok(());
         };
+
         self.grpc(Call::ChangeAuth, async move |mut etcd| {
-            let (user, password) = (login.user().to_owned(), login.password().reveal().to_owned());
-            if etcd.auth.authenticate(user.clone(), password.clone()).await.is_ok()
-                || !etcd.auth.user_list().await?.users().contains(&user)
-            {
+            let user = login.user().to_owned();
+            let password = login.password().reveal().to_owned();
+            let is_accepted = etcd.auth.authenticate(user.clone(), password.clone()).await.is_ok();
+            if is_accepted {
                 return Ok(());
             }
+
+            let user_exists = etcd.auth.user_list().await?.users().contains(&user);
+            if !user_exists {
+                return Ok(());
+            }
+
             etcd.auth.user_change_password(user, password).await.map(drop)
         })
         .await
@@ -51,6 +58,7 @@ impl MemberClient {
         self.grpc(Call::ReadAuth, async move |etcd| {
             let mut grpc = tonic::client::Grpc::new(*etcd.raw);
             grpc.ready().await.map_err(tonic::Status::from_error)?;
+
             let path = PathAndQuery::from_static("/etcdserverpb.Auth/AuthStatus");
             let response = grpc
                 .unary(tonic::Request::new(()), path, tonic_prost::ProstCodec::default())
@@ -71,6 +79,7 @@ impl MemberClient {
             .await?;
         let users = stream::iter(users.users().to_vec()).map(|user| self.user(user));
         store.users = users.buffer_unordered(CONCURRENCY).try_collect().await?;
+
         let mut roles = self
             .grpc(Call::ReadAuth, async move |mut etcd| etcd.auth.role_list().await)
             .await?
@@ -82,6 +91,7 @@ impl MemberClient {
             .buffer_unordered(CONCURRENCY)
             .try_collect()
             .await?;
+
         Ok(())
     }
 
@@ -98,15 +108,11 @@ impl MemberClient {
         let response = self
             .grpc(Call::ReadAuth, async move |mut etcd| etcd.auth.role_get(requested).await)
             .await?;
-        let permissions = response.permissions().into_iter().map(|permission| {
-            let may = [AccessLevel::Read, AccessLevel::Write]
-                .into_iter()
-                .find(|may| kind(*may) as i32 == permission.get_type());
-            Permission {
-                from: permission.key().into(),
-                to: permission.range_end().into(),
-                may: may.unwrap_or(AccessLevel::ReadWrite),
-            }
+
+        let permissions = response.permissions().into_iter().map(|permission| Permission {
+            from: permission.key().into(),
+            to: permission.range_end().into(),
+            may: access_level(&permission),
         });
         Ok((name, permissions.collect()))
     }
@@ -121,7 +127,9 @@ impl MemberClient {
     /// # Errors
     /// Fails if etcd does not judge the password, for example because authentication is disabled.
     pub async fn accepts_password(&self, user: &str, password: &Password) -> Result<bool> {
-        let (user, password) = (user.to_owned(), password.reveal().to_owned());
+        let user = user.to_owned();
+        let password = password.reveal().to_owned();
+
         self.grpc(Call::ChangeAuth, async move |mut etcd| {
             match etcd.auth.authenticate(user, password).await {
                 Err(error) if is_wrong_password(&error) => Ok(false),
@@ -136,10 +144,10 @@ impl MemberClient {
     /// # Errors
     /// Returns a classified [`Failure`](crate::Failure).
     pub async fn has_user(&self, user: &str) -> Result<bool> {
-        let all = self
+        let response = self
             .grpc(Call::ReadAuth, async move |mut etcd| etcd.auth.user_list().await)
             .await?;
-        Ok(all.users().iter().any(|name| name == user))
+        Ok(response.users().iter().any(|name| name == user))
     }
 
     /// Returns the names of all users and of all roles.
@@ -148,7 +156,9 @@ impl MemberClient {
     /// Returns a classified [`Failure`](crate::Failure).
     pub async fn user_and_role_names(&self) -> Result<(Vec<String>, Vec<String>)> {
         self.grpc(Call::ReadAuth, async move |mut etcd| {
-            Ok((etcd.auth.user_list().await?.users().to_vec(), etcd.auth.role_list().await?.roles().to_vec()))
+            let users = etcd.auth.user_list().await?.users().to_vec();
+            let roles = etcd.auth.role_list().await?.roles().to_vec();
+            Ok((users, roles))
         })
         .await
     }
@@ -186,7 +196,8 @@ impl MemberClient {
             match change {
                 AuthChange::RoleAdd(role) => auth.role_add(role).await.map(drop),
                 AuthChange::RoleGrant(role, Permission { from, to, may }) => {
-                    let permission = etcd_client::Permission::new(kind(may), from).with_range_end(to);
+                    let permission =
+                        etcd_client::Permission::new(permission_type(may), from).with_range_end(to);
                     auth.role_grant_permission(role, permission).await.map(drop)
                 }
                 AuthChange::RoleRevoke(role, Permission { from, to, .. }) => {
@@ -194,10 +205,10 @@ impl MemberClient {
                     auth.role_revoke_permission(role, from, Some(range)).await.map(drop)
                 }
                 AuthChange::RoleDelete(role) => auth.role_delete(role).await.map(drop),
-                AuthChange::UserAdd(user) => auth
-                    .user_add(user, "", Some(UserAddOptions::new().with_no_pwd()))
-                    .await
-                    .map(drop),
+                AuthChange::UserAdd(user) => {
+                    let options = UserAddOptions::new().with_no_pwd();
+                    auth.user_add(user, "", Some(options)).await.map(drop)
+                }
                 AuthChange::UserAddWithPassword(user) => {
                     let admin = admin.ok_or_else(|| {
                         etcd_client::Error::InvalidArgs("the admin password is not available".into())
@@ -216,8 +227,15 @@ impl MemberClient {
     }
 }
 
-fn kind(may: AccessLevel) -> PermissionType {
-    match may {
+fn access_level(permission: &etcd_client::Permission) -> AccessLevel {
+    [AccessLevel::Read, AccessLevel::Write]
+        .into_iter()
+        .find(|level| permission_type(*level) as i32 == permission.get_type())
+        .unwrap_or(AccessLevel::ReadWrite)
+}
+
+fn permission_type(level: AccessLevel) -> PermissionType {
+    match level {
         AccessLevel::Read => PermissionType::Read,
         AccessLevel::Write => PermissionType::Write,
         AccessLevel::ReadWrite => PermissionType::Readwrite,

@@ -1,6 +1,6 @@
 //! The calls and failures that only a backup needs.
 
-use etcd_client::GetOptions;
+use etcd_client::{GetOptions, Member};
 use hyper::Uri;
 use quorate_plan::ClusterId;
 
@@ -13,10 +13,10 @@ impl MemberClient {
     /// Returns a classified [`Failure`].
     pub async fn key_count(&self) -> Result<i64> {
         let options = GetOptions::new().with_all_keys().with_count_only().with_serializable();
-        Ok(self
+        let response = self
             .grpc(Call::Scan, async move |mut etcd| etcd.kv.get("", Some(options)).await)
-            .await?
-            .count())
+            .await?;
+        Ok(response.count())
     }
 
     /// Returns one of the [`Self::client_urls`] of each member, with this client's scheme and on the host of a peer URL.
@@ -27,16 +27,13 @@ impl MemberClient {
         let response = self
             .grpc(Call::Members, async move |mut etcd| etcd.cluster.member_list().await)
             .await?;
-        let parse = |url: &str| url.parse::<Uri>().unwrap_or_default();
-        let own = parse(&self.inner.endpoint.client_url);
-        let direct = response.members().iter().filter_map(|member| {
-            member.client_urls().iter().find(|url| {
-                let url = parse(url);
-                url.scheme() == own.scheme()
-                    && member.peer_urls().iter().any(|peer| parse(peer).host() == url.host())
-            })
-        });
-        Ok(direct.cloned().collect())
+
+        let own_url = parse_url(&self.inner.endpoint.client_url);
+        let urls = response
+            .members()
+            .iter()
+            .filter_map(|member| direct_client_url(member, &own_url));
+        Ok(urls.cloned().collect())
     }
 
     /// Returns the failure for a member that turns out to belong to the cluster `found` instead of the expected one.
@@ -51,6 +48,18 @@ impl MemberClient {
                       or pass --skip-verification to back up one of them";
         Failure::unexpected_response(Call::HashKv, &self.inner.endpoint.client_url, reason.to_owned())
     }
+}
+
+fn direct_client_url<'m>(member: &'m Member, own_url: &Uri) -> Option<&'m String> {
+    member.client_urls().iter().find(|url| {
+        let url = parse_url(url);
+        let is_on_peer_host = member.peer_urls().iter().any(|peer| parse_url(peer).host() == url.host());
+        url.scheme() == own_url.scheme() && is_on_peer_host
+    })
+}
+
+fn parse_url(url: &str) -> Uri {
+    url.parse().unwrap_or_default()
 }
 
 impl Failure {

@@ -346,10 +346,8 @@ pub fn classify(call: Call, error: RawError<'_>) -> &'static Row {
 /// Strips the component prefix from an etcd message. etcd 3.5 prefixes the same error with either
 /// `etcdserver: ` or `auth: `.
 pub fn strip_component(message: &str) -> &str {
-    let part = ["etcdserver: ", "auth: "]
-        .into_iter()
-        .find_map(|part| message.strip_prefix(part));
-    part.unwrap_or(message).trim()
+    let stripped = message.strip_prefix("etcdserver: ").or_else(|| message.strip_prefix("auth: "));
+    stripped.unwrap_or(message).trim()
 }
 
 impl Scope {

@@ -24,7 +24,7 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    /// Creates an endpoint from a client URL, which also stands in for the unknown peer URL.
+    /// Creates an endpoint from a client URL, which also serves as the unknown peer URL.
     pub fn at(client_url: &str) -> Self {
         Self { client_url: client_url.to_owned(), peer_url: client_url.to_owned(), metrics_url: None }
     }
@@ -112,24 +112,31 @@ impl MemberClient {
             }
             response => response?,
         };
+
         let (cluster_id, id, revision) = self.identity(Call::Status, status.header())?;
         let leader = (status.leader() != 0).then(|| MemberId(status.leader()));
-        let serving = leader.is_some() && !status.is_learner();
+        let is_serving = leader.is_some() && !status.is_learner();
+
         // The error text differs between versions, so it is only a hint. Reading the alarms needs a quorum,
         // and learners do not serve that call.
-        let alarmed = serving && status.errors().iter().any(|error| error.contains("alarm"));
-        let (ready, alarms) = tokio::join!(async { serving && (known_ready || self.ready().await) }, async {
-            if alarmed {
+        let has_alarm = is_serving && status.errors().iter().any(|error| error.contains("alarm"));
+
+        let check_readiness = async { is_serving && (known_ready || self.ready().await) };
+        let read_alarms = async {
+            if has_alarm {
                 self.alarms().await.unwrap_or_default()
             } else {
                 Vec::new()
             }
-        });
+        };
+        let (ready, alarms) = tokio::join!(check_readiness, read_alarms);
+
         // etcd 3.5 raises CORRUPT for member 0 if it cannot identify the corrupt member. That applies to all.
         let alarms = alarms
             .into_iter()
-            .filter(|(of, _)| *of == id || of.0 == 0)
+            .filter(|(member_id, _)| *member_id == id || *member_id == MemberId(0))
             .map(|(_, alarm)| alarm);
+
         Ok(Report {
             id,
             cluster_id,
@@ -164,29 +171,27 @@ impl MemberClient {
                 etcd.maintenance.alarm(AlarmAction::Get, AlarmType::None, None).await
             })
             .await?;
-        let name = |alarm| match alarm {
-            AlarmType::None => "NONE",
-            AlarmType::Nospace => "NOSPACE",
-            AlarmType::Corrupt => "CORRUPT",
-        };
-        let alarms = response.alarms().iter();
-        Ok(alarms
-            .map(|alarm| (MemberId(alarm.member_id()), name(alarm.alarm()).to_owned()))
-            .collect())
+
+        let alarms = response
+            .alarms()
+            .iter()
+            .map(|alarm| (MemberId(alarm.member_id()), alarm_name(alarm.alarm()).to_owned()));
+        Ok(alarms.collect())
     }
 
     /// Disarms an alarm of a member.
     ///
     /// # Errors
     /// Returns a classified [`Failure`].
-    pub async fn disarm(&self, of: MemberId, alarm: &str) -> Result<()> {
+    pub async fn disarm(&self, member_id: MemberId, alarm: &str) -> Result<()> {
         let alarm = if alarm == "CORRUPT" {
             AlarmType::Corrupt
         } else {
             AlarmType::Nospace
         };
         let mut options = AlarmOptions::new();
-        options.with_member(of.0);
+        options.with_member(member_id.0);
+
         self.change(Call::Disarm, async move |mut etcd| {
             etcd.maintenance.alarm(AlarmAction::Deactivate, alarm, Some(options)).await
         })
@@ -202,6 +207,7 @@ impl MemberClient {
             .grpc(Call::Members, async move |mut etcd| etcd.cluster.member_list().await)
             .await?;
         let (cluster_id, ..) = self.identity(Call::Members, response.header())?;
+
         let members = response.members().iter().map(|member| Listed {
             id: MemberId(member.id()),
             name: member.name().to_owned(),
@@ -221,6 +227,7 @@ impl MemberClient {
         let response = self
             .grpc(Call::AddLearner, async move |mut etcd| etcd.cluster.member_add(urls, Some(options)).await)
             .await?;
+
         match response.member() {
             Some(member) => Ok(MemberId(member.id())),
             None => Err(self.incomplete(Call::AddLearner)),
@@ -310,8 +317,10 @@ impl MemberClient {
     /// # Errors
     /// [`Class::Done`] means that the downgrade is already enabled or canceled.
     pub async fn downgrade(&self, to: Option<Minor>) -> Result<()> {
-        let options =
-            to.map_or(DowngradeOptions::Cancel, |minor| DowngradeOptions::Enable(format!("{minor}.0")));
+        let options = match to {
+            Some(minor) => DowngradeOptions::Enable(format!("{minor}.0")),
+            None => DowngradeOptions::Cancel,
+        };
         self.change(Call::Downgrade, async move |mut etcd| etcd.maintenance.downgrade(options).await)
             .await
     }
@@ -340,7 +349,9 @@ impl MemberClient {
                 .get_or_try_init(|| Connection::lazy(member, credentials))
                 .await;
             let connection = connected.map_err(|error| Failure::bad_url(call, member, &error))?;
-            let (mut again, mut work) = (credentials.login.is_some().then(|| work.clone()), work);
+
+            let mut retry = credentials.login.is_some().then(|| work.clone());
+            let mut work = work;
             loop {
                 let failure = match tokio::time::timeout(self.deadline(call), work(connection.clone())).await
                 {
@@ -348,10 +359,19 @@ impl MemberClient {
                     Ok(Err(error)) => Failure::of_client(call, member, &error),
                     Err(_) => Failure::unanswered(call, member, self.deadline(call)),
                 };
-                match again.take().filter(|_| failure.needs_login()) {
-                    Some(same) if connection.log_in().await => work = same,
-                    _ => return Err(failure),
+
+                let Some(same_work) = retry.take() else {
+                    return Err(failure);
+                };
+                if !failure.needs_login() {
+                    return Err(failure);
                 }
+
+                let is_logged_in = connection.log_in().await;
+                if !is_logged_in {
+                    return Err(failure);
+                }
+                work = same_work;
             }
         })
         .await
@@ -383,5 +403,13 @@ impl MemberClient {
             &self.inner.endpoint.client_url,
             "the response is incomplete".into(),
         )
+    }
+}
+
+fn alarm_name(alarm: AlarmType) -> &'static str {
+    match alarm {
+        AlarmType::None => "NONE",
+        AlarmType::Nospace => "NOSPACE",
+        AlarmType::Corrupt => "CORRUPT",
     }
 }

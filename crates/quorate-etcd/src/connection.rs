@@ -37,7 +37,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(3500);
 const UNACKNOWLEDGED_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The maximum number of bytes that [`Connection::coalescing`] gathers.
-const COALESCED: usize = 64 * 1024;
+const COALESCE_BYTES: usize = 64 * 1024;
 
 /// The clients of etcd's gRPC services, which share one connection.
 #[derive(Clone)]
@@ -74,10 +74,13 @@ impl Connection {
     /// Fails if the URL is invalid, or uses HTTPS without TLS credentials.
     pub(super) async fn lazy(client_url: &str, credentials: &Credentials) -> Result<Self, Error> {
         let endpoint = tonic::transport::Endpoint::from_shared(client_url.to_owned())?;
+
         // etcd-client's balanced channel is avoided, because it backs off and hides that a member is down.
         let channel = match (Scheme::of(client_url), &credentials.client) {
-            (Scheme::Https, Some(config)) => endpoint
-                .connect_with_connector_lazy(secured(speaking_h2(config), credentials.names.client.as_ref())),
+            (Scheme::Https, Some(config)) => {
+                let connector = secured(speaking_h2(config), credentials.names.client.as_ref());
+                endpoint.connect_with_connector_lazy(connector)
+            }
             (Scheme::Http, _) if client_url.starts_with("http://") => {
                 endpoint.connect_with_connector_lazy(connector())
             }
@@ -88,7 +91,8 @@ impl Connection {
                 )));
             }
         };
-        Self::over(channel, credentials).await
+
+        Self::from_channel(channel, credentials).await
     }
 
     /// Like [`Self::lazy`], for TLS, but requests that are made together leave in one write to the socket. The HTTP/2
@@ -97,21 +101,27 @@ impl Connection {
         let config = credentials.client.as_ref().ok_or_else(|| no_credentials(client_url))?;
         let connector =
             secured(speaking_h2(config), credentials.names.client.as_ref()).map_response(|stream| {
-                let ((near, mut far), mut stream) = (duplex(COALESCED), TokioIo::new(stream));
+                let (near, mut far) = duplex(COALESCE_BYTES);
+                let mut stream = TokioIo::new(stream);
                 // Like the channel's own tasks, this one ends with the connection.
                 tokio::spawn(async move {
-                    copy_bidirectional_with_sizes(&mut far, &mut stream, COALESCED, COALESCED).await
+                    copy_bidirectional_with_sizes(&mut far, &mut stream, COALESCE_BYTES, COALESCE_BYTES).await
                 });
                 TokioIo::new(near)
             });
+
         let endpoint = tonic::transport::Endpoint::from_shared(client_url.to_owned())?;
-        Self::over(endpoint.connect_with_connector_lazy(connector), credentials).await
+        Self::from_channel(endpoint.connect_with_connector_lazy(connector), credentials).await
     }
 
-    async fn over(channel: tonic::transport::Channel, credentials: &Credentials) -> Result<Self, Error> {
+    async fn from_channel(
+        channel: tonic::transport::Channel,
+        credentials: &Credentials,
+    ) -> Result<Self, Error> {
         let raw = Box::new(Interceptor { inner: channel, login: credentials.login.clone() });
         let channel = Channel::Custom(BoxCloneSyncService::new(Interceptor::clone(&raw)));
         let client = Client::from_channel(channel, None).await?;
+
         Ok(Self {
             cluster: client.cluster_client(),
             maintenance: client.maintenance_client(),
@@ -146,6 +156,7 @@ pub fn secured(
 ) -> HttpsConnector<HttpConnector> {
     let mut tcp = connector();
     tcp.enforce_http(false);
+
     match name {
         Some(name) => {
             HttpsConnector::new(tcp, config, false, Arc::new(FixedServerNameResolver::new(name.clone())))
@@ -202,19 +213,20 @@ impl Service<Request<Body>> for Interceptor {
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        if let Some(token) = self
-            .login
-            .as_ref()
-            .and_then(Login::token)
-            .filter(|_| request.uri().path() != AUTHENTICATE)
+        if request.uri().path() != AUTHENTICATE
+            && let Some(token) = self.login.as_ref().and_then(Login::token)
         {
             request.headers_mut().insert("token", token);
         }
+
         match request.uri().path() {
             MEMBER_LIST => *request.body_mut() = Body::new(Full::<Bytes>::from(LINEARIZABLE_REQUEST)),
-            WATCH => _ = request.headers_mut().insert("hasleader", HeaderValue::from_static("true")),
+            WATCH => {
+                request.headers_mut().insert("hasleader", HeaderValue::from_static("true"));
+            }
             _ => {}
         }
+
         futures::TryFutureExt::map_err(self.inner.call(request), BoxError::from)
     }
 }

@@ -72,27 +72,32 @@ impl Credentials {
     /// Returns whether the peer certificate has subject alternative names. etcd accepts such a certificate
     /// only from those addresses, so a member's certificate does not work for another caller.
     pub fn is_bound(&self) -> bool {
-        let own_certificate = self
+        let Some(key_pair) = self
             .peer
             .as_ref()
-            .and_then(|peer| peer.client_auth_cert_resolver.resolve(&[], &[]));
-        let certificate = own_certificate
-            .as_ref()
-            .and_then(|own_certificate| own_certificate.cert.first());
-        let parsed = certificate.and_then(|item| x509_parser::parse_x509_certificate(item).ok());
-        parsed.is_some_and(|(_, one)| one.subject_alternative_name().is_ok_and(|names| names.is_some()))
+            .and_then(|peer| peer.client_auth_cert_resolver.resolve(&[], &[]))
+        else {
+            return false;
+        };
+        key_pair
+            .cert
+            .first()
+            .is_some_and(|certificate| has_alternative_names(certificate))
     }
+}
+
+fn has_alternative_names(der: &[u8]) -> bool {
+    let Ok((_, certificate)) = x509_parser::parse_x509_certificate(der) else {
+        return false;
+    };
+    certificate.subject_alternative_name().is_ok_and(|names| names.is_some())
 }
 
 /// TLS configurations are compared by pointer, so they are equal only if they are clones.
 impl PartialEq for Credentials {
     fn eq(&self, other: &Self) -> bool {
-        let same = |one: &Option<Arc<_>>, other: &Option<Arc<_>>| match (one, other) {
-            (Some(one), Some(other)) => Arc::ptr_eq(one, other),
-            (one, other) => one.is_none() && other.is_none(),
-        };
-        same(&self.client, &other.client)
-            && same(&self.peer, &other.peer)
+        self.client.as_ref().map(Arc::as_ptr) == other.client.as_ref().map(Arc::as_ptr)
+            && self.peer.as_ref().map(Arc::as_ptr) == other.peer.as_ref().map(Arc::as_ptr)
             && self.names == other.names
             && self.login == other.login
     }
@@ -100,10 +105,10 @@ impl PartialEq for Credentials {
 
 impl fmt::Debug for Credentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let with = |config: &Option<_>| if config.is_some() { "TLS" } else { "plain text" };
+        let describe = |config: &Option<_>| if config.is_some() { "TLS" } else { "plain text" };
         f.debug_struct("Credentials")
-            .field("client", &with(&self.client))
-            .field("peer", &with(&self.peer))
+            .field("client", &describe(&self.client))
+            .field("peer", &describe(&self.peer))
             .finish()
     }
 }
@@ -118,17 +123,21 @@ pub fn config(
     key_pair: Option<(&str, &SecretKey)>,
 ) -> Result<ClientConfig, CredentialsError> {
     let mut roots = RootCertStore::empty();
-    let found = certificates(authorities).map_err(CredentialsError::Authorities)?;
-    if roots.add_parsable_certificates(found).0 == 0 {
+    let cas = certificates(authorities).map_err(CredentialsError::Authorities)?;
+    let (added, _ignored) = roots.add_parsable_certificates(cas);
+    if added == 0 {
         return Err(CredentialsError::Authorities("no CA certificate found".into()));
     }
+
     let builder = builder()?.with_root_certificates(roots);
     let mut config = match key_pair {
         None => builder.with_no_client_auth(),
         Some((certificate, key)) => {
-            builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(certified(certificate, key)?)))
+            let resolver = SingleCertAndKey::from(certified_key(certificate, key)?);
+            builder.with_client_cert_resolver(Arc::new(resolver))
         }
     };
+
     // All members share one server name but can resume only their own sessions, so a cache would not help.
     config.resumption = Resumption::disabled();
     Ok(config)
@@ -136,15 +145,17 @@ pub fn config(
 
 /// Pairs a certificate chain with its key. rustls's own check of the pair rejects version 1 certificates, which
 /// etcd accepts and which `openssl x509 -req` issues without extensions.
-fn certified(chain: &str, key: &SecretKey) -> Result<CertifiedKey, CredentialsError> {
+fn certified_key(chain: &str, key: &SecretKey) -> Result<CertifiedKey, CredentialsError> {
     let der = PrivateKeyDer::from_pem_slice(key.reveal().as_bytes()).map_err(|_| CredentialsError::Key)?;
     let parsed = certificates(chain).map_err(CredentialsError::Certificate)?;
     let signer = any_supported_type(&der).map_err(|error| CredentialsError::Unusable(error.to_string()))?;
+
     let own_certificate =
         Certificate::read(chain).map_err(|error| CredentialsError::Certificate(error.to_string()))?;
     if !own_certificate.fits(key) {
         return Err(CredentialsError::Unusable("the key belongs to another certificate".into()));
     }
+
     Ok(CertifiedKey::new(parsed, signer))
 }
 

@@ -87,6 +87,7 @@ impl Failure {
         let etcd_client::Error::GRpcStatus(status) = error else {
             return Self::new(call, member, RawError::Lost, chain(error));
         };
+
         // A status from etcd has no source. A status synthesized by the transport has one.
         let response = match status.source() {
             None => RawError::Said { code: status.code(), message: status.message() },

@@ -58,20 +58,22 @@ impl MemberClient {
     /// Fails if the watch cannot be created.
     pub async fn history(&self, from: i64) -> Result<History> {
         let member = self.inner.endpoint.client_url.clone();
-        let failed = |error| Failure::of_client(Call::Watch, &member, &error);
+        let to_failure = |error| Failure::of_client(Call::Watch, &member, &error);
         let connection = Connection::logged_in(&member, self.inner.http.credentials())
             .await
-            .map_err(failed)?;
+            .map_err(to_failure)?;
         let channel = (*connection.raw).map_response(split::into_small_messages);
         let channel = Channel::Custom(BoxCloneSyncService::new(channel));
-        let client = Client::from_channel(channel, None).await.map_err(failed)?;
+        let client = Client::from_channel(channel, None).await.map_err(to_failure)?;
 
         // The size of a value is limited only by the cluster's settings, which are unknown here.
         let mut watch = client.watch_client().max_decoding_message_size(usize::MAX);
         // No fragments: etcd cuts them in quadratic time, and takes minutes for the deletion of 100,000 keys.
         let options = WatchOptions::new().with_all_keys().with_start_revision(from);
         let result = tokio::time::timeout(Call::Watch.deadline(), watch.watch("", Some(options))).await;
-        let stream = result.map_err(|_| Failure::timed_out(Call::Watch, &member))?.map_err(failed)?;
+        let stream = result
+            .map_err(|_| Failure::timed_out(Call::Watch, &member))?
+            .map_err(to_failure)?;
         Ok(History { member, stream, last_message: Instant::now(), revision: 0 })
     }
 
@@ -84,13 +86,16 @@ impl MemberClient {
         let response = self
             .grpc(Call::Get, async move |mut etcd| etcd.kv.get("/", Some(options)).await)
             .await?;
-        let header = response
-            .header()
-            .map(|header| (ClusterId(header.cluster_id()), header.revision()));
-        let member = &self.inner.endpoint.client_url;
-        header.ok_or_else(|| {
-            Failure::unexpected_response(Call::Get, member, "the response has no header".to_owned())
-        })
+
+        let Some(header) = response.header() else {
+            let member = &self.inner.endpoint.client_url;
+            return Err(Failure::unexpected_response(
+                Call::Get,
+                member,
+                "the response has no header".to_owned(),
+            ));
+        };
+        Ok((ClusterId(header.cluster_id()), header.revision()))
     }
 }
 
@@ -115,40 +120,54 @@ impl History {
     /// Fails if the member times out, has no leader or stops, or if the changes were compacted.
     pub async fn next(&mut self) -> std::result::Result<WatchEvent, HistoryError> {
         loop {
-            let silent = self.last_message + Call::Watch.deadline();
-            let response = timeout_at(silent, self.stream.message()).await;
+            let deadline = self.last_message + Call::Watch.deadline();
+            let response = timeout_at(deadline, self.stream.message()).await;
             let response = response.map_err(|_| Failure::timed_out(Call::Watch, &self.member))?;
             let response = response.map_err(|error| Failure::of_client(Call::Watch, &self.member, &error))?;
+
             self.last_message = Instant::now();
-            let header = response.as_ref().and_then(WatchResponse::header);
-            self.revision = header.map_or(self.revision, |header| header.revision());
-            let closed = |reason: &str| {
-                Failure::unexpected_response(Call::Watch, &self.member, format!("the watch ended: {reason}"))
+            let Some(response) = response else {
+                return Err(self.ended("the member is stopping"));
             };
-            match response {
-                None => return Err(closed("the member is stopping").into()),
-                Some(response) if response.compact_revision() > 0 => {
-                    return Err(HistoryError::Compacted(response.compact_revision()));
-                }
-                Some(response) if response.canceled() => return Err(closed(response.cancel_reason()).into()),
-                Some(response) if response.created() => {}
-                // This is the end of a message that was split.
-                Some(response) if response.events().is_empty() && response.header().is_none() => {}
-                Some(response) if response.events().is_empty() => return Ok(WatchEvent::UpToDate),
-                Some(response) => return Ok(WatchEvent::Changes(changes(&response))),
+            if let Some(header) = response.header() {
+                self.revision = header.revision();
             }
+
+            if response.compact_revision() > 0 {
+                return Err(HistoryError::Compacted(response.compact_revision()));
+            }
+            if response.canceled() {
+                return Err(self.ended(response.cancel_reason()));
+            }
+
+            let is_end_of_split_message = response.events().is_empty() && response.header().is_none();
+            if response.created() || is_end_of_split_message {
+                continue;
+            }
+
+            if response.events().is_empty() {
+                return Ok(WatchEvent::UpToDate);
+            }
+            return Ok(WatchEvent::Changes(changes(&response)));
         }
+    }
+
+    fn ended(&self, reason: &str) -> HistoryError {
+        Failure::unexpected_response(Call::Watch, &self.member, format!("the watch ended: {reason}")).into()
     }
 }
 
 fn changes(response: &WatchResponse) -> Vec<(i64, Change)> {
-    let events = response
+    response
         .events()
         .iter()
-        .filter_map(|event| Some((event.event_type(), event.kv()?)));
-    let change = |(kind, pair): (EventType, &etcd_client::KeyValue)| {
-        let value = (kind == EventType::Put).then(|| pair.value().to_vec());
-        (pair.mod_revision(), Change { key: pair.key().to_vec(), value, lease: pair.lease() })
-    };
-    events.map(change).collect()
+        .filter_map(|event| {
+            let pair = event.kv()?;
+            let value = match event.event_type() {
+                EventType::Put => Some(pair.value().to_vec()),
+                EventType::Delete => None,
+            };
+            Some((pair.mod_revision(), Change { key: pair.key().to_vec(), value, lease: pair.lease() }))
+        })
+        .collect()
 }

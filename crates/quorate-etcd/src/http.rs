@@ -87,14 +87,14 @@ impl Http {
 
     /// Creates a client that uses the TLS configuration in `credentials`.
     pub fn with(credentials: Credentials) -> Self {
-        let of = |config: &Option<Arc<ClientConfig>>, name: &Option<ServerName<'static>>| {
+        let tls_client = |config: &Option<Arc<ClientConfig>>, name: &Option<ServerName<'static>>| {
             config
                 .as_ref()
                 .map(|config| unpooled(secured(Arc::clone(config), name.as_ref())))
         };
         let secure = Sides {
-            peer: of(&credentials.peer, &credentials.names.peer),
-            client: of(&credentials.client, &credentials.names.client),
+            peer: tls_client(&credentials.peer, &credentials.names.peer),
+            client: tls_client(&credentials.client, &credentials.names.client),
         };
         Self { plain: unpooled(connector()), secure, credentials }
     }
@@ -133,9 +133,11 @@ impl Http {
     /// # Errors
     /// See [`Self::get`].
     pub async fn get_as(&self, side: Side, url: &str, deadline: Duration) -> Result<Reply, HttpError> {
-        let request = Request::builder().uri(url).body(Full::default());
-        self.send_with_deadline(side, request.map_err(|_| HttpError::Url(url.to_owned()))?, deadline)
-            .await
+        let request = Request::builder()
+            .uri(url)
+            .body(Full::default())
+            .map_err(|_| HttpError::Url(url.to_owned()))?;
+        self.send_with_deadline(side, request, deadline).await
     }
 
     /// Sends a POST request with a JSON body and a bearer token, without retries.
@@ -154,9 +156,9 @@ impl Http {
             .uri(url)
             .header(header::AUTHORIZATION, format!("Bearer {token}"))
             .header(header::CONTENT_TYPE, "application/json")
-            .body(Full::from(body));
-        self.send_with_deadline(Side::Peer, request.map_err(|_| HttpError::Url(url.to_owned()))?, deadline)
-            .await
+            .body(Full::from(body))
+            .map_err(|_| HttpError::Url(url.to_owned()))?;
+        self.send_with_deadline(Side::Peer, request, deadline).await
     }
 
     pub(crate) async fn send_with_deadline(
@@ -170,20 +172,28 @@ impl Http {
     }
 
     async fn send(&self, side: Side, request: Request<Full<Bytes>>) -> Result<Reply, HttpError> {
-        let secure = request.uri().scheme() == Some(&Scheme::HTTPS);
-        let pending = match (self.secure.get(side), secure) {
-            (Some(client), true) => client.request(request),
-            (None, true) => return Err(HttpError::NotSent("no TLS credentials are configured".into())),
-            (_, false) => self.plain.request(request),
+        let pending = if request.uri().scheme() == Some(&Scheme::HTTPS) {
+            let Some(client) = self.secure.get(side) else {
+                return Err(HttpError::NotSent("no TLS credentials are configured".into()));
+            };
+            client.request(request)
+        } else {
+            self.plain.request(request)
         };
-        let response = pending.await.map_err(|error| match error.is_connect() {
-            true => HttpError::NotSent(chain(&error)),
-            false => HttpError::Lost(chain(&error)),
+
+        let response = pending.await.map_err(|error| {
+            if error.is_connect() {
+                HttpError::NotSent(chain(&error))
+            } else {
+                HttpError::Lost(chain(&error))
+            }
         })?;
+
         let status = response.status().as_u16();
         let header_value = |name: &str| response.headers().get(name).and_then(|value| value.to_str().ok());
-        let (date, cluster_id) =
-            (header_value("date").and_then(parse_date), header_value("x-etcd-cluster-id").map(str::to_owned));
+        let date = header_value("date").and_then(parse_date);
+        let cluster_id = header_value("x-etcd-cluster-id").map(str::to_owned);
+
         match Limited::new(response.into_body(), BODY_LIMIT).collect().await {
             Ok(body) => Ok(Reply { status, body: body.to_bytes(), date, cluster_id }),
             Err(error) if error.is::<http_body_util::LengthLimitError>() => Err(HttpError::TooLarge),

@@ -60,12 +60,18 @@ pub struct OperatorCredentials(Mutex<Sides<Option<Cached>>>);
 
 #[derive(Debug, Clone)]
 struct Cached {
-    from: Source,
+    source: Source,
     /// The creation time. If the clock is set back to before this time, the entry is recreated.
     since: Timestamp,
     /// The renewal time.
     until: Timestamp,
     config: Arc<ClientConfig>,
+}
+
+impl Cached {
+    fn is_current(&self, source: &Source, now: Timestamp) -> bool {
+        self.source == *source && (self.since..self.until).contains(&now)
+    }
 }
 
 /// The inputs of a cached configuration.
@@ -95,6 +101,7 @@ impl OperatorCredentials {
         let mut cached = self.0.lock();
         renew(&mut cached.peer, &identities.peer, now, lifetime)?;
         renew(&mut cached.client, &identities.client, now, lifetime)?;
+
         let config = |cached: &Option<Cached>| cached.as_ref().map(|cached| Arc::clone(&cached.config));
         let name = |name: &String| ServerName::try_from(name.clone()).ok();
         Ok(Credentials {
@@ -108,44 +115,44 @@ impl OperatorCredentials {
 
 fn renew(
     cached: &mut Option<Cached>,
-    identities: &OperatorIdentity,
+    identity: &OperatorIdentity,
     now: Timestamp,
     lifetime: Duration,
 ) -> Result<(), IdentityError> {
-    let known = |from: &Source| {
-        cached
-            .as_ref()
-            .is_some_and(|cached| cached.from == *from && (cached.since..cached.until).contains(&now))
-    };
-    let (from, config, until) = match identities {
+    let (source, config, until) = match identity {
         OperatorIdentity::Nothing => return Ok(()),
         OperatorIdentity::Signed(authorities) => {
             let Some(issuer) = authorities.issuer() else {
                 return Ok(());
             };
+
             let trusted = authorities
                 .certificates()
                 .into_iter()
                 .map(|certificate| certificate.id)
                 .collect();
-            let from = Source::Signed(issuer.id().clone(), trusted);
-            if known(&from) {
+            let source = Source::Signed(issuer.id().clone(), trusted);
+            if cached.as_ref().is_some_and(|cached| cached.is_current(&source, now)) {
                 return Ok(());
             }
+
             let request = Request { common_name: OPERATOR.to_owned(), names: Vec::new() };
             let issued = issuer.issue(&request, now, lifetime)?;
             let until = renewal(now, Certificate::read(&issued.certificate)?.until);
-            (from, tls_config(&authorities.bundle(), Some((&issued.certificate, &issued.key)))?, until)
+            let config = tls_config(&authorities.bundle(), Some((&issued.certificate, &issued.key)))?;
+            (source, config, until)
         }
         OperatorIdentity::Kept(stored) => {
-            let from = Source::Stored(stored.clone());
-            if known(&from) {
+            let source = Source::Stored(stored.clone());
+            if cached.as_ref().is_some_and(|cached| cached.is_current(&source, now)) {
                 return Ok(());
             }
+
             // No renewal time is needed: a renewed certificate differs from the cached source.
-            (from, stored.config()?, Timestamp::MAX)
+            (source, stored.config()?, Timestamp::MAX)
         }
     };
-    *cached = Some(Cached { from, since: now, until, config: Arc::new(config) });
+
+    *cached = Some(Cached { source, since: now, until, config: Arc::new(config) });
     Ok(())
 }

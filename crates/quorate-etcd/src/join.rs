@@ -6,7 +6,7 @@ use quorate_plan::{MemberId, join::CLAIM_KEY};
 use super::{Call, MemberClient, client::Result, connection::Connection};
 
 /// The maximum number of keys that are read to find prefixes.
-const PREFIXES: usize = 20;
+const MAX_PREFIXES: usize = 20;
 
 impl MemberClient {
     /// Returns the advertised client URLs of all members.
@@ -17,10 +17,12 @@ impl MemberClient {
         let response = self
             .grpc(Call::Members, async move |mut etcd| etcd.cluster.member_list().await)
             .await?;
-        let members = response.members().iter();
-        Ok(members
-            .flat_map(|member| member.client_urls().iter().map(|url| (MemberId(member.id()), url.clone())))
-            .collect())
+
+        let urls = response
+            .members()
+            .iter()
+            .flat_map(|member| member.client_urls().iter().map(|url| (MemberId(member.id()), url.clone())));
+        Ok(urls.collect())
     }
 
     /// Returns up to 20 distinct top-level key prefixes, such as `/registry/`. No values are read.
@@ -28,8 +30,10 @@ impl MemberClient {
     /// # Errors
     /// Returns a classified [`Failure`](crate::Failure).
     pub async fn prefixes(&self) -> Result<Vec<String>> {
-        let (mut from, mut found) = (vec![0], Vec::new());
-        for _ in 0..PREFIXES {
+        let mut from = vec![0];
+        let mut prefixes = Vec::new();
+
+        for _ in 0..MAX_PREFIXES {
             let options = GetOptions::new()
                 .with_from_key()
                 .with_serializable()
@@ -41,23 +45,26 @@ impl MemberClient {
             let Some(key) = page.kvs().first().map(|item| item.key()) else {
                 break;
             };
-            let part = key
-                .iter()
-                .skip(1)
-                .position(|byte| *byte == b'/')
-                .and_then(|index| key.get(..=index));
-            found.extend(part.map(|part| format!("{}/", String::from_utf8_lossy(part))));
-            // Skip the rest of this prefix: `0` is the byte after `/`.
-            from = part.map_or([key, &[0]], |part| [part, b"0"]).concat();
+
+            if let Some(segment) = first_segment(key) {
+                prefixes.push(format!("{}/", String::from_utf8_lossy(segment)));
+                // Skip the rest of this prefix: `0` is the byte after `/`.
+                from = [segment, b"0"].concat();
+            } else {
+                from = [key, &[0]].concat();
+            }
         }
-        Ok(found)
+
+        Ok(prefixes)
     }
 
     /// Logs in and returns whether the token is a JSON Web Token. Returns `None` if there is no token.
     pub async fn signs_tokens(&self) -> Option<bool> {
         let credentials = self.inner.http.credentials();
         Connection::logged_in(&self.inner.endpoint.client_url, credentials).await.ok()?;
-        Some(credentials.login.as_ref()?.token()?.to_str().ok()?.split('.').count() == 3)
+
+        let token = credentials.login.as_ref()?.token()?;
+        Some(token.to_str().ok()?.split('.').count() == 3)
     }
 
     /// Writes `owner` to the migration's claim key unless the key exists, and returns the owner of the claim.
@@ -73,9 +80,10 @@ impl MemberClient {
         let response = self
             .grpc(Call::Coordinate, async move |mut etcd| etcd.kv.txn(txn).await)
             .await?;
+
         Ok(match response.op_responses().first() {
-            Some(TxnOpResponse::Get(found)) => {
-                found.kvs().iter().map(|item| String::from_utf8_lossy(item.value())).collect()
+            Some(TxnOpResponse::Get(claim)) => {
+                claim.kvs().iter().map(|item| String::from_utf8_lossy(item.value())).collect()
             }
             _ => owner.to_owned(),
         })
@@ -89,4 +97,10 @@ impl MemberClient {
         self.change(Call::Coordinate, async move |mut etcd| etcd.kv.delete(CLAIM_KEY, None).await)
             .await
     }
+}
+
+/// Returns the part of a key before its first slash, not counting a leading slash.
+fn first_segment(key: &[u8]) -> Option<&[u8]> {
+    let last = key.iter().skip(1).position(|byte| *byte == b'/')?;
+    key.get(..=last)
 }

@@ -21,19 +21,19 @@ impl MemberClient {
     /// Fails without a quorum, or if the member does not belong to `cluster`.
     pub async fn key(&self, cluster: ClusterId, key: &str) -> Result<Option<Key>> {
         let response = self.grpc(Call::Get, async move |mut etcd| etcd.kv.get(key, None).await).await?;
-        let (found, ..) = self.identity(Call::Get, response.header())?;
-        if found != cluster {
+
+        let (actual_cluster, ..) = self.identity(Call::Get, response.header())?;
+        if actual_cluster != cluster {
             let member = &self.inner.endpoint.client_url;
             return Err(Failure::unexpected_response(
                 Call::Get,
                 member,
-                format!("the member belongs to another cluster (ID {found})"),
+                format!("the member belongs to another cluster (ID {actual_cluster})"),
             ));
         }
-        Ok(response
-            .kvs()
-            .first()
-            .map(|kv| Key { value: kv.value().to_vec(), lease: kv.lease() }))
+
+        let pair = response.kvs().first();
+        Ok(pair.map(|pair| Key { value: pair.value().to_vec(), lease: pair.lease() }))
     }
 
     /// Writes a key if the key `guard` is attached to `lease`. Returns the new revision, or `None` if the
@@ -49,6 +49,7 @@ impl MemberClient {
         let response = self
             .grpc(Call::Coordinate, async move |mut etcd| etcd.kv.txn(txn).await)
             .await?;
+
         let (.., revision) = self.identity(Call::Coordinate, response.header())?;
         Ok(response.succeeded().then_some(revision))
     }
@@ -70,10 +71,10 @@ impl MemberClient {
     /// # Errors
     /// Returns a classified [`Failure`].
     pub async fn granted_ttl(&self, id: i64) -> Result<i64> {
-        Ok(self
+        let response = self
             .grpc(Call::Get, async move |mut etcd| etcd.lease.time_to_live(id, None).await)
-            .await?
-            .granted_ttl())
+            .await?;
+        Ok(response.granted_ttl())
     }
 
     /// Grants a lease with a TTL of `seconds` and returns its ID.
@@ -81,10 +82,10 @@ impl MemberClient {
     /// # Errors
     /// Returns a classified [`Failure`].
     pub async fn new_lease(&self, seconds: i64) -> Result<i64> {
-        Ok(self
+        let response = self
             .grpc(Call::Coordinate, async move |mut etcd| etcd.lease.grant(seconds, None).await)
-            .await?
-            .id())
+            .await?;
+        Ok(response.id())
     }
 
     /// Renews a lease.

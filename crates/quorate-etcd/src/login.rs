@@ -34,28 +34,28 @@ struct Inner {
 
 impl PartialEq for Login {
     fn eq(&self, other: &Self) -> bool {
-        (self.user(), self.password(), &self.0.former) == (other.user(), other.password(), &other.0.former)
+        self.user() == other.user() && self.password() == other.password() && self.0.former == other.0.former
     }
 }
 
 impl Login {
     /// Creates a login for `user`.
     pub fn new(user: &str, password: Password) -> Self {
-        Self::of(user, password, Vec::new())
+        Self::from_passwords(user, password, Vec::new())
     }
 
     /// Returns a login that falls back to the `former` passwords, which etcd may still have during a rotation or
     /// after a restore.
     #[must_use]
     pub fn with_former(&self, former: Vec<Password>) -> Self {
-        Self::of(self.user(), self.password().clone(), former)
+        Self::from_passwords(self.user(), self.password().clone(), former)
     }
 
     pub(super) fn without_token(&self) -> Self {
         self.with_former(self.0.former.clone())
     }
 
-    fn of(user: &str, password: Password, former: Vec<Password>) -> Self {
+    fn from_passwords(user: &str, password: Password, former: Vec<Password>) -> Self {
         Self(Arc::new(Inner {
             user: user.to_owned(),
             password,
@@ -89,12 +89,15 @@ impl Login {
         if self.0.refused.lock().is_some_and(|at| at.elapsed() < BACKOFF) {
             return false;
         }
+
         for password in std::iter::once(self.password()).chain(&self.0.former) {
             let request = auth.authenticate(self.user().to_owned(), password.reveal().to_owned());
             match tokio::time::timeout(crate::PATIENCE, request).await {
                 Ok(Ok(response)) => {
                     let mut token = HeaderValue::from_str(response.token()).ok();
-                    token.iter_mut().for_each(|token| token.set_sensitive(true));
+                    if let Some(token) = &mut token {
+                        token.set_sensitive(true);
+                    }
                     *self.0.token.lock() = token;
                     return true;
                 }
@@ -102,6 +105,7 @@ impl Login {
                 Ok(Err(_)) | Err(_) => return false,
             }
         }
+
         // Drop the token, because etcd prefers even an invalid token to the client certificate.
         *self.0.token.lock() = None;
         *self.0.refused.lock() = Some(Instant::now());

@@ -56,31 +56,38 @@ impl MemberClient {
     /// # Errors
     /// Fails if a call fails, or a single value exceeds the maximum response size.
     pub async fn largest_prefixes(&self) -> Result<Vec<(String, i64)>> {
-        let (mut from, mut limit, mut sizes) = (vec![0], 1, BTreeMap::new());
+        let mut from = vec![0];
+        let mut limit = 1;
+        let mut sizes = BTreeMap::new();
+
         loop {
-            let (key, options) =
-                (from.clone(), GetOptions::new().with_from_key().with_serializable().with_limit(limit));
+            let key = from.clone();
+            let options = GetOptions::new().with_from_key().with_serializable().with_limit(limit);
             let page = match self
                 .grpc(Call::Scan, async move |mut etcd| etcd.kv.get(key, Some(options)).await)
                 .await
             {
-                Err(large) if large.code == Some(tonic::Code::OutOfRange) && limit > 1 => {
+                Err(failure) if failure.code == Some(tonic::Code::OutOfRange) && limit > 1 => {
                     limit = 1;
                     continue;
                 }
                 page => page?,
             };
+
             let mut bytes = 1;
             for pair in page.kvs() {
                 let size = i64::try_from(pair.key().len() + pair.value().len()).unwrap_or_default();
                 *sizes.entry(prefix(pair.key())).or_default() += size;
                 bytes += size;
             }
-            let Some(last) = page.kvs().last().filter(|_| page.more()) else {
-                return Ok(largest(sizes, 3));
+
+            let last = match page.kvs().last() {
+                Some(last) if page.more() => last,
+                _ => return Ok(largest(sizes, 3)),
             };
             from = [last.key(), &[0]].concat();
             limit = (limit * PAGE_BYTES / bytes).clamp(1, (limit * 2).min(1000));
+
             if sizes.len() > 2 * TRACKED_PREFIXES {
                 sizes = largest(sizes, TRACKED_PREFIXES).into_iter().collect();
             }
@@ -89,19 +96,17 @@ impl MemberClient {
 }
 
 fn largest(sizes: BTreeMap<String, i64>, count: usize) -> Vec<(String, i64)> {
-    let mut all = Vec::from_iter(sizes);
-    all.sort_by_key(|(_, size)| Reverse(*size));
-    all.truncate(count);
-    all
+    let mut ranking = Vec::from_iter(sizes);
+    ranking.sort_by_key(|(_, size)| Reverse(*size));
+    ranking.truncate(count);
+    ranking
 }
 
 /// Returns up to two leading segments of a key. The last segment is never included, because it may be secret.
 fn prefix(key: &[u8]) -> String {
     let slashes = key.iter().take(64).enumerate().filter(|(_, byte)| **byte == b'/');
-    let end = slashes
-        .take(2 + usize::from(key.starts_with(b"/")))
-        .last()
-        .map_or(0, |(at, _)| at + 1);
+    let max_slashes = if key.starts_with(b"/") { 3 } else { 2 };
+    let end = slashes.take(max_slashes).last().map_or(0, |(at, _)| at + 1);
     String::from_utf8_lossy(key.get(..end).unwrap_or_default()).into_owned()
 }
 

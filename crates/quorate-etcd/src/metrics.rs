@@ -12,13 +12,15 @@ impl MemberClient {
     /// # Errors
     /// Fails if the metrics are unavailable.
     pub async fn sends_snapshot(&self) -> Result<bool, Failure> {
-        self.in_metrics(|metrics| metrics.sends_snapshot()).await
+        self.read_metrics(|metrics| metrics.sends_snapshot()).await
     }
 
-    async fn in_metrics<T>(&self, read: impl FnOnce(Metrics<'_>) -> T) -> Result<T, Failure> {
-        let (call, endpoint) = (Call::Metrics, self.endpoint());
+    async fn read_metrics<T>(&self, read: impl FnOnce(Metrics<'_>) -> T) -> Result<T, Failure> {
+        let call = Call::Metrics;
+        let endpoint = self.endpoint();
         let base_url = endpoint.metrics_url.as_ref().unwrap_or(&endpoint.client_url);
         let url = format!("{}/metrics", base_url.trim_end_matches('/'));
+
         self.observed(call, async {
             let result = self.inner.http.get_as(Side::Client, &url, self.deadline(call)).await;
             let reply = result.map_err(|error| Failure::of_http(call, &url, &error))?;
@@ -33,7 +35,7 @@ impl MemberClient {
 /// # Errors
 /// Fails if the metrics are unavailable.
 pub async fn active_peers(client: &MemberClient) -> Result<BTreeSet<MemberId>, Failure> {
-    client.in_metrics(|metrics| metrics.active_peers()).await
+    client.read_metrics(|metrics| metrics.active_peers()).await
 }
 
 /// Returns the report in the response of a member's `/metrics`. It lacks the cluster ID, the alarms and the readiness.
@@ -75,12 +77,7 @@ impl<'a> Metrics<'a> {
     }
 
     fn active_peers(&self) -> BTreeSet<MemberId> {
-        let peer = |line: &str| {
-            let (_, rest) = line.strip_prefix("etcd_network_active_peers{")?.split_once("Remote=\"")?;
-            let (id, value) = rest.split_once("\"} ")?;
-            (value.parse::<f64>().ok()? > 0.0).then_some(MemberId(u64::from_str_radix(id, 16).ok()?))
-        };
-        self.0.lines().filter_map(peer).collect()
+        self.0.lines().filter_map(parse_active_peer).collect()
     }
 
     /// Returns the value of the first label of an info metric.
@@ -92,19 +89,21 @@ impl<'a> Metrics<'a> {
     /// Builds a member report. The caller must fill in the cluster ID, the alarms and the readiness.
     pub(super) fn report(&self) -> Option<Report> {
         let number = |name| self.value(name).unwrap_or_default();
-        let holds = |name| number(name) == 1.0;
+        let is_set = |name| number(name) == 1.0;
+
         let id = MemberId(u64::from_str_radix(self.label("etcd_server_id")?, 16).ok()?);
-        let leader = if holds("etcd_server_is_leader") {
+        let leader = if is_set("etcd_server_is_leader") {
             id
         } else {
             MemberId(0)
         };
+
         Some(Report {
             id,
             cluster_id: ClusterId(0),
-            leader: holds("etcd_server_has_leader").then_some(leader),
+            leader: is_set("etcd_server_has_leader").then_some(leader),
             term: 0,
-            learner: holds("etcd_server_is_learner"),
+            learner: is_set("etcd_server_is_learner"),
             raft_index: number("etcd_server_proposals_committed_total") as u64,
             applied_index: number("etcd_server_proposals_applied_total") as u64,
             db_size: number("etcd_mvcc_db_total_size_in_bytes") as i64,
@@ -119,6 +118,15 @@ impl<'a> Metrics<'a> {
             ready: false,
         })
     }
+}
+
+fn parse_active_peer(line: &str) -> Option<MemberId> {
+    let (_, rest) = line.strip_prefix("etcd_network_active_peers{")?.split_once("Remote=\"")?;
+    let (id, value) = rest.split_once("\"} ")?;
+
+    let id = MemberId(u64::from_str_radix(id, 16).ok()?);
+    let is_active = value.parse::<f64>().ok()? > 0.0;
+    is_active.then_some(id)
 }
 
 #[test]

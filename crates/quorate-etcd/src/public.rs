@@ -18,12 +18,7 @@ impl MemberClient {
     /// # Errors
     /// Fails if the peer URL does not return a member list.
     pub async fn unconfirmed_members(&self) -> Result<Vec<Listed>> {
-        let read = |reply: &Reply| match (reply.status, PeerMember::list(&reply.body)) {
-            (200, Ok(list)) => Ok(list.into_iter().map(Listed::from).collect()),
-            (200, Err(error)) => Err(error.to_string()),
-            (status, _) => Err(format!("HTTP status {status}")),
-        };
-        self.get(Call::Hearsay, Side::Peer, &self.inner.endpoint.peer_url, "members", read)
+        self.get(Call::Hearsay, Side::Peer, &self.inner.endpoint.peer_url, "members", parse_members)
             .await
     }
 
@@ -35,15 +30,8 @@ impl MemberClient {
     /// # Errors
     /// Fails if the response has no supported cluster version.
     pub async fn cluster_version(&self) -> Result<Minor> {
-        let read = |reply: &Reply| {
-            let body: serde_json::Value = serde_json::from_slice(&reply.body).unwrap_or_default();
-            let version = body.get("etcdcluster").and_then(|version| version.as_str());
-            version.and_then(Minor::of).ok_or_else(|| match version {
-                Some(version) => format!("unrecognized cluster version {version:?}"),
-                None => "the response has no cluster version".to_owned(),
-            })
-        };
-        self.get(Call::Version, Side::Client, &self.inner.endpoint.client_url, "version", read)
+        let base_url = &self.inner.endpoint.client_url;
+        self.get(Call::Version, Side::Client, base_url, "version", parse_cluster_version)
             .await
     }
 
@@ -52,8 +40,9 @@ impl MemberClient {
     /// # Errors
     /// Fails if the client URL does not respond.
     pub async fn serves_v2(&self) -> Result<bool> {
+        let base_url = &self.inner.endpoint.client_url;
         // Unlike most of the v2 API, this path needs no v2 user and adds nothing to the raft log.
-        let (base_url, path) = (&self.inner.endpoint.client_url, "v2/stats/self");
+        let path = "v2/stats/self";
         self.get(Call::Status, Side::Client, base_url, path, |reply| Ok(reply.status == 200))
             .await
     }
@@ -69,6 +58,7 @@ impl MemberClient {
                 .map(|count| count as u64)
                 .ok_or_else(|| format!("metric {RAFT_SNAPSHOTS} is missing"))
         };
+
         self.get(Call::RaftSnapshots, Side::Client, self.metrics_url(), "metrics", read)
             .await
     }
@@ -79,7 +69,8 @@ impl MemberClient {
     /// # Errors
     /// Fails if the metric is unavailable.
     pub async fn has_leader(&self) -> Result<bool> {
-        self.values(["etcd_server_has_leader"]).await.map(|[known]| known == 1.0)
+        let [has_leader] = self.values(["etcd_server_has_leader"]).await?;
+        Ok(has_leader == 1.0)
     }
 
     /// Returns whether the member is defragmenting. It serves no gRPC calls during that time.
@@ -87,9 +78,8 @@ impl MemberClient {
     /// # Errors
     /// Fails if the metric is unavailable.
     pub async fn defragments(&self) -> Result<bool> {
-        self.values(["etcd_disk_defrag_inflight"])
-            .await
-            .map(|[inflight]| inflight == 1.0)
+        let [inflight] = self.values(["etcd_disk_defrag_inflight"]).await?;
+        Ok(inflight == 1.0)
     }
 
     /// Returns the member's compaction revision.
@@ -97,9 +87,8 @@ impl MemberClient {
     /// # Errors
     /// Fails if the metric is unavailable.
     pub async fn compacted(&self) -> Result<i64> {
-        self.values(["etcd_debugging_mvcc_compact_revision"])
-            .await
-            .map(|[revision]| revision as i64)
+        let [revision] = self.values(["etcd_debugging_mvcc_compact_revision"]).await?;
+        Ok(revision as i64)
     }
 
     /// Returns the number of WAL fsyncs since the process started, and how many took longer than 512 ms.
@@ -111,9 +100,8 @@ impl MemberClient {
             "etcd_disk_wal_fsync_duration_seconds_count",
             r#"etcd_disk_wal_fsync_duration_seconds_bucket{le="0.512"}"#,
         ];
-        self.values(names)
-            .await
-            .map(|[all, quick]| Syncs { all: all as u64, slow: (all - quick) as u64 })
+        let [all, fast] = self.values(names).await?;
+        Ok(Syncs { all: all as u64, slow: (all - fast) as u64 })
     }
 
     /// Returns whether the member has ever reached `peer` at its peer URL. etcd probes every few seconds.
@@ -121,12 +109,13 @@ impl MemberClient {
     /// # Errors
     /// Fails if the metrics are unavailable.
     pub async fn has_reached(&self, peer: MemberId) -> Result<bool> {
-        let read = |reply: &Reply| match reply.status {
-            200 => Ok(Metrics::read(&reply.body)
-                .sum("etcd_network_peer_round_trip_time_seconds_sum", &format!("To=\"{peer}\""))
-                > 0.0),
-            status => Err(format!("HTTP status {status}")),
+        let read = |reply: &Reply| {
+            require_ok(reply)?;
+            let round_trip_time = Metrics::read(&reply.body)
+                .sum("etcd_network_peer_round_trip_time_seconds_sum", &format!("To=\"{peer}\""));
+            Ok(round_trip_time > 0.0)
         };
+
         self.get(Call::Metrics, Side::Client, self.metrics_url(), "metrics", read).await
     }
 
@@ -143,17 +132,20 @@ impl MemberClient {
                 .ok_or("the watcher metric is missing")?;
             Ok((received("etcdserverpb.KV") + received("etcdserverpb.Lease"), watches as u64))
         };
+
         self.get(Call::Metrics, Side::Client, self.metrics_url(), "metrics", read).await
     }
 
     async fn values<const N: usize>(&self, names: [&'static str; N]) -> Result<[f64; N]> {
         let read = |reply: &Reply| {
-            let (metrics, mut values) = (Metrics::read(&reply.body), [0.0; N]);
+            let metrics = Metrics::read(&reply.body);
+            let mut values = [0.0; N];
             for (value, name) in values.iter_mut().zip(names) {
                 *value = metrics.value(name).ok_or_else(|| format!("metric {name} is missing"))?;
             }
             Ok(values)
         };
+
         self.get(Call::Metrics, Side::Client, self.metrics_url(), "metrics", read).await
     }
 
@@ -175,6 +167,7 @@ impl MemberClient {
             async { known_ready || self.ready().await },
             self.alarm(),
         );
+
         let report = report?;
         let ready = ready && report.leader.is_some() && !report.learner;
         Ok(Report { cluster_id: cluster_id?, ready, alarms: alarm.into_iter().collect(), ..report })
@@ -189,11 +182,8 @@ impl MemberClient {
         {
             return self.identity(Call::Status, response.header()).map(|(id, ..)| id);
         }
-        let read = |reply: &Reply| {
-            let id = reply.cluster_id.as_ref().and_then(|id| u64::from_str_radix(id, 16).ok());
-            id.map(ClusterId).ok_or_else(|| "the response has no cluster ID".to_owned())
-        };
-        self.get(Call::Hearsay, Side::Peer, &self.inner.endpoint.peer_url, "members", read)
+
+        self.get(Call::Hearsay, Side::Peer, &self.inner.endpoint.peer_url, "members", parse_cluster_id)
             .await
     }
 
@@ -203,12 +193,8 @@ impl MemberClient {
         if self.inner.endpoint.metrics_url.is_none() && self.serves_v2().await.unwrap_or(true) {
             return None;
         }
-        let read = |reply: &Reply| {
-            let text = String::from_utf8_lossy(&reply.body);
-            let alarm = text.split_once("ALARM ").and_then(|(_, rest)| rest.split('"').next());
-            Ok(alarm.map(str::to_owned))
-        };
-        self.get(Call::Alarms, Side::Client, self.metrics_url(), "health", read)
+
+        self.get(Call::Alarms, Side::Client, self.metrics_url(), "health", |reply| Ok(parse_alarm(reply)))
             .await
             .unwrap_or_default()
     }
@@ -219,17 +205,19 @@ impl MemberClient {
     /// The corruption check is excluded. One member's CORRUPT alarm would make every member unready, and the
     /// corrupt member could then never be replaced.
     pub(super) async fn ready(&self) -> bool {
-        let (base_url, path) = (self.metrics_url(), "readyz?exclude=data_corruption");
-        match self
-            .get(Call::Ready, Side::Client, base_url, path, |reply| Ok(reply.status))
-            .await
-        {
+        let path = "readyz?exclude=data_corruption";
+        let status = self
+            .get(Call::Ready, Side::Client, self.metrics_url(), path, |reply| Ok(reply.status))
+            .await;
+
+        match status {
+            Ok(200) => true,
             // The path is missing before etcd 3.5.11, and at a client URL that serves the v2 API. Listing the
             // members is a linearizable read too, and etcd checks permissions only after that read.
             Ok(404) => {
                 matches!(Box::pin(self.members()).await, Ok(_) | Err(Failure { class: Class::Forbidden, .. }))
             }
-            status => matches!(status, Ok(200)),
+            _ => false,
         }
     }
 
@@ -256,4 +244,36 @@ impl MemberClient {
         })
         .await
     }
+}
+
+fn require_ok(reply: &Reply) -> std::result::Result<(), String> {
+    match reply.status {
+        200 => Ok(()),
+        status => Err(format!("HTTP status {status}")),
+    }
+}
+
+fn parse_members(reply: &Reply) -> std::result::Result<Vec<Listed>, String> {
+    require_ok(reply)?;
+    let list = PeerMember::list(&reply.body).map_err(|error| error.to_string())?;
+    Ok(list.into_iter().map(Listed::from).collect())
+}
+
+fn parse_cluster_version(reply: &Reply) -> std::result::Result<Minor, String> {
+    let body: serde_json::Value = serde_json::from_slice(&reply.body).unwrap_or_default();
+    let Some(version) = body.get("etcdcluster").and_then(|version| version.as_str()) else {
+        return Err("the response has no cluster version".to_owned());
+    };
+    Minor::of(version).ok_or_else(|| format!("unrecognized cluster version {version:?}"))
+}
+
+fn parse_cluster_id(reply: &Reply) -> std::result::Result<ClusterId, String> {
+    let id = reply.cluster_id.as_ref().and_then(|id| u64::from_str_radix(id, 16).ok());
+    id.map(ClusterId).ok_or_else(|| "the response has no cluster ID".to_owned())
+}
+
+fn parse_alarm(reply: &Reply) -> Option<String> {
+    let text = String::from_utf8_lossy(&reply.body);
+    let (_, rest) = text.split_once("ALARM ")?;
+    rest.split('"').next().map(str::to_owned)
 }

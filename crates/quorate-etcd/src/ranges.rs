@@ -48,13 +48,17 @@ impl KeyRange {
     /// Returns the range of the keys that start with `prefix`.
     pub fn of_prefix(prefix: &[u8]) -> Self {
         let mut end = prefix.to_vec();
-        while end.pop_if(|byte| *byte == u8::MAX).is_some() {}
+        while end.last() == Some(&u8::MAX) {
+            end.pop();
+        }
         match end.last_mut() {
             Some(last) => *last += 1,
             None => end.push(0),
         }
+
         // etcd rejects the empty key.
-        Self { start: if prefix.is_empty() { vec![0] } else { prefix.to_vec() }, end }
+        let start = if prefix.is_empty() { vec![0] } else { prefix.to_vec() };
+        Self { start, end }
     }
 
     /// Returns the range that contains only `key`.
@@ -77,6 +81,20 @@ pub struct GuardedChange {
     pub mod_revision: i64,
 }
 
+impl GuardedChange {
+    fn condition(&self) -> Compare {
+        Compare::mod_revision(self.change.key.clone(), CompareOp::Equal, self.mod_revision)
+    }
+
+    fn operation(&self) -> TxnOp {
+        let Change { key, value, lease } = self.change.clone();
+        match value {
+            Some(value) => TxnOp::put(key, value, Some(PutOptions::new().with_lease(lease))),
+            None => TxnOp::delete(key, None),
+        }
+    }
+}
+
 impl MemberClient {
     /// Reads the first `limit` keys of a range linearizably, as of `revision`, or as they are now if that is 0.
     /// Also returns the cluster's ID and its current revision.
@@ -91,15 +109,11 @@ impl MemberClient {
             etcd.kv.max_decoding_message_size(size).get(start, Some(options)).await
         };
         let mut response = self.grpc(Call::Scan, call).await?;
+
         let (cluster, _, current) = self.identity(Call::Scan, response.header())?;
-        let entry = |pair: KeyValue| {
-            let (lease, mod_revision) = (pair.lease(), pair.mod_revision());
-            let (key, value) = pair.into_key_value();
-            Entry { key, value, lease, mod_revision }
-        };
-        let entries: Vec<_> = response.take_kvs().into_iter().map(entry).collect();
-        let counted = response.count().cast_unsigned().saturating_sub(entries.len() as u64);
-        let remaining = if response.more() { counted.max(1) } else { 0 };
+        let entries: Vec<_> = response.take_kvs().into_iter().map(into_entry).collect();
+        let unread = response.count().cast_unsigned().saturating_sub(entries.len() as u64);
+        let remaining = if response.more() { unread.max(1) } else { 0 };
         Ok((cluster, current, Page { entries, remaining }))
     }
 
@@ -109,21 +123,21 @@ impl MemberClient {
     /// # Errors
     /// See [`Failure::is_too_large`] and [`Failure::is_lease_missing`].
     pub async fn apply_guarded(&self, changes: &[GuardedChange]) -> Result<(ClusterId, bool)> {
-        let guard = |one: &GuardedChange| {
-            Compare::mod_revision(one.change.key.clone(), CompareOp::Equal, one.mod_revision)
-        };
-        let operation = |one: &GuardedChange| match one.change.clone() {
-            Change { key, value: Some(value), lease } => {
-                TxnOp::put(key, value, Some(PutOptions::new().with_lease(lease)))
-            }
-            Change { key, value: None, .. } => TxnOp::delete(key, None),
-        };
         let txn = Txn::new()
-            .when(changes.iter().map(guard).collect::<Vec<_>>())
-            .and_then(changes.iter().map(operation).collect::<Vec<_>>());
+            .when(changes.iter().map(GuardedChange::condition).collect::<Vec<_>>())
+            .and_then(changes.iter().map(GuardedChange::operation).collect::<Vec<_>>());
         let response = self.grpc(Call::Replay, async move |mut etcd| etcd.kv.txn(txn).await).await?;
-        Ok((self.identity(Call::Replay, response.header())?.0, response.succeeded()))
+
+        let (cluster, ..) = self.identity(Call::Replay, response.header())?;
+        Ok((cluster, response.succeeded()))
     }
+}
+
+fn into_entry(pair: KeyValue) -> Entry {
+    let lease = pair.lease();
+    let mod_revision = pair.mod_revision();
+    let (key, value) = pair.into_key_value();
+    Entry { key, value, lease, mod_revision }
 }
 
 impl Failure {
@@ -136,7 +150,7 @@ impl Failure {
     pub fn is_too_large(&self) -> bool {
         ["too large", "too many operations", "larger than max"]
             .iter()
-            .any(|sign| self.message.contains(sign))
+            .any(|text| self.message.contains(text))
     }
 
     /// Returns whether a key was to be attached to a lease that does not exist.

@@ -53,7 +53,7 @@ impl MemberClient {
     /// # Errors
     /// Returns a classified [`Failure`](super::Failure).
     pub async fn ensure_lease(&self, id: i64, time: i64) -> Result<()> {
-        done_if(Code::FailedPrecondition, self.grant(id, time).await)
+        ignore_code(Code::FailedPrecondition, self.grant(id, time).await)
     }
 
     /// Revokes a lease, unless it does not exist. This adds a revision only if the lease has keys.
@@ -61,11 +61,10 @@ impl MemberClient {
     /// # Errors
     /// Returns a classified [`Failure`](super::Failure).
     pub async fn forget_lease(&self, id: i64) -> Result<()> {
-        done_if(
-            Code::NotFound,
-            self.change(Call::Replay, async move |mut etcd| etcd.lease.revoke(id).await)
-                .await,
-        )
+        let result = self
+            .change(Call::Replay, async move |mut etcd| etcd.lease.revoke(id).await)
+            .await;
+        ignore_code(Code::NotFound, result)
     }
 
     /// Compacts the history before `revision`, unless that was done already, in preparation for a
@@ -76,7 +75,7 @@ impl MemberClient {
     pub async fn drop_history(&self, revision: i64) -> Result<()> {
         let options = CompactionOptions::new().with_physical();
         let call = async move |mut etcd: Connection| etcd.kv.compact(revision, Some(options)).await;
-        done_if(Code::OutOfRange, self.change(Call::Defragment, call).await)
+        ignore_code(Code::OutOfRange, self.change(Call::Defragment, call).await)
     }
 
     /// Renews a lease.
@@ -93,19 +92,25 @@ impl MemberClient {
     /// # Errors
     /// Returns a classified [`Failure`](super::Failure).
     pub async fn replay(&self, revision: i64, changes: Vec<Change>) -> Result<i64> {
-        let all = transaction(&changes, Vec::new());
+        let txn = transaction(&changes, Vec::new());
         drop(changes);
         // The response has about 12 bytes for each key, and one revision can delete millions of keys.
-        let call = async move |etcd: Connection| etcd.kv.max_decoding_message_size(usize::MAX).txn(all).await;
+        let call = async move |etcd: Connection| etcd.kv.max_decoding_message_size(usize::MAX).txn(txn).await;
+
         let mut attempt = 1;
         loop {
             let failure = match self.grpc(Call::Replay, call.clone()).await {
+                Ok(response) => {
+                    let (.., current) = self.identity(Call::Replay, response.header())?;
+                    return Ok(current);
+                }
                 Err(failure) if failure.class == Class::Ambiguous => failure,
-                response => return Ok(self.identity(Call::Replay, response?.header())?.2),
+                Err(failure) => return Err(failure),
             };
+
             // etcd times out a request after seven seconds but continues to apply it.
-            match timeout(Call::Replay.deadline(), self.reached(revision)).await {
-                Ok(reached) => return Ok(reached),
+            match timeout(Call::Replay.deadline(), self.wait_for_revision(revision)).await {
+                Ok(current) => return Ok(current),
                 // The request was lost, for example because this process was suspended before it was sent.
                 // If it is applied twice after all, the caller sees a higher revision.
                 Err(_) if attempt < MAX_ATTEMPTS => attempt += 1,
@@ -115,7 +120,7 @@ impl MemberClient {
     }
 
     /// Waits until the member has reached `revision`, and returns its current revision.
-    async fn reached(&self, revision: i64) -> i64 {
+    async fn wait_for_revision(&self, revision: i64) -> i64 {
         loop {
             match self.report_of_ready().await {
                 Ok(report) if report.revision >= revision => return report.revision,
@@ -126,14 +131,11 @@ impl MemberClient {
 }
 
 /// Treats a failure with this code as success.
-fn done_if(code: Code, result: Result<()>) -> Result<()> {
-    result.or_else(|failure| {
-        if failure.code == Some(code) {
-            Ok(())
-        } else {
-            Err(failure)
-        }
-    })
+fn ignore_code(code: Code, result: Result<()>) -> Result<()> {
+    match result {
+        Err(failure) if failure.code == Some(code) => Ok(()),
+        result => result,
+    }
 }
 
 /// Builds the transaction that reproduces one revision if a condition holds.
@@ -141,32 +143,30 @@ fn done_if(code: Code, result: Result<()>) -> Result<()> {
 /// etcd rejects a transaction that puts and deletes the same key (`checkIntervals`), with two exceptions that
 /// clients can also use: the delete has an open-ended range, or it comes later and in a nested transaction.
 fn transaction(changes: &[Change], condition: Vec<Compare>) -> Txn {
-    let (mut put_later, mut deleted_later) = (HashSet::new(), HashSet::new());
-    let (mut operations, mut nested) = (Vec::with_capacity(changes.len()), false);
+    let mut put_later = HashSet::new();
+    let mut deleted_later = HashSet::new();
+    let mut operations = Vec::with_capacity(changes.len());
+    let mut needs_nesting = false;
+
     for Change { key, value, lease } in changes.iter().rev() {
-        operations.push(match value {
-            Some(value) => {
-                put_later.insert(key);
-                nested |= deleted_later.contains(key);
-                TxnOp::put(key.clone(), value.clone(), Some(PutOptions::new().with_lease(*lease)))
-            }
-            None => {
-                deleted_later.insert(key);
-                TxnOp::delete(
-                    key.clone(),
-                    put_later.contains(key).then(|| DeleteOptions::new().with_from_key()),
-                )
-            }
-        });
-    }
-    let wrap = |operation| {
-        if nested {
-            TxnOp::txn(Txn::new().and_then([operation]))
+        if let Some(value) = value {
+            put_later.insert(key);
+            needs_nesting |= deleted_later.contains(key);
+            let options = PutOptions::new().with_lease(*lease);
+            operations.push(TxnOp::put(key.clone(), value.clone(), Some(options)));
         } else {
-            operation
+            deleted_later.insert(key);
+            let options = put_later.contains(key).then(|| DeleteOptions::new().with_from_key());
+            operations.push(TxnOp::delete(key.clone(), options));
         }
-    };
-    Txn::new()
-        .when(condition)
-        .and_then(operations.into_iter().rev().map(wrap).collect::<Vec<_>>())
+    }
+    operations.reverse();
+
+    if needs_nesting {
+        operations = operations
+            .into_iter()
+            .map(|operation| TxnOp::txn(Txn::new().and_then([operation])))
+            .collect();
+    }
+    Txn::new().when(condition).and_then(operations)
 }

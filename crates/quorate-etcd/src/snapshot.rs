@@ -65,7 +65,7 @@ pub struct Snapshot {
     /// The first chunk, which is read early because it gives the total size.
     first: Option<SnapshotResponse>,
     size: u64,
-    sum: Checksum,
+    checksum: Checksum,
 }
 
 impl MemberClient {
@@ -88,15 +88,22 @@ impl MemberClient {
 
 impl Snapshot {
     async fn begin(client_url: &str, credentials: &Credentials) -> Result<Self, Failure> {
-        let failed = |error| Failure::of_client(Call::Snapshot, client_url, &error);
-        let mut connection = Connection::logged_in(client_url, credentials).await.map_err(failed)?;
+        let to_failure = |error| Failure::of_client(Call::Snapshot, client_url, &error);
+        let mut connection = Connection::logged_in(client_url, credentials).await.map_err(to_failure)?;
         let result = tokio::time::timeout(Call::Snapshot.deadline(), connection.maintenance.snapshot()).await;
         let stream = result
             .map_err(|_| Failure::timed_out(Call::Snapshot, client_url))?
-            .map_err(failed)?;
-        let (member, sum) = (client_url.to_owned(), Checksum::default());
-        let mut snapshot = Self { member, stream, first: None, size: 0, sum };
+            .map_err(to_failure)?;
+
+        let mut snapshot = Self {
+            member: client_url.to_owned(),
+            stream,
+            first: None,
+            size: 0,
+            checksum: Checksum::default(),
+        };
         snapshot.first = snapshot.receive().await?;
+
         let database = snapshot
             .first
             .as_ref()
@@ -120,13 +127,14 @@ impl Snapshot {
             Some(first) => Some(first),
             None => self.receive().await?,
         };
+
         let member = || self.member.clone();
         match &part {
             Some(part) if part.blob().is_empty() && part.remaining_bytes() > 0 => {
                 return Err(SnapshotError::Unreadable { member: member() });
             }
-            Some(part) => self.sum.add(part.blob()),
-            None if self.sum.fits() => {}
+            Some(part) => self.checksum.add(part.blob()),
+            None if self.checksum.fits() => {}
             None => return Err(SnapshotError::Damaged { member: member() }),
         }
         Ok(part)
@@ -134,7 +142,7 @@ impl Snapshot {
 
     /// Returns the SHA-256 of all received bytes, as `sha256sum` prints it for the file.
     pub fn sha256(self) -> String {
-        self.sum.of_all()
+        self.checksum.of_all()
     }
 
     async fn receive(&mut self) -> Result<Option<SnapshotResponse>, Failure> {
@@ -175,11 +183,13 @@ impl Checksum {
     /// Returns the hexadecimal SHA-256 of all bytes, including the trailing checksum.
     pub fn of_all(mut self) -> String {
         self.database.update(&self.tail);
-        self.database.finish().as_ref().iter().fold(String::new(), |mut text, byte| {
+
+        let mut hex = String::new();
+        for byte in self.database.finish().as_ref() {
             // Writing to a `String` cannot fail.
-            let _ = write!(text, "{byte:02x}");
-            text
-        })
+            let _ = write!(hex, "{byte:02x}");
+        }
+        hex
     }
 }
 
@@ -190,9 +200,12 @@ impl Checksum {
 /// Fails if the stream is incomplete, the checksum does not match, or the file cannot be written.
 pub async fn save(client_url: &str, credentials: &Credentials, path: &Path) -> Result<u64, SnapshotError> {
     let partial = path.with_extension("part");
-    let written = write(client_url, credentials, &partial).await;
-    let write_failed = |source| SnapshotError::NotKept { path: path.to_owned(), source };
-    let result = written.and_then(|bytes| fs::rename(&partial, path).map(|()| bytes).map_err(write_failed));
+    let result = write(client_url, credentials, &partial).await.and_then(|bytes| {
+        fs::rename(&partial, path)
+            .map_err(|source| SnapshotError::NotKept { path: path.to_owned(), source })?;
+        Ok(bytes)
+    });
+
     if result.is_err() {
         // Best-effort cleanup of the partial file. The original error is the one to report.
         let _ = fs::remove_file(&partial);
@@ -206,11 +219,13 @@ async fn write(client_url: &str, credentials: &Credentials, path: &Path) -> Resu
         fs::create_dir_all(parent).map_err(write_failed)?;
     }
     let mut file = private(path).map_err(write_failed)?;
+
     let mut snapshot = Snapshot::begin(client_url, credentials).await?;
     check_free_space(path.parent().unwrap_or(path), snapshot.size())?;
     while let Some(part) = snapshot.part().await? {
         file.write_all(part.blob()).map_err(write_failed)?;
     }
+
     let synced = tokio::task::spawn_blocking(move || file.sync_all()).await;
     synced
         .unwrap_or_else(|_| Err(io::ErrorKind::Interrupted.into()))
@@ -238,11 +253,12 @@ pub fn check_free_space(dir: &Path, needed: u64) -> Result<(), SnapshotError> {
     let Ok(stat) = rustix::fs::statvfs(dir) else {
         return Ok(());
     };
-    let free = stat.f_bavail.saturating_mul(stat.f_frsize);
-    if free >= needed.saturating_mul(2) {
+
+    let available = stat.f_bavail.saturating_mul(stat.f_frsize);
+    if available >= needed.saturating_mul(2) {
         return Ok(());
     }
-    Err(SnapshotError::NoRoom { path: dir.to_owned(), needed, free })
+    Err(SnapshotError::NoRoom { path: dir.to_owned(), needed, free: available })
 }
 
 #[cfg(test)]

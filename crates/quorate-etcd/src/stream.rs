@@ -58,13 +58,9 @@ impl IdleStream {
             .header("X-Server-Version", self.version.to_string())
             .body(Full::default())
             .map_err(|_| HttpError::Url(url))?;
-        match follower
-            .inner
-            .http
-            .send_with_deadline(Side::Peer, request, DEADLINE)
-            .await?
-            .status
-        {
+
+        let reply = follower.inner.http.send_with_deadline(Side::Peer, request, DEADLINE).await?;
+        match reply.status {
             200 => Ok(()),
             status => Err(ReopenError::Rejected(status)),
         }

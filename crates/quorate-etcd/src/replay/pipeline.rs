@@ -38,6 +38,13 @@ pub struct Pipeline {
     window: usize,
 }
 
+struct TxnOutcome {
+    /// Whether the condition of the transaction held.
+    is_applied: bool,
+    /// The member's revision after the transaction.
+    revision: i64,
+}
+
 impl Pipeline {
     /// Prepares a separate connection to a member that serves TLS.
     ///
@@ -57,24 +64,37 @@ impl Pipeline {
     /// # Errors
     /// Fails if a request fails, or if etcd gives a revision another number.
     pub async fn apply(&mut self, first: i64, mut revisions: Vec<Vec<Change>>) -> Result<(), PipelineError> {
-        let (mut next, mut stalled) = (first, false);
+        let mut next = first;
+        let mut is_stalled = false;
+
         while let Some(rest) = usize::try_from(next - first).ok().and_then(|done| revisions.get_mut(done..)) {
             let conditions = conditions(next, rest.get(..self.window).unwrap_or(rest));
-            if conditions.len() >= MIN_WINDOW && !stalled {
-                let applied = self.send_window(next, rest, conditions).await? + 1 - next;
-                let wanted = usize::try_from(2 * applied).unwrap_or_default().max(self.window / 2);
-                self.window = wanted.clamp(MIN_WINDOW, MAX_WINDOW);
-                (next, stalled) = (next + applied, applied == 0);
+            if conditions.len() >= MIN_WINDOW && !is_stalled {
+                let reached = self.send_window(next, rest, conditions).await?;
+                let applied = reached + 1 - next;
+                self.resize_window(applied);
+
+                next += applied;
+                is_stalled = applied == 0;
             } else if let Some(changes) = rest.first_mut() {
-                match self.member.replay(next, std::mem::take(changes)).await? {
-                    found if found == next => (next, stalled) = (next + 1, false),
-                    found => return Err(PipelineError::Shifted(next, found)),
+                let actual = self.member.replay(next, std::mem::take(changes)).await?;
+                if actual != next {
+                    return Err(PipelineError::Shifted(next, actual));
                 }
+
+                next += 1;
+                is_stalled = false;
             } else {
                 break;
             }
         }
+
         Ok(())
+    }
+
+    fn resize_window(&mut self, applied: i64) {
+        let size = usize::try_from(2 * applied).unwrap_or_default().max(self.window / 2);
+        self.window = size.clamp(MIN_WINDOW, MAX_WINDOW);
     }
 
     /// Sends one request for each condition, and returns the member's revision once none is in flight.
@@ -86,28 +106,35 @@ impl Pipeline {
     ) -> Result<i64, PipelineError> {
         let mut requests = Vec::new();
         for (changes, condition) in revisions.iter().zip(conditions) {
-            let compare = |(key, revision)| Compare::mod_revision(key, CompareOp::Equal, revision);
-            requests.push(self.send(transaction(changes, condition.into_iter().map(compare).collect())));
+            let comparisons = condition
+                .into_iter()
+                .map(|(key, revision)| Compare::mod_revision(key, CompareOp::Equal, revision))
+                .collect();
+            requests.push(self.send(transaction(changes, comparisons)));
         }
-        let (mut reached, mut unknown) = (first - 1, None);
+
+        let mut reached = first - 1;
+        let mut last_ambiguous = None;
         for (revision, response) in (first..).zip(join_all(requests).await) {
             match response {
-                Ok((true, found)) if found != revision => {
-                    return Err(PipelineError::Shifted(revision, found));
-                }
-                Ok((true, _)) => reached = revision,
-                Ok((false, _)) => {}
-                Err(failure) if failure.class == Class::Ambiguous => unknown = Some(revision),
+                Ok(outcome) if !outcome.is_applied => {}
+                Ok(outcome) if outcome.revision == revision => reached = revision,
+                Ok(outcome) => return Err(PipelineError::Shifted(revision, outcome.revision)),
+                Err(failure) if failure.class == Class::Ambiguous => last_ambiguous = Some(revision),
                 Err(failure) => return Err(failure.into()),
             }
         }
-        let Some(unknown) = unknown else {
+
+        let Some(last_ambiguous) = last_ambiguous else {
             return Ok(reached);
         };
-        match self.settle().await? {
-            found if (reached..=reached.max(unknown)).contains(&found) => Ok(found),
-            found => Err(PipelineError::Shifted(unknown, found)),
+
+        let actual = self.settle().await?;
+        let expected = reached..=reached.max(last_ambiguous);
+        if !expected.contains(&actual) {
+            return Err(PipelineError::Shifted(last_ambiguous, actual));
         }
+        Ok(actual)
     }
 
     /// Returns the revision after all earlier proposals, which etcd applies even if their requests have timed out.
@@ -115,21 +142,23 @@ impl Pipeline {
         // The put never happens, but it sends the transaction through Raft.
         let never = Compare::mod_revision([0], CompareOp::Less, 0);
         let barrier = Txn::new().when([never]).and_then([TxnOp::put([0], [], None)]);
+
         for _ in 1..MAX_BARRIERS {
             match self.send(barrier.clone()).await {
                 Err(failure) if failure.class == Class::Ambiguous => {}
-                response => return Ok(response?.1),
+                response => return Ok(response?.revision),
             }
         }
-        Ok(self.send(barrier).await?.1)
+        Ok(self.send(barrier).await?.revision)
     }
 
-    /// Returns whether the condition of a transaction held, and the revision after it.
-    async fn send(&self, transaction: Txn) -> Result<(bool, i64), Failure> {
+    async fn send(&self, transaction: Txn) -> Result<TxnOutcome, Failure> {
         let response = self
             .member
             .grpc(Call::Replay, async move |mut etcd| etcd.kv.txn(transaction).await)
             .await?;
-        Ok((response.succeeded(), self.member.identity(Call::Replay, response.header())?.2))
+
+        let (.., revision) = self.member.identity(Call::Replay, response.header())?;
+        Ok(TxnOutcome { is_applied: response.succeeded(), revision })
     }
 }

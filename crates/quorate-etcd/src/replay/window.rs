@@ -18,17 +18,23 @@ pub(super) type Condition<'a> = Vec<(&'a [u8], i64)>;
 /// Returns a condition for each of the leading `revisions` that can be in flight together. They are numbered from
 /// `first`, which is the member's next revision.
 pub(super) fn conditions(first: i64, revisions: &[Vec<Change>]) -> Vec<Condition<'_>> {
-    let (mut all, mut next, mut bytes) = (Vec::new(), Condition::new(), 0);
+    let mut conditions = Vec::new();
+    let mut next = Condition::new();
+    let mut bytes = 0;
     // The last put of each key in this window, and the keys that were deleted since.
-    let (mut puts, mut deleted) = (HashMap::new(), HashSet::new());
+    let mut puts = HashMap::new();
+    let mut deleted = HashSet::new();
+
     for (revision, changes) in (first..).zip(revisions) {
-        let size =
-            |change: &Change| OVERHEAD + 2 * change.key.len() + change.value.as_ref().map_or(0, Vec::len);
-        bytes += changes.iter().map(size).sum::<usize>();
-        let Some(last) = changes.last().filter(|_| bytes <= MAX_BYTES) else {
+        bytes += changes.iter().map(request_size).sum::<usize>();
+        if bytes > MAX_BYTES {
+            break;
+        }
+        let Some(last) = changes.last() else {
             break;
         };
-        all.push(next);
+        conditions.push(next);
+
         for Change { key, value, .. } in changes {
             if value.is_some() {
                 puts.insert(key.as_slice(), revision);
@@ -37,18 +43,27 @@ pub(super) fn conditions(first: i64, revisions: &[Vec<Change>]) -> Vec<Condition
                 deleted.insert(key.as_slice());
             }
         }
+
         let key = last.key.as_slice();
-        next = match puts.get(key) {
-            _ if last.value.is_some() => vec![(key, revision)],
-            None => vec![(key, 0)],
+        next = if last.value.is_some() {
+            vec![(key, revision)]
+        } else if let Some(put) = puts.get(key) {
             // The key may also have been absent before its put, so another key has to show that the put is done.
-            Some(put) => match puts.iter().find(|(other, at)| *at >= put && !deleted.contains(*other)) {
-                Some((other, at)) => vec![(key, 0), (*other, *at)],
-                None => break,
-            },
+            let witness = puts.iter().find(|(other, at)| *at >= put && !deleted.contains(*other));
+            let Some((other, at)) = witness else {
+                break;
+            };
+            vec![(key, 0), (*other, *at)]
+        } else {
+            vec![(key, 0)]
         };
     }
-    all
+
+    conditions
+}
+
+fn request_size(change: &Change) -> usize {
+    OVERHEAD + 2 * change.key.len() + change.value.as_ref().map_or(0, Vec::len)
 }
 
 #[cfg(test)]
