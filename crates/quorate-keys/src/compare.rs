@@ -81,10 +81,8 @@ impl Queue {
 
     fn split(&self, Entry { key, value, lease, mod_revision }: Entry) -> (Vec<u8>, Version) {
         let size = value.len() as u64;
-        (
-            key,
-            Version { value: if self.keeps_values { value } else { Vec::new() }, size, lease, mod_revision },
-        )
+        let value = if self.keeps_values { value } else { Vec::new() };
+        (key, Version { value, size, lease, mod_revision })
     }
 }
 
@@ -101,6 +99,7 @@ impl Merge {
             Side::Before => &mut self.before,
             Side::After => &mut self.after,
         };
+
         queue.added += entries.len() as u64;
         queue.entries.extend(entries);
         queue.remaining = Some(remaining);
@@ -115,14 +114,20 @@ impl Merge {
     /// Advances to the next difference. A key that was written again with the same value and lease is no difference.
     pub fn step(&mut self) -> Step {
         loop {
+            if self.before.needs_page() {
+                return Step::Needs(Side::Before);
+            }
+            if self.after.needs_page() {
+                return Step::Needs(Side::After);
+            }
+
             let order = match (self.before.entries.front(), self.after.entries.front()) {
-                _ if self.before.needs_page() => return Step::Needs(Side::Before),
-                _ if self.after.needs_page() => return Step::Needs(Side::After),
                 (Some(before), Some(after)) => before.key.cmp(&after.key),
                 (Some(_), None) => Ordering::Less,
                 (None, Some(_)) => Ordering::Greater,
                 (None, None) => return Step::Done,
             };
+
             let before = if order.is_le() {
                 self.before.entries.pop_front()
             } else {
@@ -133,11 +138,15 @@ impl Merge {
             } else {
                 None
             };
-            if let (Some(before), Some(after)) = (&before, &after)
-                && (&before.value, before.lease) == (&after.value, after.lease)
+
+            if let Some(before) = &before
+                && let Some(after) = &after
+                && before.value == after.value
+                && before.lease == after.lease
             {
                 continue;
             }
+
             let (old_key, before) = before.map(|entry| self.before.split(entry)).unzip();
             let (new_key, after) = after.map(|entry| self.after.split(entry)).unzip();
             return Step::Found(Difference { key: old_key.or(new_key).unwrap_or_default(), before, after });

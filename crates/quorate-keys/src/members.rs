@@ -29,7 +29,8 @@ impl Members {
     pub async fn connect(clients: Vec<MemberClient>) -> Result<Self, KeysError> {
         let mut members = Self { clients, preferred: Cell::new(0), id: ClusterId(0) };
         let range = KeyRange::of_key(&[0]);
-        (members.id, ..) = members.call(async |client| client.page(&range, 0, 1).await).await?;
+        let (id, ..) = members.call(async |client| client.page(&range, 0, 1).await).await?;
+        members.id = id;
         Ok(members)
     }
 
@@ -43,7 +44,8 @@ impl Members {
     /// # Errors
     /// Fails if no member responds.
     pub async fn revision(&self) -> Result<i64, KeysError> {
-        Ok(self.page(&KeyRange::of_key(&[0]), 0, 1).await?.0)
+        let (revision, _) = self.page(&KeyRange::of_key(&[0]), 0, 1).await?;
+        Ok(revision)
     }
 
     /// Returns whether a revision that the cluster has reached can still be read.
@@ -52,8 +54,9 @@ impl Members {
     /// Fails if no member responds.
     pub async fn retains(&self, revision: i64) -> Result<bool, KeysError> {
         match self.page(&KeyRange::of_key(&[0]), revision, 1).await {
+            Ok(_) => Ok(true),
             Err(KeysError::Compacted(_)) => Ok(false),
-            other => other.map(|_| true),
+            Err(error) => Err(error),
         }
     }
 
@@ -62,14 +65,18 @@ impl Members {
     /// # Errors
     /// Fails if no member responds.
     pub async fn oldest_revision(&self) -> Result<i64, KeysError> {
-        let (mut low, mut high) = (1, self.revision().await?);
+        let mut low = 1;
+        let mut high = self.revision().await?;
+
         while low < high {
             let middle = low + (high - low) / 2;
-            match self.retains(middle).await? {
-                true => high = middle,
-                false => low = middle + 1,
+            if self.retains(middle).await? {
+                high = middle;
+            } else {
+                low = middle + 1;
             }
         }
+
         Ok(low)
     }
 
@@ -78,7 +85,8 @@ impl Members {
     /// # Errors
     /// Fails if no member responds.
     pub async fn leases(&self) -> Result<HashSet<i64>, KeysError> {
-        Ok(self.call(async |client| client.lease_ids().await).await?.into_iter().collect())
+        let ids = self.call(async |client| client.lease_ids().await).await?;
+        Ok(ids.into_iter().collect())
     }
 
     /// Returns the status of one member.
@@ -97,7 +105,10 @@ impl Members {
         limit: i64,
     ) -> Result<(i64, Page), KeysError> {
         match self.call(async |client| client.page(range, revision, limit).await).await {
-            Ok((id, current, page)) => self.check(id).map(|()| (current, page)),
+            Ok((id, current, page)) => {
+                self.check(id)?;
+                Ok((current, page))
+            }
             Err(KeysError::Etcd(failure)) if failure.is_compacted() => Err(KeysError::Compacted(revision)),
             Err(error) => Err(error),
         }
@@ -117,24 +128,31 @@ impl Members {
         &self,
         request: impl AsyncFn(&MemberClient) -> Result<T, Failure>,
     ) -> Result<T, KeysError> {
-        let (mut first_failure, mut denials) = (None, 0);
+        let mut first_failure = None;
+        let mut denials = 0;
+
         loop {
             let index = self.preferred.get();
-            let failure = match request(self.clients.get(index).ok_or(KeysError::NoMember)?).await {
+            let client = self.clients.get(index).ok_or(KeysError::NoMember)?;
+            let failure = match request(client).await {
                 Ok(response) => return Ok(response),
                 Err(failure) => failure,
             };
-            denials += usize::from(failure.is_forbidden());
-            let temporary = match failure.class {
+
+            if failure.is_forbidden() {
+                denials += 1;
+            }
+            let is_temporary = match failure.class {
                 Class::RetryAfter(_) | Class::Ambiguous => true,
                 // A login that timed out on one member also shows as a denial.
                 Class::Forbidden => denials < self.clients.len(),
                 _ => false,
             };
-            let expired = first_failure.get_or_insert_with(Instant::now).elapsed() > RETRY_TIMEOUT;
-            if !temporary || expired || failure.is_too_large() {
+            let has_expired = first_failure.get_or_insert_with(Instant::now).elapsed() > RETRY_TIMEOUT;
+            if !is_temporary || has_expired || failure.is_too_large() {
                 return Err(failure.into());
             }
+
             self.preferred.set((index + 1) % self.clients.len());
             sleep(RETRY_INTERVAL).await;
         }

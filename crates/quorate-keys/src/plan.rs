@@ -3,12 +3,15 @@
 // Pure code: see clippy.toml.
 #![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
 
-use std::collections::{BTreeMap, HashSet};
+use std::{
+    collections::{BTreeMap, HashSet},
+    iter::Peekable,
+};
 
 use quorate_etcd::{Change, GuardedChange};
 use quorate_plan::{Report, maintenance::NOSPACE};
 
-use crate::compare::{Difference, Version};
+use crate::compare::Difference;
 
 /// The prefix of the keys that Quorate itself writes. They describe the running cluster.
 pub const RESERVED: &[u8] = b"/quorate/";
@@ -59,28 +62,44 @@ pub struct Rules {
 impl Rules {
     /// Decides on a difference between the state to restore and the current state.
     pub fn action(&self, Difference { key, before, after }: &Difference) -> Action {
-        let lease = |version: &Option<Version>| version.as_ref().map_or(0, |version| version.lease);
-        let (old_lease, new_lease) = (lease(before), lease(after));
-        match (before, after, &self.leases) {
-            _ if key.starts_with(RESERVED) => Action::SkipReserved,
-            (None, ..) if !self.delete_newer => Action::KeepNewer,
-            (.., None) if old_lease != 0 || new_lease != 0 => Action::SkipLeased,
-            (.., Some(alive)) if old_lease != 0 && !alive.contains(&old_lease) => Action::SkipExpired,
-            (None, ..) => Action::Delete,
-            (_, None, _) => Action::Create,
-            (_, Some(_), _) => Action::Update,
+        if key.starts_with(RESERVED) {
+            return Action::SkipReserved;
+        }
+        if before.is_none() && !self.delete_newer {
+            return Action::KeepNewer;
+        }
+
+        let old_lease = before.as_ref().map_or(0, |version| version.lease);
+        let new_lease = after.as_ref().map_or(0, |version| version.lease);
+        let is_leased = old_lease != 0 || new_lease != 0;
+        if is_leased && self.leases.is_none() {
+            return Action::SkipLeased;
+        }
+        if old_lease != 0
+            && let Some(leases) = &self.leases
+            && !leases.contains(&old_lease)
+        {
+            return Action::SkipExpired;
+        }
+
+        match (before, after) {
+            (None, _) => Action::Delete,
+            (Some(_), None) => Action::Create,
+            (Some(_), Some(_)) => Action::Update,
         }
     }
 
     /// Returns the write that reverts a difference, unless the key is left as it is.
     pub fn write(&self, difference: Difference) -> Option<GuardedChange> {
-        self.action(&difference).writes().then(|| {
-            let Difference { key, before, after } = difference;
-            let lease = before.as_ref().map_or(0, |version| version.lease);
-            GuardedChange {
-                change: Change { key, value: before.map(|version| version.value), lease },
-                mod_revision: after.map_or(0, |version| version.mod_revision),
-            }
+        if !self.action(&difference).writes() {
+            return None;
+        }
+
+        let Difference { key, before, after } = difference;
+        let lease = before.as_ref().map_or(0, |version| version.lease);
+        Some(GuardedChange {
+            change: Change { key, value: before.map(|version| version.value), lease },
+            mod_revision: after.map_or(0, |version| version.mod_revision),
         })
     }
 }
@@ -112,12 +131,14 @@ impl Summary {
     /// Counts the action for one key.
     pub fn add(&mut self, action: Action, Difference { key, before, .. }: &Difference) {
         *self.counts.entry(action).or_default() += 1;
-        if action.writes() {
-            self.put_bytes += before
-                .as_ref()
-                .map_or(0, |version| version.size + (key.len() + OVERHEAD) as u64);
-            self.touches_kubernetes |= key.starts_with(KUBERNETES);
+        if !action.writes() {
+            return;
         }
+
+        if let Some(version) = before {
+            self.put_bytes += version.size + (key.len() + OVERHEAD) as u64;
+        }
+        self.touches_kubernetes |= key.starts_with(KUBERNETES);
     }
 
     /// Returns the number of keys with this action.
@@ -141,14 +162,24 @@ impl Summary {
     pub fn check_room(&self, member: &Report, quota: Option<i64>) -> Result<(), NoSpace> {
         // The pages of the database are not full, and a replaced value stays until it is compacted.
         let needed = (self.put_bytes * 3 / 2).cast_signed();
-        // etcd applies the quota to the size of the file, and free pages in it may be too scattered to be used.
-        match quota.map(|quota| (quota - member.db_size).max(0)) {
-            // etcd accepts deletes in any case.
-            _ if needed == 0 => Ok(()),
-            _ if member.alarms.iter().any(|alarm| alarm == NOSPACE) => Err(NoSpace::Alarm),
-            Some(free) if needed > free => Err(NoSpace::Quota { needed, free }),
-            _ => Ok(()),
+        // etcd accepts deletes in any case.
+        if needed == 0 {
+            return Ok(());
         }
+
+        if member.alarms.iter().any(|alarm| alarm == NOSPACE) {
+            return Err(NoSpace::Alarm);
+        }
+        let Some(quota) = quota else {
+            return Ok(());
+        };
+
+        // etcd applies the quota to the size of the file, and free pages in it may be too scattered to be used.
+        let available = (quota - member.db_size).max(0);
+        if needed > available {
+            return Err(NoSpace::Quota { needed, free: available });
+        }
+        Ok(())
     }
 }
 
@@ -156,33 +187,45 @@ impl Summary {
 pub fn batches<E>(
     writes: impl Iterator<Item = Result<GuardedChange, E>>,
 ) -> impl Iterator<Item = Result<Vec<GuardedChange>, E>> {
-    // The key is sent twice, in the condition and in the operation.
-    let size = |GuardedChange { change, .. }: &GuardedChange| {
-        OVERHEAD + 2 * change.key.len() + change.value.as_ref().map_or(0, Vec::len)
-    };
     let mut writes = writes.peekable();
-    std::iter::from_fn(move || {
-        let (mut batch, mut bytes) = (Vec::new(), 0);
-        while batch.len() < BATCH_KEYS
-            && let Some(write) = writes.next_if(|next| {
-                bytes == 0 || next.as_ref().is_ok_and(|next| bytes + size(next) <= BATCH_BYTES)
-            })
-        {
-            match write {
-                Ok(write) => {
-                    bytes += size(&write);
-                    batch.push(write);
-                }
-                Err(error) => return Some(Err(error)),
-            }
-        }
-        (!batch.is_empty()).then_some(Ok(batch))
+    std::iter::from_fn(move || match next_batch(&mut writes) {
+        Ok(batch) if batch.is_empty() => None,
+        result => Some(result),
     })
+}
+
+fn next_batch<E>(
+    writes: &mut Peekable<impl Iterator<Item = Result<GuardedChange, E>>>,
+) -> Result<Vec<GuardedChange>, E> {
+    let mut batch = Vec::new();
+    let mut bytes = 0;
+
+    while batch.len() < BATCH_KEYS {
+        let next = if batch.is_empty() {
+            writes.next()
+        } else {
+            writes.next_if(|next| next.as_ref().is_ok_and(|next| bytes + request_size(next) <= BATCH_BYTES))
+        };
+        let Some(write) = next.transpose()? else {
+            break;
+        };
+
+        bytes += request_size(&write);
+        batch.push(write);
+    }
+
+    Ok(batch)
+}
+
+/// The key is sent twice, in the condition and in the operation.
+fn request_size(GuardedChange { change, .. }: &GuardedChange) -> usize {
+    OVERHEAD + 2 * change.key.len() + change.value.as_ref().map_or(0, Vec::len)
 }
 
 #[cfg(test)]
 mod tests {
     use super::{Action::*, *};
+    use crate::compare::Version;
 
     /// Returns a difference between versions with these leases.
     fn difference(key: &str, before: Option<i64>, after: Option<i64>) -> Difference {

@@ -29,19 +29,31 @@ pub fn pages<'m>(
         let Some((mut range, mut limit)) = next else {
             return Ok(None);
         };
+
         let page = loop {
             match members.page(&range, revision, limit as i64).await {
+                Ok((_, page)) => break page,
                 Err(KeysError::Etcd(failure)) if failure.is_too_large() && limit > 1 => limit = 1,
-                result => break result?.1,
+                Err(error) => return Err(error),
             }
         };
-        let bytes: usize = page.entries.iter().map(|entry| entry.key.len() + entry.value.len()).sum();
-        let next = page.entries.last().filter(|_| page.remaining > 0).map(|last| {
-            range.skip_past(&last.key);
-            (range, (limit * PAGE_BYTES / bytes.max(1)).clamp(1, (limit * 4).min(MAX_LIMIT)))
-        });
+
+        let next = match page.entries.last() {
+            Some(last) if page.remaining > 0 => {
+                range.skip_past(&last.key);
+                Some((range, next_limit(limit, &page)))
+            }
+            _ => None,
+        };
         Ok(Some((page, next)))
     })
+}
+
+/// Scales the number of keys so that the next page is close to [`PAGE_BYTES`].
+fn next_limit(limit: usize, page: &Page) -> usize {
+    let bytes: usize = page.entries.iter().map(|entry| entry.key.len() + entry.value.len()).sum();
+    let max_limit = (limit * 4).min(MAX_LIMIT);
+    (limit * PAGE_BYTES / bytes.max(1)).clamp(1, max_limit)
 }
 
 /// Watches the cluster for `duration`, and returns a copy of `empty` with the puts and deletes that happened.
@@ -57,14 +69,19 @@ pub async fn sample_writes(
 ) -> Result<Tally, KeysError> {
     let watch = async |client: &MemberClient| {
         // After a failure, the sample starts over, so that it never covers more than `duration`.
-        let from = client.page(&KeyRange::of_key(&[0]), 0, 1).await?.1 + 1;
-        let (mut tally, end) = (empty.clone(), Instant::now() + duration);
-        let mut history = client.history(from).await?;
+        let (_, revision, _) = client.page(&KeyRange::of_key(&[0]), 0, 1).await?;
+        let mut tally = empty.clone();
+        let end = Instant::now() + duration;
+        let mut history = client.history(revision + 1).await?;
         on_start();
+
         while Instant::now() < end {
-            match timeout_at(end.min(Instant::now() + KEEP_ALIVE_INTERVAL), history.next()).await {
+            let deadline = end.min(Instant::now() + KEEP_ALIVE_INTERVAL);
+            match timeout_at(deadline, history.next()).await {
                 Ok(Ok(WatchEvent::Changes(changes))) => {
-                    changes.iter().for_each(|(_, change)| tally.add_write(&change.key));
+                    for (_, change) in &changes {
+                        tally.add_write(&change.key);
+                    }
                 }
                 Ok(Ok(WatchEvent::UpToDate)) => {}
                 Ok(Err(HistoryError::Etcd(failure))) => return Err(failure),
@@ -72,7 +89,9 @@ pub async fn sample_writes(
                 Err(_) => history.request_progress().await?,
             }
         }
+
         Ok(Ok(tally))
     };
+
     members.call(watch).await?
 }

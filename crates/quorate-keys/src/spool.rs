@@ -22,7 +22,8 @@ impl Spool {
     /// # Errors
     /// Fails if the directory for temporary files is not writable.
     pub fn new() -> Result<Self, KeysError> {
-        Ok(Self(BufWriter::new(tempfile::tempfile().map_err(KeysError::Spool)?)))
+        let file = tempfile::tempfile().map_err(KeysError::Spool)?;
+        Ok(Self(BufWriter::new(file)))
     }
 
     /// Appends a difference. All differences must be appended before the list is read.
@@ -31,8 +32,8 @@ impl Spool {
     /// Fails if the disk is full.
     pub fn push(&mut self, difference: &Difference) -> Result<(), KeysError> {
         let bytes = difference.encode_to_vec();
-        let length = self.0.write_all(&bytes.len().to_ne_bytes());
-        length.and_then(|()| self.0.write_all(&bytes)).map_err(KeysError::Spool)
+        self.0.write_all(&bytes.len().to_ne_bytes()).map_err(KeysError::Spool)?;
+        self.0.write_all(&bytes).map_err(KeysError::Spool)
     }
 
     /// Reads the list from its start.
@@ -42,16 +43,18 @@ impl Spool {
     pub fn read(&mut self) -> Result<impl Iterator<Item = Result<Difference, KeysError>>, KeysError> {
         self.0.rewind().map_err(KeysError::Spool)?;
         let mut file = BufReader::new(self.0.get_ref());
-        Ok(std::iter::from_fn(move || next(&mut file).map_err(KeysError::Spool).transpose()))
+        Ok(std::iter::from_fn(move || read_difference(&mut file).map_err(KeysError::Spool).transpose()))
     }
 }
 
-fn next(file: &mut BufReader<&File>) -> io::Result<Option<Difference>> {
+fn read_difference(file: &mut BufReader<&File>) -> io::Result<Option<Difference>> {
     if file.fill_buf()?.is_empty() {
         return Ok(None);
     }
+
     let mut length = [0; size_of::<usize>()];
     file.read_exact(&mut length)?;
+
     let mut bytes = vec![0; usize::from_ne_bytes(length)];
     file.read_exact(&mut bytes)?;
     Ok(Some(Difference::decode(&*bytes)?))

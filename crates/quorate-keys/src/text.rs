@@ -9,8 +9,6 @@
 /// backslash is doubled.
 pub fn escaped(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
-    let hex =
-        |text: &mut String, bytes: &[u8]| text.extend(bytes.iter().map(|byte| format!("\\x{byte:02x}")));
     for chunk in bytes.utf8_chunks() {
         for character in chunk.valid().chars() {
             match character {
@@ -18,15 +16,20 @@ pub fn escaped(bytes: &[u8]) -> String {
                 '\n' => text.push_str("\\n"),
                 '\t' => text.push_str("\\t"),
                 _ if is_visible(character) => text.push(character),
-                _ => hex(&mut text, character.encode_utf8(&mut [0; 4]).as_bytes()),
+                _ => push_hex(&mut text, character.encode_utf8(&mut [0; 4]).as_bytes()),
             }
         }
-        hex(&mut text, chunk.invalid());
+        push_hex(&mut text, chunk.invalid());
     }
+
     match text.strip_suffix(' ') {
         Some(start) => format!("{start}\\x20"),
         None => text,
     }
+}
+
+fn push_hex(text: &mut String, bytes: &[u8]) {
+    text.extend(bytes.iter().map(|byte| format!("\\x{byte:02x}")));
 }
 
 /// Returns `bytes` as text if they consist only of visible characters and spaces.
@@ -35,12 +38,13 @@ pub fn visible(bytes: &[u8]) -> Option<&str> {
 }
 
 fn is_visible(character: char) -> bool {
-    match character.is_ascii() {
-        true => !character.is_ascii_control(),
-        // The standard library exposes its table of printable characters only in this way. It would escape a
-        // combining mark at the start of a string.
-        false => format!("a{character}").escape_debug().count() == 2,
+    if character.is_ascii() {
+        return !character.is_ascii_control();
     }
+
+    // The standard library exposes its table of printable characters only in this way. It would escape a
+    // combining mark at the start of a string.
+    format!("a{character}").escape_debug().count() == 2
 }
 
 #[test]

@@ -67,9 +67,9 @@ struct Frame {
 /// Fails if the connection is broken.
 pub async fn send(connection: &mut (impl AsyncWrite + Unpin), message: Message) -> io::Result<()> {
     let bytes = Frame { message: Some(message) }.encode_to_vec();
-    connection
-        .write_u32(u32::try_from(bytes.len()).map_err(io::Error::other)?)
-        .await?;
+    let length = u32::try_from(bytes.len()).map_err(io::Error::other)?;
+
+    connection.write_u32(length).await?;
     connection.write_all(&bytes).await
 }
 
@@ -78,13 +78,15 @@ pub async fn send(connection: &mut (impl AsyncWrite + Unpin), message: Message) 
 /// # Errors
 /// Fails if the connection is broken or the message is unknown.
 pub async fn receive(connection: &mut (impl AsyncRead + Unpin)) -> io::Result<Message> {
-    let (length, mut bytes) = (connection.read_u32().await?, Vec::new());
-    if connection.take(length.into()).read_to_end(&mut bytes).await? as u64 != u64::from(length) {
+    let length = u64::from(connection.read_u32().await?);
+    let mut bytes = Vec::new();
+    connection.take(length).read_to_end(&mut bytes).await?;
+    if bytes.len() as u64 != length {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
-    Frame::decode(&*bytes)?
-        .message
-        .ok_or_else(|| io::Error::other("unknown message"))
+
+    let frame = Frame::decode(&*bytes)?;
+    frame.message.ok_or_else(|| io::Error::other("unknown message"))
 }
 
 /// The secret that a command presents to its Pod. The Pod's arguments hold only the digest, so the permission to

@@ -53,8 +53,15 @@ impl Tally {
     /// Creates a tally that groups the keys of `prefix` by `depth` further path segments, and finds the `limit` groups
     /// with the highest `rank`.
     pub fn new(prefix: &[u8], depth: usize, limit: usize, rank: fn(&Usage) -> u64) -> Self {
-        let (groups, other, pruned_to) = Default::default();
-        Self { prefix: prefix.to_vec(), depth, limit, rank, groups, other, pruned_to }
+        Self {
+            prefix: prefix.to_vec(),
+            depth,
+            limit,
+            rank,
+            groups: BTreeMap::new(),
+            other: Usage::default(),
+            pruned_to: 0,
+        }
     }
 
     /// Counts a put or a delete. Keys outside the prefix are ignored.
@@ -75,8 +82,12 @@ impl Tally {
         self.prune(|_| true);
         let mut prefixes = Vec::from_iter(self.groups);
         prefixes.sort_by_key(|(_, usage)| Reverse((self.rank)(usage)));
+
         let mut total = self.other;
-        prefixes.iter().for_each(|(_, usage)| total.add(*usage));
+        for (_, usage) in &prefixes {
+            total.add(*usage);
+        }
+
         Ranking { prefixes, other: self.other, total }
     }
 
@@ -84,14 +95,17 @@ impl Tally {
         let Some(rest) = key.strip_prefix(&*self.prefix) else {
             return;
         };
+
         // A leading slash ends no segment. The last segment is never part of a group, because it may be secret.
         let slashes = rest.iter().enumerate().filter(|(_, byte)| **byte == b'/');
         let count = self.depth.saturating_add(usize::from(rest.starts_with(b"/")));
         let end = slashes.take(count).last().map_or(0, |(index, _)| index + 1);
         let group = key.get(..self.prefix.len() + end).unwrap_or(key);
-        match self.groups.get_mut(group) {
-            Some(sum) => sum.add(usage),
-            None => _ = self.groups.insert(group.to_vec(), usage),
+
+        if let Some(sum) = self.groups.get_mut(group) {
+            sum.add(usage);
+        } else {
+            self.groups.insert(group.to_vec(), usage);
         }
     }
 
@@ -99,8 +113,12 @@ impl Tally {
     fn prune(&mut self, is_complete: impl Fn(&[u8]) -> bool) {
         let mut complete: Vec<_> = self.groups.extract_if(.., |group, _| is_complete(group)).collect();
         complete.sort_by_key(|(_, usage)| Reverse((self.rank)(usage)));
+
         let dropped = complete.split_off(self.limit.min(complete.len()));
-        dropped.into_iter().for_each(|(_, usage)| self.other.add(usage));
+        for (_, usage) in dropped {
+            self.other.add(usage);
+        }
+
         self.groups.extend(complete);
         self.pruned_to = self.groups.len();
     }

@@ -30,16 +30,16 @@ pub async fn apply(
     writes: impl Iterator<Item = Result<GuardedChange, KeysError>>,
     mut on_write: impl FnMut(&[u8], Written),
 ) -> Result<(), KeysError> {
-    let applying = stream::iter(batches(writes)).map(async |batch| {
+    let requests = stream::iter(batches(writes)).map(async |batch| {
         let batch = batch?;
         apply_batch(members, &batch).await.map(|outcomes| (batch, outcomes))
     });
-    let mut applied = std::pin::pin!(applying.buffered(CONCURRENCY));
-    while let Some((batch, outcomes)) = applied.try_next().await? {
-        batch
-            .iter()
-            .zip(outcomes)
-            .for_each(|(write, outcome)| on_write(&write.change.key, outcome));
+    let mut results = std::pin::pin!(requests.buffered(CONCURRENCY));
+
+    while let Some((batch, outcomes)) = results.try_next().await? {
+        for (write, outcome) in batch.iter().zip(outcomes) {
+            on_write(&write.change.key, outcome);
+        }
     }
     Ok(())
 }
@@ -47,36 +47,42 @@ pub async fn apply(
 /// Applies a batch. A transaction that fails is halved until the keys that cause the failure are found, which also
 /// adapts to a cluster with lower limits than etcd's defaults.
 async fn apply_batch(members: &Members, batch: &[GuardedChange]) -> Result<Vec<Written>, KeysError> {
-    let (mut outcomes, mut pending) = (Vec::with_capacity(batch.len()), vec![batch]);
+    let mut outcomes = Vec::with_capacity(batch.len());
+    let mut pending = vec![batch];
+
     while let Some(part) = pending.pop() {
-        let outcome = match members.call(async |client| client.apply_guarded(part).await).await {
-            Ok((id, applied)) => {
-                members.check(id)?;
-                if applied { Written::Done } else { Written::Changed }
-            }
-            Err(KeysError::Etcd(failure)) if failure.is_too_large() => Written::TooLarge,
-            Err(KeysError::Etcd(failure)) if failure.is_lease_missing() => Written::LeaseExpired,
-            Err(error) => return Err(error),
-        };
-        match (outcome, part) {
-            (Written::Done, _) => outcomes.extend(part.iter().map(|_| Written::Done)),
+        let outcome = apply_transaction(members, part).await?;
+        if outcome == Written::Done {
+            outcomes.extend(std::iter::repeat_n(Written::Done, part.len()));
+        } else if let [write] = part {
             // The other writer may have been an earlier attempt whose response was lost.
-            (Written::Changed, [write]) if is_applied(members, &write.change).await? => {
-                outcomes.push(Written::Done)
-            }
-            (_, [_]) => outcomes.push(outcome),
-            _ => {
-                let (first, second) = part.split_at(part.len() / 2);
-                pending.extend([second, first]);
-            }
+            let is_done = outcome == Written::Changed && is_applied(members, &write.change).await?;
+            outcomes.push(if is_done { Written::Done } else { outcome });
+        } else {
+            let (first, second) = part.split_at(part.len() / 2);
+            pending.extend([second, first]);
         }
     }
+
     Ok(outcomes)
+}
+
+async fn apply_transaction(members: &Members, writes: &[GuardedChange]) -> Result<Written, KeysError> {
+    match members.call(async |client| client.apply_guarded(writes).await).await {
+        Ok((id, has_succeeded)) => {
+            members.check(id)?;
+            Ok(if has_succeeded { Written::Done } else { Written::Changed })
+        }
+        Err(KeysError::Etcd(failure)) if failure.is_too_large() => Ok(Written::TooLarge),
+        Err(KeysError::Etcd(failure)) if failure.is_lease_missing() => Ok(Written::LeaseExpired),
+        Err(error) => Err(error),
+    }
 }
 
 /// Returns whether a key is as a change would leave it.
 async fn is_applied(members: &Members, Change { key, value, lease }: &Change) -> Result<bool, KeysError> {
     let (_, page) = members.page(&KeyRange::of_key(key), 0, 1).await?;
-    let found = page.entries.first().map(|entry| (&entry.value, entry.lease));
-    Ok(found == value.as_ref().map(|value| (value, *lease)))
+    let actual = page.entries.first().map(|entry| (&entry.value, entry.lease));
+    let expected = value.as_ref().map(|value| (value, *lease));
+    Ok(actual == expected)
 }
