@@ -29,20 +29,25 @@ pub fn version_line(binary: &Path, argument: &str) -> io::Result<String> {
 
 fn first_line(output: Option<impl Read + Send + 'static>, mut child: Child) -> io::Result<String> {
     let (sender, receiver) = mpsc::channel();
-    let read = move || {
-        let mut line = Vec::new();
-        let read = output.map(|output| BufReader::new(output.take(MAX_LINE)).read_until(b'\n', &mut line));
-        sender.send(read.transpose().map(|_| String::from_utf8_lossy(&line).trim().to_owned()))
-    };
-    let line = thread::Builder::new().spawn(read).and_then(|_| {
+    let reader = thread::Builder::new().spawn(move || sender.send(read_line(output)));
+    let line = reader.and_then(|_| {
         receiver
             .recv_timeout(VERSION_TIMEOUT)
             .unwrap_or(Err(io::ErrorKind::TimedOut.into()))
     });
+
     // The program has usually exited already.
     let _ = child.kill();
     let _ = child.wait();
     line
+}
+
+fn read_line(output: Option<impl Read>) -> io::Result<String> {
+    let mut line = Vec::new();
+    if let Some(output) = output {
+        BufReader::new(output.take(MAX_LINE)).read_until(b'\n', &mut line)?;
+    }
+    Ok(String::from_utf8_lossy(&line).trim().to_owned())
 }
 
 /// Returns the version in the first line of `etcd --version`, such as `etcd Version: 3.6.16`.

@@ -24,6 +24,7 @@ fn inspect(data: &Path) -> Result<Contents, FileError> {
     if !files::is_file(&database)? || !log_exists(data)? {
         return Ok(Contents::Absent);
     }
+
     // Reading the header also reveals an I/O error, which etcd would report as an invalid database.
     match quorate_backup::is_truncated(&database) {
         Ok(true) => Ok(Contents::Truncated),
@@ -47,21 +48,26 @@ pub fn log_exists(data: &Path) -> Result<bool, FileError> {
 /// # Errors
 /// Names the first file or directory that etcd could not open.
 pub fn check_access(data: &Path) -> Result<(), FileError> {
-    let check = |path: &Path| match access(path, Access::READ_OK | Access::WRITE_OK) {
-        Ok(()) | Err(rustix::io::Errno::NOENT) => Ok(()),
-        Err(error) => Err(FileError::io("opening", path, error.into())),
-    };
-    check(data)?;
-    check(&data.join("member"))?;
+    check_read_write(data)?;
+    check_read_write(&data.join("member"))?;
+
     for dir in [data.join("member/snap"), data.join("member/wal")] {
-        check(&dir)?;
+        check_read_write(&dir)?;
         for name in files::names(&dir)? {
             if name == "db" || name.ends_with(".wal") || name.ends_with(".snap") {
-                check(&dir.join(name))?;
+                check_read_write(&dir.join(name))?;
             }
         }
     }
+
     Ok(())
+}
+
+fn check_read_write(path: &Path) -> Result<(), FileError> {
+    match access(path, Access::READ_OK | Access::WRITE_OK) {
+        Ok(()) | Err(rustix::io::Errno::NOENT) => Ok(()),
+        Err(error) => Err(FileError::io("opening", path, error.into())),
+    }
 }
 
 /// Returns `false` only if the write-ahead log or the database is proven not to exist.

@@ -51,7 +51,8 @@ impl CertificateFiles {
     pub fn of(transport: &Transport, paths: impl Fn(Side) -> [PathBuf; 3]) -> Sides<Option<Self>> {
         Sides::each(|side| {
             let [certificate, key, authorities] = paths(side).map(|path| path.display().to_string());
-            (transport.get(side).listen != Listen::Plain).then_some(Self { certificate, key, authorities })
+            let has_tls = transport.get(side).listen != Listen::Plain;
+            has_tls.then_some(Self { certificate, key, authorities })
         })
     }
 }
@@ -89,9 +90,11 @@ const LOG_ROTATION: &str = r#"{"maxsize":16,"maxage":0,"maxbackups":2,"localtime
 pub fn render(launch: &Launch<'_>) -> Vec<String> {
     let check = launch.initial_check && launch.options.initial_corruption_check != Some(false);
     let options = EtcdOptions { initial_corruption_check: check.then_some(true), ..launch.options.clone() };
+
     let mut flags = managed_flags(launch);
     for option in OPTIONS {
-        if let (Some(name), Some(value)) = (option.flag_of(launch.version.minor()), (option.value)(&options))
+        if let Some(name) = option.flag_of(launch.version.minor())
+            && let Some(value) = (option.value)(&options)
         {
             add(&mut flags, name, value);
         }
@@ -99,17 +102,23 @@ pub fn render(launch: &Launch<'_>) -> Vec<String> {
     for (name, value) in &options.extra_args {
         add(&mut flags, name, value);
     }
+
     flags
 }
 
 /// Appends a flag. Feature gates are merged into one flag, because etcd accepts `--feature-gates` only once.
 fn add(flags: &mut Vec<String>, name: &str, value: impl std::fmt::Display) {
-    let added = flag(name, value);
-    let gates = flag(FEATURE_GATES, "");
-    match (added.strip_prefix(&gates), flags.iter_mut().find(|existing| existing.starts_with(&gates))) {
-        (Some(""), Some(_)) => {}
-        (Some(features), Some(existing)) => *existing = [existing, features].join(","),
-        _ => flags.push(added),
+    let new_flag = flag(name, value);
+    let gates_prefix = flag(FEATURE_GATES, "");
+
+    if let Some(features) = new_flag.strip_prefix(&gates_prefix)
+        && let Some(existing) = flags.iter_mut().find(|existing| existing.starts_with(&gates_prefix))
+    {
+        if !features.is_empty() {
+            *existing = [existing, features].join(",");
+        }
+    } else {
+        flags.push(new_flag);
     }
 }
 
@@ -130,6 +139,7 @@ fn managed_flags(launch: &Launch<'_>) -> Vec<String> {
         .iter()
         .map(|peer| [&*peer.name, &*peer.url].join("="))
         .collect();
+
     let mut flags = vec![
         flag("name", name),
         flag("data-dir", data_dir),
@@ -147,6 +157,7 @@ fn managed_flags(launch: &Launch<'_>) -> Vec<String> {
         flag("initial-cluster-token", &admission.token),
         flag("logger", "zap"),
     ]);
+
     if let Some(path) = log_file {
         flags.push(flag("log-outputs", path));
         flags.push(flag("enable-log-rotation", true));
@@ -161,6 +172,7 @@ fn certificates(prefix: &str, files: Option<&CertificateFiles>, is_mutual: bool)
     let Some(CertificateFiles { certificate, key, authorities }) = files else {
         return Vec::new();
     };
+
     let mut flags =
         vec![flag(&format!("{prefix}cert-file"), certificate), flag(&format!("{prefix}key-file"), key)];
     if is_mutual {

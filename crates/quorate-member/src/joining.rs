@@ -29,14 +29,19 @@ pub async fn is_unresponsive(
     if matches!(readiness, EtcdReadiness::No | EtcdReadiness::Silent) {
         return None;
     }
+
     let response = http()
         .get_as(Side::Client, &format!("{client_url}/version"), CLIENT_PORT_TIMEOUT)
         .await;
     // A bound port accepts connections before etcd serves it, so the symptom is a timeout.
-    let stalled = matches!(response, Err(HttpError::NoAnswer(_)));
+    let is_stalled = matches!(response, Err(HttpError::NoAnswer(_)));
+
     // A member that has not applied its snapshot does not know that it is a learner, so it can report itself as
     // ready once. Only the next response tells it from a voter, which must not be restarted.
-    (!stalled || readiness == EtcdReadiness::Learns).then_some(stalled)
+    if is_stalled && readiness != EtcdReadiness::Learns {
+        return None;
+    }
+    Some(is_stalled)
 }
 
 #[cfg(test)]

@@ -21,17 +21,17 @@ impl EtcdReadiness {
     /// Queries the URL `readyz` once, with the timeout `within`.
     pub async fn probe(http: &Http, readyz: &str, within: Duration) -> Self {
         match http.get(readyz, within).await {
-            Ok(reply) => Self::of(reply.status, &String::from_utf8_lossy(&reply.body)),
+            Ok(reply) => Self::from_response(reply.status, &String::from_utf8_lossy(&reply.body)),
             Err(_) => Self::Silent,
         }
     }
 
     /// Parses a response, whose body lists each check with its result.
-    fn of(status: u16, body: &str) -> Self {
-        let failed: Vec<_> = body.lines().filter_map(|line| line.strip_prefix("[-]")).collect();
-        match (status, &*failed) {
+    fn from_response(status: u16, body: &str) -> Self {
+        let failed_checks: Vec<_> = body.lines().filter_map(|line| line.strip_prefix("[-]")).collect();
+        match (status, &*failed_checks) {
             (200, _) => Self::Serves,
-            (_, [one]) if one.starts_with("non_learner") => Self::Learns,
+            (_, [check]) if check.starts_with("non_learner") => Self::Learns,
             _ => Self::No,
         }
     }
@@ -52,7 +52,7 @@ mod tests {
             (503, format!("[+]non_learner ok\n[-]{read} failed: etcdserver: no leader\n"), EtcdReadiness::No),
             (404, "404 page not found\n".to_owned(), EtcdReadiness::No),
         ] {
-            assert_eq!(EtcdReadiness::of(status, &body), readiness, "{status} {body}");
+            assert_eq!(EtcdReadiness::from_response(status, &body), readiness, "{status} {body}");
         }
     }
 }

@@ -1,6 +1,12 @@
 //! Snapshots taken before a change of the minor version, with one file for each target version.
 
-use std::{collections::BTreeMap, fs, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use jiff::Timestamp;
 use parking_lot::Mutex;
@@ -44,11 +50,11 @@ impl Snapshots {
         credentials: Credentials,
         to: Minor,
     ) {
-        let mut attempts = self.attempts.lock();
-        if attempts.insert(to, SnapshotState::Running) == Some(SnapshotState::Running) {
+        let previous = self.attempts.lock().insert(to, SnapshotState::Running);
+        if previous == Some(SnapshotState::Running) {
             return;
         }
-        drop(attempts);
+
         let this = Arc::clone(self);
         tokio::spawn(async move {
             if let Some(precheck) = precheck
@@ -56,6 +62,7 @@ impl Snapshots {
             {
                 return this.record_result(to, Err(reason.to_owned()));
             }
+
             let saved = snapshot::save(&client_url, &credentials, &this.path(to)).await;
             this.record_result(to, saved.map_err(|error| error.to_string()));
         });
@@ -80,18 +87,16 @@ impl Snapshots {
     pub(crate) fn expire(&self) {
         // The lock keeps a new snapshot from taking the place of an expired one meanwhile.
         let attempts = self.attempts.lock();
-        for path in Minor::ALL
-            .into_iter()
-            .filter(|to| !attempts.contains_key(to))
-            .map(|to| self.path(to))
-        {
-            let age = fs::metadata(&path).and_then(|meta| meta.modified()).map(|at| at.elapsed());
-            if matches!(age, Ok(Ok(age)) if age > RETENTION) {
-                match fs::remove_file(&path) {
-                    Ok(()) => tracing::info!(path = %path.display(), "deleted expired snapshot"),
-                    Err(error) => {
-                        tracing::debug!(path = %path.display(), %error, "failed to delete expired snapshot")
-                    }
+        for to in Minor::ALL {
+            let path = self.path(to);
+            if attempts.contains_key(&to) || !is_expired(&path) {
+                continue;
+            }
+
+            match fs::remove_file(&path) {
+                Ok(()) => tracing::info!(path = %path.display(), "deleted expired snapshot"),
+                Err(error) => {
+                    tracing::debug!(path = %path.display(), %error, "failed to delete expired snapshot");
                 }
             }
         }
@@ -100,13 +105,24 @@ impl Snapshots {
     /// Returns the running, failed and saved snapshots.
     pub fn seen(&self) -> Vec<Snapshot> {
         let attempts = self.attempts.lock();
-        let saved = |to: Minor| {
-            let modified = fs::metadata(self.path(to)).and_then(|meta| meta.modified()).ok()?;
-            Some(SnapshotState::Taken { at: Timestamp::try_from(modified).ok()? })
-        };
         Minor::ALL
             .into_iter()
-            .filter_map(|to| Some(Snapshot { to, state: attempts.get(&to).cloned().or_else(|| saved(to))? }))
+            .filter_map(|to| {
+                let state = attempts.get(&to).cloned().or_else(|| self.saved_state(to))?;
+                Some(Snapshot { to, state })
+            })
             .collect()
     }
+
+    fn saved_state(&self, to: Minor) -> Option<SnapshotState> {
+        let modified = fs::metadata(self.path(to)).and_then(|meta| meta.modified()).ok()?;
+        Some(SnapshotState::Taken { at: Timestamp::try_from(modified).ok()? })
+    }
+}
+
+fn is_expired(path: &Path) -> bool {
+    let Ok(modified) = fs::metadata(path).and_then(|meta| meta.modified()) else {
+        return false;
+    };
+    modified.elapsed().is_ok_and(|age| age > RETENTION)
 }

@@ -230,8 +230,10 @@ async fn execute(subject: Subject, working_dir: PathBuf, parent: Option<PathBuf>
 }
 
 fn lacks_memory() -> bool {
-    let free = |cgroup: Cgroup| Some(cgroup.memory_limit()?.saturating_sub(cgroup.unreclaimable_memory()?));
-    Cgroup::of(std::process::id())
-        .and_then(free)
-        .is_some_and(|free| free < MEMORY_BYTES)
+    available_memory().is_some_and(|bytes| bytes < MEMORY_BYTES)
+}
+
+fn available_memory() -> Option<u64> {
+    let cgroup = Cgroup::of(std::process::id())?;
+    Some(cgroup.memory_limit()?.saturating_sub(cgroup.unreclaimable_memory()?))
 }

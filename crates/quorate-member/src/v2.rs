@@ -51,25 +51,30 @@ pub struct Precheck {
 impl Precheck {
     /// Returns the check for a member that runs the binary `etcd`, or `None` if its version needs none.
     pub fn of(version: EtcdVersion, options: &EtcdOptions, etcd: &Path, data: PathBuf) -> Option<Self> {
+        if version.minor() != Minor::V3_5 {
+            return None;
+        }
+
         let ignores_keys = options
             .extra_args
             .get("v2-deprecation")
             .is_some_and(|stage| stage == "write-only-skip-check");
-        (version.minor() == Minor::V3_5).then(|| Self {
-            etcdutl: etcd.with_file_name("etcdutl"),
-            data,
-            ignores_keys,
-        })
+        Some(Self { etcdutl: etcd.with_file_name("etcdutl"), data, ignores_keys })
     }
 
     /// Returns why the upgrade must wait. A check without a verdict is no obstacle, because an upgrade that fails
     /// stops at the first member anyway.
     pub(crate) async fn obstacle(&self, scratch: &Path) -> Option<&'static str> {
-        let found = check(&self.etcdutl, &self.data, scratch).await;
-        let found = found
-            .inspect_err(|error| tracing::warn!(%error, "skipped the check for v2 data"))
-            .ok()?;
-        (found.requests || (found.keys && !self.ignores_keys)).then_some(V2_DATA)
+        let v2_data = match check(&self.etcdutl, &self.data, scratch).await {
+            Ok(v2_data) => v2_data,
+            Err(error) => {
+                tracing::warn!(%error, "skipped the check for v2 data");
+                return None;
+            }
+        };
+
+        let blocks_upgrade = v2_data.requests || (v2_data.keys && !self.ignores_keys);
+        blocks_upgrade.then_some(V2_DATA)
     }
 }
 
@@ -78,16 +83,18 @@ impl Precheck {
 /// # Errors
 /// Fails if `etcdutl` is not that of etcd 3.5, or if the data is unreadable.
 pub async fn check(etcdutl: &Path, data: &Path, scratch: &Path) -> Result<V2Data, V2Error> {
-    let found = check_copy(etcdutl, data, scratch).await;
+    let result = check_copy(etcdutl, data, scratch).await;
     files::remove_dir(scratch)?;
-    found
+    result
 }
 
 /// etcdutl only reads the log, but it cleans up the snapshot directory, where it would delete the file of a
 /// running defragmentation. It therefore gets a copy of the raft snapshots, which do not include the database.
 async fn check_copy(etcdutl: &Path, data: &Path, scratch: &Path) -> Result<V2Data, V2Error> {
-    let (snapshots, copies) = (data.join("member/snap"), scratch.join("member/snap"));
+    let snapshots = data.join("member/snap");
+    let copies = scratch.join("member/snap");
     files::create_empty_dir(&copies)?;
+
     for name in files::names(&snapshots)? {
         let path = snapshots.join(&name);
         if path.extension().is_some_and(|extension| extension == "snap") {
@@ -95,6 +102,7 @@ async fn check_copy(etcdutl: &Path, data: &Path, scratch: &Path) -> Result<V2Dat
             copied.map_err(|error| FileError::io("copying", &path, error))?;
         }
     }
+
     let mut command = subprocess::command(etcdutl, &[]);
     command
         .args(["check", "v2store", "--data-dir"])
@@ -103,6 +111,7 @@ async fn check_copy(etcdutl: &Path, data: &Path, scratch: &Path) -> Result<V2Dat
         .arg(data.join("member/wal"));
     let output = command.kill_on_drop(true).output().await;
     let output = output.map_err(|error| V2Error::Start(etcdutl.to_owned(), error))?;
+
     let errors = String::from_utf8_lossy(&output.stderr);
     let verdict = errors.lines().find(|line| line.starts_with("Error: detected custom"));
     match verdict {

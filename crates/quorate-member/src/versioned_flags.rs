@@ -87,34 +87,44 @@ const TABLE: &[&[VersionedFlag]] = &[
 /// Only flags that changed between 3.5 and 3.7 are checked, so a typo is not detected.
 pub fn unknown_flag(flag: &str, version: EtcdVersion) -> Option<String> {
     let minor = version.minor();
-    let spelling = find(flag).filter(|spelling| !spelling.is_supported_by(minor))?;
+    let entry = find(flag)?;
+    if entry.is_supported_by(minor) {
+        return None;
+    }
+
     // This version may not support the replacement either.
-    let other = find(spelling.replacement).is_none_or(|spelling| spelling.is_supported_by(minor));
-    Some(match spelling.replacement {
-        replacement if other && !replacement.is_empty() => {
-            format!("etcd {minor} does not support --{flag}: use {replacement}")
-        }
-        _ => format!("etcd {minor} does not support --{flag} and has no replacement: remove it"),
-    })
+    let replacement = entry.replacement;
+    let has_replacement =
+        !replacement.is_empty() && find(replacement).is_none_or(|entry| entry.is_supported_by(minor));
+    if has_replacement {
+        Some(format!("etcd {minor} does not support --{flag}: use {replacement}"))
+    } else {
+        Some(format!("etcd {minor} does not support --{flag} and has no replacement: remove it"))
+    }
 }
 
 /// Returns the known problems with a spec's version and extra flags that would keep members from serving.
 /// Each message starts with the name of the field.
 pub fn incompatibilities(options: &EtcdOptions, version: EtcdVersion) -> Vec<String> {
-    let flags = options.extra_args.keys().filter_map(|flag| unknown_flag(flag, version));
-    let flags =
-        flags.map(|reason| format!("spec.etcd.extraArgs: {reason}; etcd cannot start with this flag"));
-    let version = version.never_ready().map(|reason| format!("spec.version: {reason}"));
-    version.into_iter().chain(flags).collect()
+    let mut problems = Vec::new();
+    if let Some(reason) = version.never_ready() {
+        problems.push(format!("spec.version: {reason}"));
+    }
+
+    for reason in options.extra_args.keys().filter_map(|flag| unknown_flag(flag, version)) {
+        problems.push(format!("spec.etcd.extraArgs: {reason}; etcd cannot start with this flag"));
+    }
+
+    problems
 }
 
 /// Returns every flag that [`unknown_flag`] checks, without the leading dashes.
 pub fn checked_flags() -> impl Iterator<Item = &'static str> {
-    TABLE.iter().copied().flatten().map(|spelling| spelling.flag)
+    TABLE.iter().copied().flatten().map(|entry| entry.flag)
 }
 
 fn find(flag: &str) -> Option<&'static VersionedFlag> {
-    TABLE.iter().copied().flatten().find(|spelling| spelling.flag == flag)
+    TABLE.iter().copied().flatten().find(|entry| entry.flag == flag)
 }
 
 impl VersionedFlag {

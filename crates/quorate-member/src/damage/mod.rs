@@ -52,6 +52,7 @@ impl Inspection {
     /// Starts to inspect the data directory on which etcd `minor` has crashed.
     pub fn start(data: &Path, minor: Minor) -> Self {
         let shared = Arc::new(Shared { data: data.to_owned(), ..Shared::default() });
+
         let worker = Arc::clone(&shared);
         let work = move || {
             let contents = worker.inspect(minor);
@@ -61,16 +62,18 @@ impl Inspection {
             tracing::warn!(%error, "failed to start the inspection of the data");
             shared.result.get_or_init(|| UNKNOWN);
         }
+
         Self { shared, started: Instant::now() }
     }
 
     /// Returns [`Contents::Inspected`] or [`Contents::Unreadable`], or `None` while the inspection is running.
     pub fn result(&self) -> Option<Contents> {
-        self.shared
-            .result
-            .get()
-            .cloned()
-            .or_else(|| (self.started.elapsed() >= TIMEOUT).then_some(UNKNOWN))
+        if let Some(contents) = self.shared.result.get() {
+            return Some(contents.clone());
+        }
+
+        let has_timed_out = self.started.elapsed() >= TIMEOUT;
+        has_timed_out.then_some(UNKNOWN)
     }
 
     /// Waits for the [result](Self::result).
@@ -85,9 +88,14 @@ impl Inspection {
 
     /// Returns whether the files may have changed since the inspection began.
     pub fn is_outdated(&self) -> bool {
-        let is_current =
-            |before: &Listing| matches!(Listing::of(&self.shared.data), Ok(now) if now == *before);
-        !self.shared.listing.get().is_none_or(is_current)
+        let Some(before) = self.shared.listing.get() else {
+            return false;
+        };
+
+        match Listing::of(&self.shared.data) {
+            Ok(now) => now != *before,
+            Err(_) => true,
+        }
     }
 }
 
@@ -99,10 +107,11 @@ impl Drop for Inspection {
 
 impl Shared {
     fn inspect(&self, minor: Minor) -> Contents {
-        let checked = Listing::of(&self.data).and_then(|listing| {
+        let result = Listing::of(&self.data).and_then(|listing| {
             verdict::check(&self.data, self.listing.get_or_init(|| listing), minor, &self.canceled)
         });
-        match checked {
+
+        match result {
             Ok(()) => Contents::Inspected(Integrity::Intact),
             Err(Stop::Damage(integrity, finding)) => {
                 tracing::error!(path = %self.data.display(), finding, "found damaged data");

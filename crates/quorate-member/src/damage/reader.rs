@@ -39,15 +39,17 @@ pub(super) struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     pub fn open(path: &'a Path, canceled: &'a AtomicBool) -> Result<Self, Stop> {
-        let failed = |error| FileError::io("opening", path, error);
-        let file = File::open(path).map_err(failed)?;
-        Ok(Self { path, length: file.metadata().map_err(failed)?.len(), file, canceled })
+        let open_error = |error| FileError::io("opening", path, error);
+        let file = File::open(path).map_err(open_error)?;
+        let length = file.metadata().map_err(open_error)?.len();
+        Ok(Self { path, length, file, canceled })
     }
 
     pub fn read(&self, offset: u64, length: u64) -> Result<Vec<u8>, Stop> {
         if self.canceled.load(Ordering::Relaxed) {
             return Err(Stop::Inconclusive);
         }
+
         let mut bytes = zeros(length)?;
         self.file
             .read_exact_at(&mut bytes, offset)

@@ -10,9 +10,9 @@ pub(super) fn is_valid(bucket: &[u8], key: &[u8], value: &[u8]) -> bool {
         // The root holds only buckets.
         (b"", _) => false,
         (b"key", _) => is_revision(key) && KeyValue::decode(value).is_ok(),
-        (b"lease", _) => Numbers::decode(value).is_ok(),
-        (b"alarm", _) => Numbers::decode(key).is_ok(),
-        (b"authUsers" | b"authRoles", _) => Named::decode(value).is_ok(),
+        (b"lease", _) => LeaseOrAlarm::decode(value).is_ok(),
+        (b"alarm", _) => LeaseOrAlarm::decode(key).is_ok(),
+        (b"authUsers" | b"authRoles", _) => UserOrRole::decode(value).is_ok(),
         (b"members", _) => is_member_id(key) && is_json(value),
         (b"members_removed", _) => is_member_id(key),
         (b"meta", b"consistent_index" | b"term") | (b"auth", b"authRevision") => value.len() == 8,
@@ -37,8 +37,11 @@ fn is_json(bytes: &[u8]) -> bool {
 }
 
 fn is_version(bytes: &[u8]) -> bool {
-    let is_number = |part: &[u8]| !part.is_empty() && part.iter().all(u8::is_ascii_digit);
     bytes.split(|byte| b".-+".contains(byte)).take(3).map(is_number).eq([true; 3])
+}
+
+fn is_number(bytes: &[u8]) -> bool {
+    !bytes.is_empty() && bytes.iter().all(u8::is_ascii_digit)
 }
 
 /// `mvccpb.KeyValue`.
@@ -60,7 +63,7 @@ struct KeyValue {
 
 /// The ID and TTL of a `leasepb.Lease`, or the member and type of an `etcdserverpb.AlarmMember`.
 #[derive(Message)]
-struct Numbers {
+struct LeaseOrAlarm {
     #[prost(uint64, tag = "1")]
     id: u64,
     #[prost(uint64, tag = "2")]
@@ -69,7 +72,7 @@ struct Numbers {
 
 /// The start of an `authpb.User` or an `authpb.Role`.
 #[derive(Message)]
-struct Named {
+struct UserOrRole {
     #[prost(bytes = "vec", tag = "1")]
     name: Vec<u8>,
 }

@@ -28,32 +28,35 @@ pub(super) struct Listing(BTreeMap<PathBuf, (u64, u64, i64, i64)>);
 
 impl Listing {
     pub fn of(data: &Path) -> Result<Self, Stop> {
-        let mut all = BTreeMap::new();
+        let mut entries = BTreeMap::new();
         for dir in [data.join(LOG), data.join(SNAPSHOTS)] {
             for path in files::names(&dir)?.iter().map(|name| dir.join(name)) {
                 if let Some(file) = files::metadata(&path)?.filter(std::fs::Metadata::is_file) {
-                    all.insert(path, (file.ino(), file.len(), file.ctime(), file.ctime_nsec()));
+                    entries.insert(path, (file.ino(), file.len(), file.ctime(), file.ctime_nsec()));
                 }
             }
         }
-        Ok(Self(all))
+        Ok(Self(entries))
     }
 }
 
 /// Succeeds if the data is intact.
 pub(super) fn check(data: &Path, listing: &Listing, minor: Minor, canceled: &AtomicBool) -> Result<(), Stop> {
     require_unused(data)?;
-    let found = find_damage(data, listing, minor, canceled);
-    if let Err(Stop::Damage(..)) = found {
+
+    let result = find_damage(data, listing, minor, canceled);
+    if let Err(Stop::Damage(..)) = result {
         // A failing disk may return wrong bytes in one place and an error in another.
-        listing.0.keys().try_for_each(|path| Reader::open(path, canceled)?.read_all())?;
+        for path in listing.0.keys() {
+            Reader::open(path, canceled)?.read_all()?;
+        }
     }
+
     require_unused(data)?;
-    if Listing::of(data)? == *listing {
-        found
-    } else {
-        Err(Stop::Inconclusive)
+    if Listing::of(data)? != *listing {
+        return Err(Stop::Inconclusive);
     }
+    result
 }
 
 fn require_unused(data: &Path) -> Result<(), Stop> {
@@ -63,25 +66,29 @@ fn require_unused(data: &Path) -> Result<(), Stop> {
 }
 
 fn find_damage(data: &Path, listing: &Listing, minor: Minor, canceled: &AtomicBool) -> Result<(), Stop> {
-    let applied = check_database(&data.join(DATABASE), canceled)?;
+    let applied_index = check_database(&data.join(DATABASE), canceled)?;
 
-    let (mut log, dir) = (Log::default(), data.join(LOG));
+    let mut log = Log::default();
+    let dir = data.join(LOG);
     let mut segments = listing
         .0
         .keys()
         .filter(|path| path.starts_with(&dir) && is_segment(path))
         .peekable();
     while let Some(path) = segments.next() {
-        log.read(&Reader::open(path, canceled)?, segments.peek().is_none())?;
+        let is_last = segments.peek().is_none();
+        log.read(&Reader::open(path, canceled)?, is_last)?;
     }
 
     let exists = |name: String| listing.0.contains_key(&data.join(SNAPSHOTS).join(name));
     // Before 3.7, etcd needs the file of a raft snapshot. The start that failed has renamed any corrupt file.
     let start =
         log.start(|term, index| minor >= Minor::V3_7 || exists(format!("{term:016x}-{index:016x}.snap")))?;
+
     // If etcd exits while it installs a database from the leader, the next start completes that.
-    if applied < start && !exists(format!("{start:016x}.snap.db")) {
-        let finding = format!("the database is at entry {applied}, and the last raft snapshot at {start}");
+    if applied_index < start && !exists(format!("{start:016x}.snap.db")) {
+        let finding =
+            format!("the database is at entry {applied_index}, and the last raft snapshot at {start}");
         return Err(Stop::Damage(Integrity::StaleDatabase, finding));
     }
     Ok(())
@@ -89,13 +96,16 @@ fn find_damage(data: &Path, listing: &Listing, minor: Minor, canceled: &AtomicBo
 
 /// Checks every page and record, and returns the index of the last raft entry that was applied.
 fn check_database(path: &Path, canceled: &AtomicBool) -> Result<u64, Stop> {
-    let mut applied = 0;
+    let mut applied_index = 0;
     let visit = |bucket: &[u8], key: &[u8], value: &[u8]| {
         if canceled.load(Ordering::Relaxed) {
             return Flow::Stop;
         }
-        if let (b"meta", b"consistent_index", Some(index)) = (bucket, key, value.first_chunk()) {
-            applied = u64::from_be_bytes(*index);
+        if bucket == b"meta"
+            && key == b"consistent_index"
+            && let Some(index) = value.first_chunk()
+        {
+            applied_index = u64::from_be_bytes(*index);
         }
 
         if records::is_valid(bucket, key, value) {
@@ -106,13 +116,13 @@ fn check_database(path: &Path, canceled: &AtomicBool) -> Result<u64, Stop> {
     };
 
     let file = File::open(path).map_err(|error| FileError::io("opening", path, error))?;
-    let checked = Bolt::open(file).and_then(|bolt| bolt.check(visit));
+    let result = Bolt::open(file).and_then(|bolt| bolt.check(visit));
     if canceled.load(Ordering::Relaxed) {
         return Err(Stop::Inconclusive);
     }
 
-    match checked {
-        Ok(()) => Ok(applied),
+    match result {
+        Ok(()) => Ok(applied_index),
         Err(BoltError::Io(error)) => Err(FileError::io("reading", path, error).into()),
         Err(BoltError::Unsupported) => Err(Stop::Inconclusive),
         Err(damage @ (BoltError::Truncated | BoltError::NoMetaPage | BoltError::Damaged(..))) => {

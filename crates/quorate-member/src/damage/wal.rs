@@ -30,44 +30,68 @@ pub(super) struct Log {
     snapshots: Vec<Snapshot>,
 }
 
+/// The result of reading at an offset of a segment.
+enum RecordOutcome {
+    Valid {
+        next_offset: u64,
+    },
+    /// The rest of the segment is preallocated.
+    End,
+    /// The record was written only in part.
+    Torn,
+    Corrupt,
+}
+
 impl Log {
     /// Reads the next segment. Only the last segment may end in a torn write, which etcd cuts off.
     pub fn read(&mut self, segment: &Reader<'_>, is_last: bool) -> Result<(), Stop> {
         let mut offset = 0;
         while offset < segment.length {
-            let invalid = move |is_torn: bool| {
-                let finding = format!("{} has an invalid record at byte {offset}", segment.path.display());
-                if is_torn && is_last {
-                    Ok(())
-                } else {
-                    Err(Stop::Damage(Integrity::CorruptLog, finding))
+            match self.read_record(segment, offset)? {
+                RecordOutcome::Valid { next_offset } => offset = next_offset,
+                RecordOutcome::End => break,
+                RecordOutcome::Torn if is_last => break,
+                RecordOutcome::Torn | RecordOutcome::Corrupt => {
+                    let finding =
+                        format!("{} has an invalid record at byte {offset}", segment.path.display());
+                    return Err(Stop::Damage(Integrity::CorruptLog, finding));
                 }
-            };
-            let start = offset + FRAME;
-            if start > segment.length {
-                return invalid(true);
-            }
-            let frame = u64::from_le_bytes(array(&segment.read(offset, FRAME)?, 0)?);
-            // The rest is preallocated.
-            if frame == 0 {
-                break;
-            }
-            let (length, padding) = (frame & (u64::MAX >> 8), (frame >> 63) * ((frame >> 56) & 7));
-            offset = start + length + padding;
-            if offset > segment.length {
-                return invalid(true);
-            }
-            let bytes = segment.read(start, length + padding)?;
-            match bytes.get(..size(length)?).map(Record::decode) {
-                Some(Ok(record)) if record.kind == CRC || record.crc == self.checksum(&record.data) => {
-                    if !self.accept(&record) {
-                        return invalid(false);
-                    }
-                }
-                _ => return invalid(has_empty_sector(start, &bytes)?),
             }
         }
         Ok(())
+    }
+
+    fn read_record(&mut self, segment: &Reader<'_>, offset: u64) -> Result<RecordOutcome, Stop> {
+        let start = offset + FRAME;
+        if start > segment.length {
+            return Ok(RecordOutcome::Torn);
+        }
+
+        let frame = u64::from_le_bytes(array(&segment.read(offset, FRAME)?, 0)?);
+        if frame == 0 {
+            return Ok(RecordOutcome::End);
+        }
+
+        // The low 56 bits hold the length. If the top bit is set, the top byte also holds the padding.
+        let length = frame & (u64::MAX >> 8);
+        let padding = (frame >> 63) * ((frame >> 56) & 7);
+        let next_offset = start + length + padding;
+        if next_offset > segment.length {
+            return Ok(RecordOutcome::Torn);
+        }
+
+        let bytes = segment.read(start, length + padding)?;
+        let record = match bytes.get(..size(length)?).map(Record::decode) {
+            Some(Ok(record)) if record.kind == CRC || record.crc == self.checksum(&record.data) => record,
+            _ if has_empty_sector(start, &bytes)? => return Ok(RecordOutcome::Torn),
+            _ => return Ok(RecordOutcome::Corrupt),
+        };
+
+        let is_valid = self.accept(&record);
+        if !is_valid {
+            return Ok(RecordOutcome::Corrupt);
+        }
+        Ok(RecordOutcome::Valid { next_offset })
     }
 
     /// Returns the index of the raft snapshot from which etcd starts, or 0, and checks that the log continues from there.
@@ -76,6 +100,7 @@ impl Log {
         let committed = self.snapshots.iter().filter(|snapshot| snapshot.index <= self.commit);
         let available = committed.filter(|snapshot| is_available(snapshot.term, snapshot.index));
         let start = available.map(|snapshot| snapshot.index).max().unwrap_or(0);
+
         let finding = if self.metadata.is_none() {
             "the log lacks the ID of the member".to_owned()
         } else if self.base > start {
@@ -97,7 +122,9 @@ impl Log {
 
     /// Adds a record, and returns whether it is valid. The checksum does not cover the type.
     fn accept(&mut self, record: &Record) -> bool {
-        let (data, previous) = (record.data.as_slice(), std::mem::replace(&mut self.crc, record.crc));
+        let data = record.data.as_slice();
+        let previous = std::mem::replace(&mut self.crc, record.crc);
+
         match record.kind {
             // The oldest segment continues the checksum of a segment that etcd has deleted.
             CRC => return previous == 0 || previous == record.crc,

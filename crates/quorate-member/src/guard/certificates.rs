@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use quorate_etcd::{Credentials, Identity};
 use quorate_pki::{Certificate, SecretKey, bundle, first_expiring_ca};
 use quorate_plan::{Side, Sides, transport::AuthorityId};
-use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, pki_types::ServerName};
 
 use super::{
     command,
@@ -22,6 +22,7 @@ pub(super) fn check(assignment: &Assignment, dir: &Path, now: Timestamp) -> Resu
         let Some(files) = files.get(side) else {
             continue;
         };
+
         let trust = &assignment.transport.get(side).trust;
         read(files)
             .and_then(|identity| validate(&identity, trust, now))
@@ -35,19 +36,23 @@ pub(super) fn check(assignment: &Assignment, dir: &Path, now: Timestamp) -> Resu
 /// Returns the guard's credentials. A side whose certificates are unusable gets no TLS configuration.
 pub(super) fn credentials(assignment: &Assignment, dir: &Path) -> Credentials {
     let files = command::certificates(assignment, dir);
-    let config = |side| {
-        let identity = files.get(side).as_ref().map(read)?;
-        let config = identity.and_then(|identity| identity.config().map_err(|error| error.to_string()));
-        config
-            .map_err(|error| tracing::warn!(usage = %side, error, "failed to load TLS certificates"))
-            .ok()
-    };
     Credentials {
-        client: config(Side::Client).map(Arc::new),
-        peer: config(Side::Peer).map(Arc::new),
+        client: tls_config(&files, Side::Client),
+        peer: tls_config(&files, Side::Peer),
         // Peers are dialed at the addresses of this DNS name, which every peer certificate contains.
         names: Sides { peer: ServerName::try_from(assignment.peers.clone()).ok(), client: None },
         login: None,
+    }
+}
+
+fn tls_config(files: &Sides<Option<CertificateFiles>>, side: Side) -> Option<Arc<ClientConfig>> {
+    let identity = read(files.get(side).as_ref()?);
+    match identity.and_then(|identity| identity.config().map_err(|error| error.to_string())) {
+        Ok(config) => Some(Arc::new(config)),
+        Err(error) => {
+            tracing::warn!(usage = %side, error, "failed to load TLS certificates");
+            None
+        }
     }
 }
 
@@ -57,14 +62,14 @@ pub(super) fn unseal_credentials(
     dir: &Path,
     sealed: &str,
 ) -> Result<Credentials, String> {
-    let own_certificate = read(
-        &command::certificates(assignment, dir)
-            .client
-            .ok_or("the member has no client TLS")?,
-    )?;
+    let files = command::certificates(assignment, dir)
+        .client
+        .ok_or("the member has no client TLS")?;
+    let own_certificate = read(&files)?;
     let SnapshotCredentials { certificate, key, password } =
         SnapshotCredentials::unseal(sealed, &own_certificate.key)
             .ok_or("the kubelet has not updated the member's certificate yet")?;
+
     let config = Identity { certificate, key: SecretKey::new(key), ..own_certificate }.config();
     let client = Some(Arc::new(config.map_err(|error| error.to_string())?));
     Ok(Credentials { client, ..Credentials::default() }.with_password(password))
@@ -94,6 +99,7 @@ pub fn validate(identity: &Identity, trust: &BTreeSet<AuthorityId>, now: Timesta
     if !missing.is_empty() {
         return Err(format!("the CA bundle does not contain CA {} yet", missing.join(", ")));
     }
+
     let own_certificate = Certificate::read(&identity.certificate).map_err(|error| error.to_string())?;
     if !own_certificate.fits(&identity.key) {
         return Err("the private key does not match the certificate".into());
@@ -101,6 +107,7 @@ pub fn validate(identity: &Identity, trust: &BTreeSet<AuthorityId>, now: Timesta
     if first_expiring_ca(&identity.certificate, &authorities).is_none() {
         return Err("the certificate is not signed by a trusted CA".into());
     }
+
     if now >= own_certificate.until {
         return Err(format!("the certificate expired at {:.0}", own_certificate.until));
     }
@@ -110,6 +117,7 @@ pub fn validate(identity: &Identity, trust: &BTreeSet<AuthorityId>, now: Timesta
             own_certificate.since
         ));
     }
+
     Ok(())
 }
 

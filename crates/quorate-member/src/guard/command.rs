@@ -23,22 +23,30 @@ pub fn wildcard_address(pod_ip: Option<IpAddr>) -> IpAddr {
 
 /// Returns the listen and advertise URLs of a member in a Pod.
 pub fn addresses(assignment: &Assignment, pod_ip: Option<IpAddr>) -> Addresses {
-    let url = |scheme: Scheme, port| {
-        format!("{}://{}", scheme.name(), SocketAddr::new(wildcard_address(pod_ip), port))
-    };
-    let urls = |channel: &Channel, plain, secure| {
-        let ports = [(Scheme::Http, plain), (Scheme::Https, secure)];
-        let listens = ports.into_iter().filter(|(scheme, _)| channel.listen.has(*scheme));
-        listens.map(|(scheme, port)| url(scheme, port)).collect::<Vec<_>>().join(",")
-    };
+    let ip = wildcard_address(pod_ip);
     let transport = &assignment.transport;
     Addresses {
-        listen_client_url: urls(&transport.client, CLIENT_PORT, CLIENT_TLS_PORT),
-        listen_peer_url: urls(&transport.peer, PEER_PORT, PEER_TLS_PORT),
-        listen_metrics_url: url(Scheme::Http, METRICS_PORT),
+        listen_client_url: listen_urls(&transport.client, ip, CLIENT_PORT, CLIENT_TLS_PORT),
+        listen_peer_url: listen_urls(&transport.peer, ip, PEER_PORT, PEER_TLS_PORT),
+        listen_metrics_url: listen_url(Scheme::Http, ip, METRICS_PORT),
         advertise_client_url: assignment.client_url.clone(),
         advertise_peer_url: assignment.peer_url.clone(),
     }
+}
+
+fn listen_urls(channel: &Channel, ip: IpAddr, plain_port: u16, tls_port: u16) -> String {
+    let mut urls = Vec::new();
+    if channel.listen.has(Scheme::Http) {
+        urls.push(listen_url(Scheme::Http, ip, plain_port));
+    }
+    if channel.listen.has(Scheme::Https) {
+        urls.push(listen_url(Scheme::Https, ip, tls_port));
+    }
+    urls.join(",")
+}
+
+fn listen_url(scheme: Scheme, ip: IpAddr, port: u16) -> String {
+    format!("{}://{}", scheme.name(), SocketAddr::new(ip, port))
 }
 
 /// Replaces the wildcard addresses in listen URLs with loopback addresses.
@@ -85,18 +93,21 @@ pub fn flags(
     initial_check: bool,
 ) -> Vec<String> {
     // etcd ignores the bootstrap settings once it has data.
-    let unknown = || Admission {
+    let admission = admission.unwrap_or_else(|| Admission {
         state: ClusterState::Existing,
         initial_cluster: vec![Peer { name: assignment.name.0.clone(), url: assignment.peer_url.clone() }],
         token: String::new(),
         id: None,
-    };
-    let admission = admission.unwrap_or_else(unknown);
+    });
+
     // On its first start, etcd must advertise the peer URL that the initial cluster lists for it.
     let own_peer = admission.initial_cluster.iter().find(|peer| peer.name == assignment.name.0);
-    let listed = own_peer.filter(|peer| assignment.is_at(&peer.url)).map(|peer| peer.url.clone());
-    let advertised = listed.unwrap_or_else(|| addresses.advertise_peer_url.clone());
-    let addresses = Addresses { advertise_peer_url: advertised, ..addresses.clone() };
+    let advertise_peer_url = match own_peer {
+        Some(peer) if assignment.is_at(&peer.url) => peer.url.clone(),
+        _ => addresses.advertise_peer_url.clone(),
+    };
+    let addresses = Addresses { advertise_peer_url, ..addresses.clone() };
+
     render(&Launch {
         name: &assignment.name,
         version: assignment.version,

@@ -53,12 +53,14 @@ fn is_setting(name: &str) -> bool {
 /// Returns whether etcd closed its data before the timeout.
 pub(super) async fn stop(child: &mut Child, data: &Path) -> bool {
     let closing = Closing::of(data);
+
     // The child has not been reaped, so its PID cannot have been reused.
     if let Some(pid) = child.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw)
         && let Err(error) = kill_process(pid, Signal::TERM)
     {
         tracing::warn!(%error, "failed to send SIGTERM to etcd");
     }
+
     let closed = async {
         while !closing.done() {
             tokio::time::sleep(STOP_POLL_INTERVAL).await;
@@ -82,12 +84,8 @@ pub(super) async fn stop(child: &mut Child, data: &Path) -> bool {
 
 /// Converts an exit status to an exit code as a shell does: a signal becomes 128 plus its number.
 pub(super) fn code(status: ExitStatus) -> u8 {
-    let signal = || status.signal().map(|signal| signal + 128);
-    status
-        .code()
-        .or_else(signal)
-        .and_then(|code| u8::try_from(code).ok())
-        .unwrap_or(1)
+    let code = status.code().or_else(|| status.signal().map(|signal| signal + 128));
+    code.and_then(|code| u8::try_from(code).ok()).unwrap_or(1)
 }
 
 #[cfg(test)]

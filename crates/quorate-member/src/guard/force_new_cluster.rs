@@ -35,15 +35,17 @@ impl Guard {
         flags.push("--force-new-cluster=true".to_owned());
         let mut child = self.spawn(&flags, &Monitor::new()).map_err(|source| self.not_run(source))?;
         self.state.set_phase(Phase::Running, None);
-        let serves = async {
+
+        let until_serving = async {
             while self.readiness.query().await != EtcdReadiness::Serves {
                 tokio::time::sleep(FIRST_START_POLL_INTERVAL).await;
             }
         };
         tokio::select! {
-            ended = child.wait() => return ended.map(Some).map_err(GuardError::Lost),
-            () = serves => {}
+            status = child.wait() => return status.map(Some).map_err(GuardError::Lost),
+            () = until_serving => {}
         }
+
         etcd::stop(&mut child, &self.state.markers.data()).await;
         while let Err(error) = self.mark(true) {
             self.back_off(Phase::Refused, error).await;

@@ -32,22 +32,25 @@ pub struct InstallError {
 pub fn install(dir: &Path) -> Result<PathBuf, InstallError> {
     let path = dir.join("quorate");
     let temporary = dir.join(".quorate.new");
-    let copy = || -> io::Result<()> {
-        copy_in_chunks(&File::open(SELF)?, &File::create(&temporary)?)?;
-        fs::set_permissions(&temporary, Permissions::from_mode(0o755))?;
-        fs::rename(&temporary, &path)?;
-        match symlink("quorate", dir.join("etcdctl")) {
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-            result => result,
-        }
-    };
-    match copy() {
+
+    match copy_and_link(dir, &temporary, &path) {
         Ok(()) => Ok(path),
         Err(source) => {
             // Best-effort cleanup of the partial file. The original error is the one to report.
             let _ = fs::remove_file(&temporary);
             Err(InstallError { path, source })
         }
+    }
+}
+
+fn copy_and_link(dir: &Path, temporary: &Path, path: &Path) -> io::Result<()> {
+    copy_in_chunks(&File::open(SELF)?, &File::create(temporary)?)?;
+    fs::set_permissions(temporary, Permissions::from_mode(0o755))?;
+    fs::rename(temporary, path)?;
+
+    match symlink("quorate", dir.join("etcdctl")) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+        result => result,
     }
 }
 

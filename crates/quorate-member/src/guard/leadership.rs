@@ -17,7 +17,7 @@ const CHOICE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Transfers leadership to a healthy voter if this member is the leader, and logs the result.
 pub(super) async fn transfer(http: &Http, addresses: &Addresses) {
-    match tokio::time::timeout(TRANSFER_TIMEOUT, attempt(http, addresses)).await {
+    match tokio::time::timeout(TRANSFER_TIMEOUT, try_transfer(http, addresses)).await {
         Ok(Ok(Some(to))) => tracing::info!(leader_id = %to, "transferred leadership"),
         Ok(Ok(None)) => {}
         Ok(Err(error)) => tracing::warn!(error, "failed to transfer leadership; stopping etcd anyway"),
@@ -27,22 +27,26 @@ pub(super) async fn transfer(http: &Http, addresses: &Addresses) {
     }
 }
 
-async fn attempt(http: &Http, addresses: &Addresses) -> Result<Option<MemberId>, String> {
+async fn try_transfer(http: &Http, addresses: &Addresses) -> Result<Option<MemberId>, String> {
     let endpoint = Endpoint {
         client_url: local(first(&addresses.listen_client_url)),
         peer_url: local(first(&addresses.listen_peer_url)),
         metrics_url: Some(local(&addresses.listen_metrics_url)),
     };
-    let peers = format!("{}/members", endpoint.peer_url.trim_end_matches('/'));
+    let members_url = format!("{}/members", endpoint.peer_url.trim_end_matches('/'));
     let client = patient(MemberClient::new(endpoint, http.clone(), None));
+
     // The member's own readiness is irrelevant, and checking it takes seconds without a quorum.
     let report = client.report_of_ready().await.map_err(|failure| failure.to_string())?;
     if report.leader != Some(report.id) {
         return Ok(None);
     }
 
-    let reply = http.get(&peers, PATIENCE).await.map_err(|error| format!("{peers}: {error}"))?;
-    let list = PeerMember::list(&reply.body).map_err(|error| format!("{peers}: {error}"))?;
+    let reply = http
+        .get(&members_url, PATIENCE)
+        .await
+        .map_err(|error| format!("{members_url}: {error}"))?;
+    let list = PeerMember::list(&reply.body).map_err(|error| format!("{members_url}: {error}"))?;
     let others = list.iter().filter(|member| !member.is_learner && member.id != report.id.0);
     let queries = others.map(|member| query(http, member)).collect();
     let Some(to) = find_successor(&report, queries).await else {
@@ -80,19 +84,25 @@ async fn query(http: &Http, member: &PeerMember) -> Option<Report> {
         metrics_url: None,
     };
     let client = patient(MemberClient::new(endpoint, http.clone(), None));
+
     let report = client.report().await.ok()?;
-    (report.id.0 == member.id).then_some(report)
+    if report.id.0 != member.id {
+        return None;
+    }
+    Some(report)
 }
 
 /// Returns the ready follower with the highest raft index. Learners are excluded.
 fn choose(own: &Report, others: impl Iterator<Item = Report>) -> Option<MemberId> {
-    let fit = others.filter(|member| {
+    let candidates = others.filter(|member| {
         member.cluster_id == own.cluster_id
             && member.leader == Some(own.id)
             && member.ready
             && !member.learner
     });
-    fit.max_by_key(|member| (member.raft_index, member.id)).map(|member| member.id)
+    candidates
+        .max_by_key(|member| (member.raft_index, member.id))
+        .map(|member| member.id)
 }
 
 /// Returns the first URL of a comma-separated list.

@@ -28,7 +28,7 @@ const END_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The log of the latest etcd process.
 #[derive(Default)]
-pub(super) struct EtcdLog(Mutex<Option<oneshot::Receiver<Recent>>>);
+pub(super) struct EtcdLog(Mutex<Option<oneshot::Receiver<RecentLines>>>);
 
 impl EtcdLog {
     /// Returns the stderr for a new process. A thread reads it, so that a guard that waits for a disk never blocks etcd.
@@ -41,13 +41,13 @@ impl EtcdLog {
     }
 
     /// Waits until the log of a process that has exited is passed on.
-    pub async fn finish(&self) -> Option<Recent> {
+    pub async fn finish(&self) -> Option<RecentLines> {
         let receiver = self.0.lock().take()?;
         tokio::time::timeout(END_TIMEOUT, receiver).await.ok()?.ok()
     }
 
     /// Returns the lines that explain the exit.
-    pub async fn cause(&self, status: ExitStatus) -> Recent {
+    pub async fn cause(&self, status: ExitStatus) -> RecentLines {
         let mut recent = self.finish().await.unwrap_or_default();
         if let Some(signal) = status.signal() {
             recent.push(&format!("etcd was killed by signal {signal}"));
@@ -56,22 +56,26 @@ impl EtcdLog {
     }
 }
 
-fn forward(from: impl Read, mut to: impl Write) -> Recent {
-    let (mut from, mut line, mut recent) = (BufReader::new(from), Vec::new(), Recent::default());
+fn forward(from: impl Read, mut to: impl Write) -> RecentLines {
+    let mut from = BufReader::new(from);
+    let mut line = Vec::new();
+    let mut recent = RecentLines::default();
+
     while let Ok(1..) = from.by_ref().take(READ_LIMIT).read_until(b'\n', &mut line) {
         // Keep reading after an error, because etcd dies if its pipe is closed.
         let _ = to.write_all(&line);
         recent.push(String::from_utf8_lossy(&line).trim_end());
         line.clear();
     }
+
     recent
 }
 
 /// The last lines of a log, without stack traces.
 #[derive(Clone, Default)]
-pub(super) struct Recent(VecDeque<String>);
+pub(super) struct RecentLines(VecDeque<String>);
 
-impl Recent {
+impl RecentLines {
     /// Prints `report`, followed by these lines.
     pub fn print(&self, report: &ExitReport) {
         // There is nowhere to report that the log is broken.
@@ -81,15 +85,18 @@ impl Recent {
     fn push(&mut self, line: &str) {
         // A log entry is JSON, or begins with its time.
         let is_entry = line.starts_with(|first: char| first == '{' || first.is_ascii_digit());
-        if !is_entry && !is_fatal(line) && self.0.iter().any(|earlier| is_fatal(earlier)) {
+        let is_stack_trace = !is_entry && !is_fatal(line) && self.0.iter().any(|earlier| is_fatal(earlier));
+        if is_stack_trace {
             return;
         }
+
         let mut line = match line.split_once(",\"stacktrace\":") {
             Some((fields, _)) => format!("{fields}}}"),
             None => line.to_owned(),
         };
         line.truncate(line.floor_char_boundary(LINE_LIMIT));
         line.push('\n');
+
         if self.0.len() == RECENT_LINES {
             self.0.pop_front();
         }
@@ -99,10 +106,13 @@ impl Recent {
     fn summary(mut self, report: &ExitReport) -> String {
         // etcd may have been killed in the middle of a line.
         let report = format!("\n{}\n", serde_json::json!(report));
-        while self.0.iter().map(String::len).sum::<usize>() > SUMMARY_LIMIT.saturating_sub(report.len()) {
-            self.0
-                .remove(self.0.iter().position(|line| !is_fatal(line)).unwrap_or_default());
+
+        let limit = SUMMARY_LIMIT.saturating_sub(report.len());
+        while self.0.iter().map(String::len).sum::<usize>() > limit {
+            let least_important = self.0.iter().position(|line| !is_fatal(line)).unwrap_or_default();
+            self.0.remove(least_important);
         }
+
         std::iter::once(report).chain(self.0).collect()
     }
 }

@@ -72,7 +72,10 @@ impl Markers {
     /// Observes the data directory, and whether a new etcd process could start on it.
     pub fn inspect(&self) -> DataReport {
         let path = self.data();
-        match (data::contents(&path), data::check_access(&path), self.owner()) {
+        let contents = data::contents(&path);
+        let access = data::check_access(&path);
+
+        match (contents, access, self.owner()) {
             (Contents::Absent, ..) => DataReport::Absent,
             (_, Err(error), _) => DataReport::Unreadable(self.refusal(&error)),
             (Contents::Unreadable(error), ..) | (.., Owner::Unreadable(error)) => {
@@ -86,14 +89,18 @@ impl Markers {
     /// Reads the owner of the volume from its marker.
     pub fn owner(&self) -> Owner {
         let path = self.volume_mark();
-        match files::read(&path).map(|text| text.map(|text| serde_json::from_str(&text))) {
-            Ok(None) => Owner::Unmarked,
-            Ok(Some(Ok(mark))) => Owner::Marked(mark),
-            Ok(Some(Err(error))) => Owner::Unreadable(format!(
+        let text = match files::read(&path) {
+            Ok(Some(text)) => text,
+            Ok(None) => return Owner::Unmarked,
+            Err(error) => return Owner::Unreadable(self.refusal(&error)),
+        };
+
+        match serde_json::from_str(&text) {
+            Ok(mark) => Owner::Marked(mark),
+            Err(error) => Owner::Unreadable(format!(
                 "{} is corrupt: {error}; this file identifies the owner of the volume, so restore it or bind another volume",
                 path.display()
             )),
-            Err(error) => Owner::Unreadable(self.refusal(&error)),
         }
     }
 
@@ -143,10 +150,10 @@ impl Markers {
         if self.owner() != Owner::Marked(mark.clone()) {
             write_json(&self.volume_mark(), mark)?;
         }
-        match self.started_in_pod()? {
-            true => Ok(()),
-            false => files::write(&self.pod_mark(), ""),
+        if !self.started_in_pod()? {
+            files::write(&self.pod_mark(), "")?;
         }
+        Ok(())
     }
 
     /// Describes a failed access to the volume, with its owner if permission was denied. Kubernetes does not
@@ -162,11 +169,12 @@ impl Markers {
                 path.display()
             );
         }
-        let denied =
+
+        let is_denied =
             matches!(error, FileError::Io { source, .. } if source.kind() == ErrorKind::PermissionDenied);
         // The mount point may belong to root although the data belongs to the user who ran etcd.
         match std::fs::metadata(self.data()).or_else(|_| std::fs::metadata(&self.volume)) {
-            Ok(volume) if denied => format!(
+            Ok(volume) if is_denied => format!(
                 "{error}: the volume belongs to user {} and group {}, but the container runs as user {}; \
                  change the owner of the volume, or run as its owner by setting \
                  spec.podTemplate.spec.securityContext",
@@ -190,8 +198,7 @@ impl Markers {
 
 fn read_json<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, String> {
     let text = files::read(path).map_err(|error| error.to_string())?;
-    let read = |text: String| serde_json::from_str(&text);
-    text.map(read)
+    text.map(|text| serde_json::from_str(&text))
         .transpose()
         .map_err(|error| format!("{} is corrupt: {error}", path.display()))
 }

@@ -43,7 +43,7 @@ impl Host {
     /// Resolves the host. Returns no addresses if the lookup fails.
     pub async fn addresses(&self) -> Vec<SocketAddr> {
         match tokio::net::lookup_host((self.name.as_str(), self.port)).await {
-            Ok(found) => found.collect(),
+            Ok(addresses) => addresses.collect(),
             Err(_) => Vec::new(),
         }
     }
@@ -53,16 +53,22 @@ impl Host {
 /// the addresses of `count` Pods.
 pub(super) async fn allow_for_new_records(peers: &str, count: Option<usize>) {
     let published = async {
-        if let Some(count) = count {
-            let found = Host { name: peers.to_owned(), port: 0 }.addresses().await;
-            let v4 = found.iter().filter(|address| address.is_ipv4()).count();
-            if v4.max(found.len() - v4) == count {
-                return;
-            }
+        if let Some(count) = count
+            && count_pods(peers).await == count
+        {
+            return;
         }
         std::future::pending::<()>().await;
     };
     let _ = tokio::time::timeout(FIRST_LOOK_UP_DELAY, published).await;
+}
+
+/// Returns how many Pods a name resolves to. A dual-stack Pod has an address of each family.
+async fn count_pods(name: &str) -> usize {
+    let addresses = Host { name: name.to_owned(), port: 0 }.addresses().await;
+    let v4 = addresses.iter().filter(|address| address.is_ipv4()).count();
+    let v6 = addresses.len() - v4;
+    v4.max(v6)
 }
 
 /// Waits until the hosts of all these URLs resolve.
@@ -70,11 +76,13 @@ pub async fn resolve(urls: impl Iterator<Item = &str>) {
     let mut missing: BTreeSet<Host> = urls.filter_map(Host::of).collect();
     let start = Instant::now();
     let mut last_warning = start;
+
     loop {
         missing = unresolved(missing).await;
         if missing.is_empty() {
             return;
         }
+
         if last_warning.elapsed() >= WARNING_INTERVAL {
             last_warning = Instant::now();
             let names: Vec<_> = missing.iter().map(|host| host.name.as_str()).collect();
@@ -84,13 +92,13 @@ pub async fn resolve(urls: impl Iterator<Item = &str>) {
                 "waiting for DNS names to resolve before starting etcd"
             );
         }
-        let first = start.elapsed() < FIRST_LOOK_UPS;
-        tokio::time::sleep(if first {
+
+        let interval = if start.elapsed() < FIRST_LOOK_UPS {
             FIRST_LOOK_UP_INTERVAL
         } else {
             LOOK_UP_INTERVAL
-        })
-        .await;
+        };
+        tokio::time::sleep(interval).await;
     }
 }
 
@@ -101,8 +109,8 @@ pub(super) async fn resolves(name: &str) -> bool {
 
 async fn unresolved(hosts: BTreeSet<Host>) -> BTreeSet<Host> {
     let lookups = join_all(hosts.into_iter().map(|host| async move {
-        let found = tokio::time::timeout(LOOK_UP_TIMEOUT, host.addresses()).await;
-        found.unwrap_or_default().is_empty().then_some(host)
+        let addresses = tokio::time::timeout(LOOK_UP_TIMEOUT, host.addresses()).await;
+        addresses.unwrap_or_default().is_empty().then_some(host)
     }));
     lookups.await.into_iter().flatten().collect()
 }

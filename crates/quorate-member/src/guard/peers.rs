@@ -36,9 +36,10 @@ pub async fn query(http: &Http, assignment: &Assignment, admission: Option<&Admi
         combine(assignment, admission, &lists)
     });
     // A peer that serves both HTTP and HTTPS responds twice, so the quorum is counted for each scheme.
-    let (mut results, old) =
+    let (mut results, source_lists) =
         tokio::join!(join_all(queries), source_member_lists(http, assignment, admission));
-    results.push(combine(assignment, admission, &old));
+    results.push(combine(assignment, admission, &source_lists));
+
     PeerReport {
         peers: results.iter().map(|report| report.peers).max().unwrap_or(Peers::Silent),
         quorum: results.iter().any(|report| report.quorum),
@@ -54,30 +55,33 @@ async fn source_member_lists(
 ) -> Vec<Vec<PeerMember>> {
     let mut urls: Vec<_> = admission.into_iter().flat_map(urls).cloned().collect();
     urls.retain(|url| Scheme::of(url) == Scheme::Https && !url.contains(&assignment.peers));
+
     let http = http.by_url();
-    join_all(urls.into_iter().map(|url| list(&http, url, PEERS_TIMEOUT)))
-        .await
-        .into_iter()
-        .flatten()
-        .collect()
+    let responses = join_all(urls.into_iter().map(|url| list(&http, url, PEERS_TIMEOUT))).await;
+    responses.into_iter().flatten().collect()
 }
 
-async fn list(http: &Http, peer_url: String, within: Duration) -> Option<Vec<PeerMember>> {
-    let reply = http.get(&format!("{peer_url}/members"), within).await.ok()?;
-    PeerMember::list(&reply.body).ok().filter(|_| reply.status == 200)
+async fn list(http: &Http, peer_url: String, timeout: Duration) -> Option<Vec<PeerMember>> {
+    let reply = http.get(&format!("{peer_url}/members"), timeout).await.ok()?;
+    if reply.status != 200 {
+        return None;
+    }
+    PeerMember::list(&reply.body).ok()
 }
 
 /// Returns the member lists that `hosts` serve with `scheme`.
 async fn lists(http: &Http, scheme: Scheme, hosts: BTreeSet<Host>) -> Vec<Vec<PeerMember>> {
-    let until = Instant::now() + PEERS_TIMEOUT;
-    let left = || until.saturating_duration_since(Instant::now());
-    let found = join_all(hosts.iter().map(|host| tokio::time::timeout(left(), host.addresses()))).await;
+    let deadline = Instant::now() + PEERS_TIMEOUT;
+    let time_left = || deadline.saturating_duration_since(Instant::now());
+    let lookups =
+        join_all(hosts.iter().map(|host| tokio::time::timeout(time_left(), host.addresses()))).await;
     // Several names can resolve to the same member.
-    let addresses: BTreeSet<SocketAddr> = found.into_iter().flatten().flatten().collect();
+    let addresses: BTreeSet<SocketAddr> = lookups.into_iter().flatten().flatten().collect();
+
     let responses = join_all(
         addresses
             .into_iter()
-            .map(|address| list(http, format!("{}://{address}", scheme.name()), left())),
+            .map(|address| list(http, format!("{}://{address}", scheme.name()), time_left())),
     );
     responses.await.into_iter().flatten().collect()
 }
@@ -85,31 +89,31 @@ async fn lists(http: &Http, scheme: Scheme, hosts: BTreeSet<Host>) -> Vec<Vec<Pe
 /// Returns the hosts to query with `scheme`: the DNS name of all members, and the hosts of the initial
 /// cluster.
 fn hosts(assignment: &Assignment, admission: Option<&Admission>, scheme: Scheme) -> BTreeSet<Host> {
-    let own_urls = [Some(&assignment.peer_url), assignment.second_peer_url.as_ref()]
+    let initial_hosts = admission
         .into_iter()
-        .flatten();
-    let all = own_urls.map(|url| (Host { name: assignment.peers.clone(), port: port(url) }, Scheme::of(url)));
-    let admitted = admission.into_iter().flat_map(|entry| &entry.initial_cluster);
-    let reported = admitted.filter_map(|peer| Some((Host::of(&peer.url)?, Scheme::of(&peer.url))));
-    reported
-        .chain(all)
-        .filter(|(_, of)| *of == scheme)
-        .map(|(host, _)| host)
-        .collect()
+        .flat_map(urls)
+        .filter(|url| Scheme::of(url) == scheme)
+        .filter_map(|url| Host::of(url));
+    let shared_hosts = std::iter::once(&assignment.peer_url)
+        .chain(&assignment.second_peer_url)
+        .filter(|url| Scheme::of(url) == scheme)
+        .map(|url| Host { name: assignment.peers.clone(), port: port(url) });
+
+    initial_hosts.chain(shared_hosts).collect()
 }
 
 fn port(url: &str) -> u16 {
-    let usual = if Scheme::of(url) == Scheme::Https {
+    let default_port = if Scheme::of(url) == Scheme::Https {
         PEER_TLS_PORT
     } else {
         PEER_PORT
     };
-    Host::of(url).map_or(usual, |host| host.port)
+    Host::of(url).map_or(default_port, |host| host.port)
 }
 
 /// Combines the member lists. One list is enough to prove an earlier start.
 fn combine(assignment: &Assignment, admission: Option<&Admission>, lists: &[Vec<PeerMember>]) -> PeerReport {
-    let results = lists.iter().map(|list| of_list(assignment, admission, list));
+    let results = lists.iter().map(|list| state_in_list(assignment, admission, list));
     let members = lists.iter().map(Vec::len).max().unwrap_or_default();
     PeerReport {
         peers: results.max().unwrap_or(Peers::Silent),
@@ -117,15 +121,16 @@ fn combine(assignment: &Assignment, admission: Option<&Admission>, lists: &[Vec<
     }
 }
 
-fn of_list(assignment: &Assignment, admission: Option<&Admission>, list: &[PeerMember]) -> Peers {
-    let own_urls = |entry: &&PeerMember| {
+fn state_in_list(assignment: &Assignment, admission: Option<&Admission>, list: &[PeerMember]) -> Peers {
+    let own_entry = list.iter().find(|entry| {
         entry.name == assignment.name.0 || entry.peer_urls.iter().any(|url| assignment.is_at(url))
-    };
+    });
     let listed: BTreeSet<_> = list.iter().flat_map(|entry| &entry.peer_urls).collect();
-    match list.iter().find(own_urls) {
+
+    match own_entry {
         // An initial member is listed by name from the beginning, so only a client URL proves a start.
         Some(entry) if !entry.client_urls.is_empty() => Peers::Started,
-        Some(_) if admission.is_some_and(|entry| urls(entry) != listed) => Peers::Otherwise,
+        Some(_) if admission.is_some_and(|admission| urls(admission) != listed) => Peers::Otherwise,
         Some(_) => Peers::Unstarted,
         // A process that has not read its log yet lists no members.
         None if list.is_empty() => Peers::Silent,
@@ -168,7 +173,7 @@ mod tests {
     fn a_restoring_member_ignores_its_absence_from_the_former_cluster() {
         let restores = serde_json::from_str(r#"{"own": "ns/demo", "url": "/backups"}"#).unwrap();
         let state = |entry| {
-            of_list(&Assignment { restores: Option::clone(&restores), ..assignment() }, None, &[entry])
+            state_in_list(&Assignment { restores: Option::clone(&restores), ..assignment() }, None, &[entry])
         };
         assert_eq!(state(member("demo-b", "b", true)), Peers::Silent);
         assert_eq!(state(member("demo-a", "a", true)), Peers::Started);

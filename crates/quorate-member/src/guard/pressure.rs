@@ -61,35 +61,61 @@ impl Pressure {
     /// Takes the next sample into account, and returns the current shortages.
     pub fn update(&mut self, sample: Sample) -> BTreeSet<Shortage> {
         let previous = std::mem::replace(&mut self.previous, sample);
-        // The counters decrease when a thread exits.
-        let increase = |counter: fn(&Sample) -> u64| counter(&sample).saturating_sub(counter(&previous));
-        let ratio = |part: u64, whole: u64| part.checked_div(whole).unwrap_or_default();
-        let memory = ratio(100 * sample.memory, sample.memory_limit.unwrap_or_default());
-        let memory = if sample.heap_is_full { 100 } else { memory };
-        let with_database =
-            ratio(100 * (sample.memory + sample.database), sample.memory_limit.unwrap_or_default());
-        let throttled =
-            ratio(100 * increase(|of| of.throttling.throttled), increase(|of| of.throttling.periods));
-        let wait = ratio(increase(|of| of.cpu_wait.as_millis() as u64), increase(|of| of.time_slices));
-        // A throttled thread waits too, but a higher request would not help it. A long wait then counts against the limit.
-        let (throttled, wait) = match (throttled >= THROTTLED.end, wait >= STARVED.begin) {
-            (true, true) => (THROTTLED.begin, 0),
-            (true, false) => (throttled, 0),
-            (false, _) => (throttled, wait),
-        };
-
-        let is_near_limit = self.memory.update(memory, MEMORY);
-        let lacks_page_cache = self.database.update(with_database, MEMORY);
-        [
-            is_near_limit.then_some(Shortage::NearMemoryLimit),
-            (lacks_page_cache && !is_near_limit).then_some(Shortage::DatabaseExceedsMemory),
-            self.throttled.update(throttled, THROTTLED).then_some(Shortage::Throttled),
-            self.starved.update(wait, STARVED).then_some(Shortage::Starved),
-        ]
-        .into_iter()
-        .flatten()
-        .collect()
+        let mut shortages = BTreeSet::new();
+        self.update_memory(&sample, &mut shortages);
+        self.update_cpu(&previous, &sample, &mut shortages);
+        shortages
     }
+
+    fn update_memory(&mut self, sample: &Sample, shortages: &mut BTreeSet<Shortage>) {
+        let limit = sample.memory_limit.unwrap_or_default();
+        let percent = if sample.heap_is_full {
+            100
+        } else {
+            ratio(100 * sample.memory, limit)
+        };
+        let percent_with_database = ratio(100 * (sample.memory + sample.database), limit);
+
+        let is_near_limit = self.memory.update(percent, MEMORY);
+        let lacks_page_cache = self.database.update(percent_with_database, MEMORY);
+        if is_near_limit {
+            shortages.insert(Shortage::NearMemoryLimit);
+        } else if lacks_page_cache {
+            shortages.insert(Shortage::DatabaseExceedsMemory);
+        }
+    }
+
+    fn update_cpu(&mut self, previous: &Sample, sample: &Sample, shortages: &mut BTreeSet<Shortage>) {
+        // The counters decrease when a thread exits.
+        let periods = sample.throttling.periods.saturating_sub(previous.throttling.periods);
+        let throttled_periods = sample.throttling.throttled.saturating_sub(previous.throttling.throttled);
+        let time_slices = sample.time_slices.saturating_sub(previous.time_slices);
+        let wait_ms = sample.cpu_wait.as_millis().saturating_sub(previous.cpu_wait.as_millis()) as u64;
+
+        let mut throttled_percent = ratio(100 * throttled_periods, periods);
+        let mut average_wait_ms = ratio(wait_ms, time_slices);
+        // A throttled thread waits too, but a higher request would not help it. A long wait then counts against the limit.
+        if throttled_percent >= THROTTLED.end {
+            if average_wait_ms >= STARVED.begin {
+                throttled_percent = THROTTLED.begin;
+            }
+            average_wait_ms = 0;
+        }
+
+        let is_throttled = self.throttled.update(throttled_percent, THROTTLED);
+        let is_starved = self.starved.update(average_wait_ms, STARVED);
+        if is_throttled {
+            shortages.insert(Shortage::Throttled);
+        }
+        if is_starved {
+            shortages.insert(Shortage::Starved);
+        }
+    }
+}
+
+/// Returns 0 if `whole` is 0.
+fn ratio(part: u64, whole: u64) -> u64 {
+    part.checked_div(whole).unwrap_or_default()
 }
 
 #[derive(Debug, Default)]
@@ -101,11 +127,9 @@ struct Hysteresis {
 
 impl Hysteresis {
     fn update(&mut self, value: u64, Thresholds { begin, end }: Thresholds) -> bool {
-        let (contradicts, needed) = if self.active {
-            (value < end, SAMPLES_TO_END)
-        } else {
-            (value >= begin, SAMPLES_TO_BEGIN)
-        };
+        let contradicts = if self.active { value < end } else { value >= begin };
+        let needed = if self.active { SAMPLES_TO_END } else { SAMPLES_TO_BEGIN };
+
         self.contradictions = if contradicts { self.contradictions + 1 } else { 0 };
         if self.contradictions == needed {
             *self = Self { active: !self.active, contradictions: 0 };

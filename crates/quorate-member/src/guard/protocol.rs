@@ -260,10 +260,11 @@ impl ExitReport {
     /// killed, or is from a release up to 7304d5e.
     pub fn split(message: &str) -> (Option<Self>, &str) {
         for line in message.split_inclusive('\n').rev() {
-            if let (Ok(report), Some((before, after))) =
-                (serde_json::from_str(line), message.rsplit_once(line))
+            if let Ok(report) = serde_json::from_str(line)
+                && let Some((before, after)) = message.rsplit_once(line)
             {
-                return (Some(report), if after.is_empty() { before } else { after });
+                let log = if after.is_empty() { before } else { after };
+                return (Some(report), log);
             }
         }
         (None, message)

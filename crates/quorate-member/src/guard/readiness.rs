@@ -62,7 +62,9 @@ impl Readiness {
         if self.has_served() {
             return self.query_within(SERVING_TIMEOUT).await == EtcdReadiness::Serves;
         }
-        let (start, mut pause) = (Instant::now(), POLL_INTERVAL);
+
+        let start = Instant::now();
+        let mut pause = POLL_INTERVAL;
         while start.elapsed() < HOLD_TIMEOUT {
             // The timeout grows, because a read through a distant leader always needs more than the first one.
             match self.query_within(STARTING_TIMEOUT.max(start.elapsed())).await {
@@ -75,6 +77,7 @@ impl Readiness {
             }
             tokio::time::sleep(pause).await;
         }
+
         false
     }
 }

@@ -55,13 +55,18 @@ impl Monitor {
             cpu_wait,
             time_slices,
         };
+
         // Go reads its limit only at startup. After a resize, that matters once etcd reaches the old or the new value.
-        let limits = [self.go_memory_limit, go_memory_limit(sample.memory_limit)];
-        let is_reached = limits.iter().flatten().any(|limit| sample.memory >= *limit);
-        let [current, desired] = limits;
+        let current = self.go_memory_limit;
+        let desired = go_memory_limit(sample.memory_limit);
+        let is_reached = current.into_iter().chain(desired).any(|limit| sample.memory >= limit);
         self.needs_restart = current != desired && (self.needs_restart || is_reached);
+
         // The cgroup cannot tell garbage from live data. Only a member that has reached its limit is asked.
-        if let Some(limit) = current.filter(|_| current == desired && is_reached) {
+        if is_reached
+            && current == desired
+            && let Some(limit) = current
+        {
             let reply = Http::new().get(metrics_url, METRICS_TIMEOUT).await.ok();
             let is_full = reply.and_then(|reply| heap_exceeds(&String::from_utf8_lossy(&reply.body), limit));
             self.heap_is_full = is_full.unwrap_or(self.heap_is_full);
@@ -69,6 +74,7 @@ impl Monitor {
             self.heap_is_full = false;
         }
         sample.heap_is_full = self.heap_is_full;
+
         ResourceReport {
             shortages: self.pressure.update(sample),
             needs_restart: self.needs_restart,
@@ -90,10 +96,12 @@ fn page_cache_demand(file: &Path) -> Option<u64> {
 
 /// Returns Go's share of a container's memory limit, unless the user has set it or the operator asks for none.
 fn go_memory_limit(container_limit: Option<u64>) -> Option<u64> {
+    if env::var_os(GO_MEMORY_LIMIT).is_some() {
+        return None;
+    }
+
     let percent: u64 = env::var(GO_MEMORY_PERCENT).ok()?.parse().ok()?;
-    (container_limit? / 100)
-        .checked_mul(percent)
-        .filter(|_| env::var_os(GO_MEMORY_LIMIT).is_none())
+    (container_limit? / 100).checked_mul(percent)
 }
 
 /// Returns whether the live heap in etcd's `metrics` exceeds Go's memory limit. Go keeps the heap size for its next

@@ -48,40 +48,32 @@ impl Guard {
                     );
                     return false;
                 }
-                Err(error) if is_refusal(&*error) => {
-                    (ReasonCode::RestoreRefused, format!("{}{error}", pod::REFUSED), RETRY_INTERVAL)
-                }
-                Err(error) => match error.downcast_ref() {
-                    // In a recovery, this Pod may start while the survivor's Pod is terminating.
-                    Some(RestoreError::Salvage(SalvageError::Runs(data))) => {
-                        let reason =
-                            format!("waiting until the etcd that uses {} is stopped", data.display());
-                        (ReasonCode::Restoring, reason, LOCK_INTERVAL)
-                    }
-                    _ => (
-                        ReasonCode::Other,
-                        format!("cannot restore the backup: {error}; retrying"),
-                        RETRY_INTERVAL,
-                    ),
-                },
+                Err(error) => describe_failure(&*error),
             };
+
             self.state.set_phase_with_code(Phase::Waiting, Some(reason), code);
             tokio::time::sleep(delay).await;
         }
     }
 
     async fn try_restore(&self, source: &Source) -> Result<Option<Restored>, Box<dyn Error>> {
-        let (state, assignment) = (&self.state, &self.state.assignment);
-        let selection: Selection =
-            env::var(pod::SELECTION).map_or(Ok(Selection::default()), |text| serde_json::from_str(&text))?;
+        let state = &self.state;
+        let assignment = &state.assignment;
+
+        let selection = match env::var(pod::SELECTION) {
+            Ok(text) => serde_json::from_str(&text)?,
+            Err(_) => Selection::default(),
+        };
         let Some(origin) = select_in_pod(source, &selection).await? else {
             self.mark(true)?;
             return Ok(None);
         };
         let origin = origin.unlock(pod::identities()?).await.map_err(RestoreError::from)?;
+
         let dir = state.markers.restoring();
         files::create_empty_dir(&dir)?;
         let binaries = EtcdBinaries::locate(&self.etcd)?;
+
         let admission = state.admission();
         let mut peers = admission.iter().flat_map(|admission| &admission.initial_cluster);
         let own_peer = peers.find(|peer| peer.name == assignment.name.0);
@@ -91,19 +83,22 @@ impl Guard {
             token: admission.as_ref().map_or("", |admission| &admission.token),
             folder: &dir,
         };
-        let show = |stage, done, total| {
+
+        let report_progress = |stage, done, total| {
             let progress = format!("{}: {origin}", progress_text(stage, done, total));
             state.set_phase_with_code(Phase::Waiting, Some(progress), ReasonCode::Restoring);
         };
         let access = client_access(assignment)?;
         let clients = async { access.with_reports(&former_members(assignment).await) };
         let (mut restored, parent) = origin
-            .restore_with_parent(&binaries, &seed, source.seen, Box::pin(clients), &show)
+            .restore_with_parent(&binaries, &seed, source.seen, Box::pin(clients), &report_progress)
             .await?;
+
         restored.notes.extend(Lineage::replacing(selection.replaces));
         let lineage = Lineage { parent, replaces: selection.replaces.map(Into::into) };
         files::write(&state.markers.lineage(), &serde_json::to_string(&lineage)?)?;
         files::write(&state.markers.restored(), &restored.message())?;
+
         self.mark(true)?;
         let data = state.markers.data();
         // The data directory may exist, but it is empty, because etcd has never started on it.
@@ -114,12 +109,31 @@ impl Guard {
     }
 }
 
+/// Returns the code and the reason to report after a failed restore, and the delay until the next attempt.
+fn describe_failure(error: &(dyn Error + 'static)) -> (ReasonCode, String, Duration) {
+    if is_refusal(error) {
+        return (ReasonCode::RestoreRefused, format!("{}{error}", pod::REFUSED), RETRY_INTERVAL);
+    }
+
+    // In a recovery, this Pod may start while the survivor's Pod is terminating.
+    if let Some(RestoreError::Salvage(SalvageError::Runs(data))) = error.downcast_ref() {
+        let reason = format!("waiting until the etcd that uses {} is stopped", data.display());
+        return (ReasonCode::Restoring, reason, LOCK_INTERVAL);
+    }
+
+    (ReasonCode::Other, format!("cannot restore the backup: {error}; retrying"), RETRY_INTERVAL)
+}
+
 /// Describes how clients log in. Only a cluster that has used passwords has an admin password.
 fn client_access(assignment: &Assignment) -> Result<ClientAccess, Box<dyn Error>> {
     let admin = in_pod::password()?;
-    let administrators = files::read(&Path::new(CERTIFICATES).join(ADMINISTRATORS))?;
+    let administrators = match files::read(&Path::new(CERTIFICATES).join(ADMINISTRATORS))? {
+        Some(text) => serde_json::from_str(&text)?,
+        None => Vec::new(),
+    };
+
     Ok(ClientAccess {
-        administrators: administrators.map_or(Ok(Vec::new()), |text| serde_json::from_str(&text))?,
+        administrators,
         needs_admin: assignment.transport.client.listen != Listen::Tls,
         uses_passwords: admin.is_some(),
         admin,
@@ -129,8 +143,12 @@ fn client_access(assignment: &Assignment) -> Result<ClientAccess, Box<dyn Error>
 
 /// Returns the reports of the running members that this member is going to replace.
 async fn former_members(assignment: &Assignment) -> Vec<Report> {
-    let (http, all) = (Http::new(), Host { name: assignment.peers.clone(), port: METRICS_PORT });
-    let addresses = tokio::time::timeout(QUERY_TIMEOUT, all.addresses()).await.unwrap_or_default();
+    let http = Http::new();
+    let all_members = Host { name: assignment.peers.clone(), port: METRICS_PORT };
+    let addresses = tokio::time::timeout(QUERY_TIMEOUT, all_members.addresses())
+        .await
+        .unwrap_or_default();
+
     let urls: Vec<_> = addresses.iter().map(|address| format!("http://{address}/metrics")).collect();
     let replies = join_all(urls.iter().map(|url| http.get(url, QUERY_TIMEOUT))).await;
     replies
@@ -148,15 +166,18 @@ pub fn is_refusal(error: &(dyn Error + 'static)) -> bool {
         None if error.is::<KeyError>() => return true,
         None => error.downcast_ref(),
     };
-    matches!(restore, Some(RestoreError::Store(error)) if error.needs_key() || error.is_archived())
-        || matches!(restore, Some(RestoreError::Source(SourceError::Unreadable(_, error))) if error.kind() == std::io::ErrorKind::InvalidData)
-        || matches!(
-            restore,
-            Some(
-                RestoreError::Several(_)
-                    | RestoreError::OneMoment(_)
-                    | RestoreError::Source(SourceError::Damaged(_))
-                    | RestoreError::Store(StoreError::Damaged { .. })
-            )
-        )
+
+    match restore {
+        Some(
+            RestoreError::Several(_)
+            | RestoreError::OneMoment(_)
+            | RestoreError::Source(SourceError::Damaged(_))
+            | RestoreError::Store(StoreError::Damaged { .. }),
+        ) => true,
+        Some(RestoreError::Store(error)) => error.needs_key() || error.is_archived(),
+        Some(RestoreError::Source(SourceError::Unreadable(_, error))) => {
+            error.kind() == std::io::ErrorKind::InvalidData
+        }
+        _ => false,
+    }
 }

@@ -83,7 +83,7 @@ pub enum GuardError {
 
 /// The parameters of an approved start of etcd.
 pub(super) struct Ready {
-    first: bool,
+    is_first_start: bool,
     initial_check: bool,
     /// Whether a single-member cluster must be forced first.
     force_new_cluster: bool,
@@ -105,10 +105,12 @@ pub(super) struct Guard {
 pub async fn run(setup: Setup) -> Result<u8, GuardError> {
     let Setup { assignment, etcd, volume, pod_folder: pod_dir, certificates, listen: address, addresses } =
         setup;
+
     let mut signals = StopSignals::listen().map_err(GuardError::Signals)?;
-    let failed = |source| GuardError::Listen(address, source);
-    let listener = TcpListener::bind(address).await.map_err(failed)?;
+    let listen_error = |source| GuardError::Listen(address, source);
+    let listener = TcpListener::bind(address).await.map_err(listen_error)?;
     Scratch::delete_leftover(&volume);
+
     let state = Arc::new(SharedState::new(assignment, Markers::new(&volume, &pod_dir), certificates));
     let readiness = Arc::new(Readiness::new(Http::keeping(), command::readyz(&addresses)));
     state.etcd.get_or_init(|| etcd.clone());
@@ -119,9 +121,10 @@ pub async fn run(setup: Setup) -> Result<u8, GuardError> {
         readiness: Arc::clone(&readiness),
         log: EtcdLog::default(),
     };
+
     tokio::select! {
-        ended = server::serve(listener, state, readiness) => {
-            Err(failed(ended.err().unwrap_or_else(|| io::ErrorKind::ConnectionAborted.into())))
+        result = server::serve(listener, state, readiness) => {
+            Err(listen_error(result.err().unwrap_or_else(|| io::ErrorKind::ConnectionAborted.into())))
         }
         code = guard.supervise(&mut signals) => code,
     }
@@ -129,16 +132,17 @@ pub async fn run(setup: Setup) -> Result<u8, GuardError> {
 
 impl Guard {
     async fn supervise(&self, signals: &mut StopSignals) -> Result<u8, GuardError> {
-        let ready = tokio::select! {
+        let mut ready = tokio::select! {
             biased;
             () = signals.received() => return Ok(0),
             ready = self.until_startable() => ready,
         };
+
         if ready.force_new_cluster {
             let result = tokio::select! {
                 biased;
                 () = signals.received() => return Ok(0),
-                ended = self.force_new_cluster(&ready) => ended?,
+                result = self.force_new_cluster(&ready) => result?,
             };
             if let Some(status) = result {
                 tracing::warn!(
@@ -148,31 +152,45 @@ impl Guard {
                 return Ok(self.report_exit(status, signals).await);
             }
         }
-        let source = self.state.assignment.restores.as_ref().filter(|_| ready.first);
-        let ready = match source {
-            None => ready,
-            Some(source) => {
-                let restored = tokio::select! {
-                    biased;
-                    () = signals.received() => return Ok(0),
-                    restored = self.restore(source) => restored,
-                };
-                // The restored data is the member's own, so this is no longer a first start.
-                Ready { first: !restored, ..ready }
+
+        if ready.is_first_start
+            && let Some(source) = &self.state.assignment.restores
+        {
+            let is_restored = tokio::select! {
+                biased;
+                () = signals.received() => return Ok(0),
+                is_restored = self.restore(source) => is_restored,
+            };
+            // The restored data is the member's own, so this is no longer a first start.
+            ready.is_first_start = !is_restored;
+        }
+
+        self.run_etcd(&ready, signals).await
+    }
+
+    /// Runs etcd until it stops, and returns the guard's exit code.
+    async fn run_etcd(&self, ready: &Ready, signals: &mut StopSignals) -> Result<u8, GuardError> {
+        let monitor = Monitor::new();
+        let mut child = match self.spawn(&self.flags(ready, &self.addresses), &monitor) {
+            Ok(child) => child,
+            Err(source) => {
+                if ready.is_first_start {
+                    self.unmark();
+                }
+                return Err(self.not_run(source));
             }
         };
-        let monitor = Monitor::new();
-        let mut child = self.spawn(&self.flags(&ready, &self.addresses), &monitor).map_err(|source| {
-            self.unmark_if(ready.first);
-            self.not_run(source)
-        })?;
         self.readiness.open();
         self.state.set_phase(Phase::Running, None);
-        let mut seen = !ready.first;
-        let finished = self.until_exit(&mut child, &ready, monitor, signals, &mut seen).await;
+
+        let mut has_seen_data = !ready.is_first_start;
+        let exit = self.until_exit(&mut child, ready, monitor, signals, &mut has_seen_data).await;
         // A process that never created a log, for example because of an invalid flag, acknowledged nothing.
-        self.unmark_if(!seen && !has_log(&self.state.markers.data()));
-        match finished.map_err(GuardError::Lost)? {
+        if !has_seen_data && !has_log(&self.state.markers.data()) {
+            self.unmark();
+        }
+
+        match exit.map_err(GuardError::Lost)? {
             Some(status) => Ok(self.report_exit(status, signals).await),
             None => Ok(0),
         }
@@ -186,25 +204,32 @@ impl Guard {
     async fn until_startable(&self) -> Ready {
         let mut report: Option<PeerReport> = None;
         let mut resolved = None;
-        let image = version::of_image(&self.etcd);
+        let image_version = version::of_image(&self.etcd);
+
         loop {
-            let verdict = self.state.check_start(report.map_or(Peers::NotAsked, |report| report.peers));
-            if let (Verdict::Ask | Verdict::Start { .. }, Err(error)) =
-                (&verdict, self.state.check_certificates())
+            let peers = report.map_or(Peers::NotAsked, |report| report.peers);
+            let verdict = self.state.check_start(peers);
+
+            if let Err(error) = self.state.check_certificates()
+                && matches!(verdict, Verdict::Ask | Verdict::Start { .. })
             {
                 // Before its first start, the member stays in `Waiting` so that it accepts new start
                 // requests.
-                let first = verdict != Verdict::Start { first: false };
-                self.back_off(if first { Phase::Waiting } else { Phase::Refused }, error).await;
+                let is_restart = verdict == Verdict::Start { first: false };
+                let phase = if is_restart { Phase::Refused } else { Phase::Waiting };
+                self.back_off(phase, error).await;
                 continue;
             }
-            if let (Verdict::Start { .. }, Some(found)) = (&verdict, &image)
+
+            if matches!(verdict, Verdict::Start { .. })
+                && let Some(image_version) = &image_version
                 && let Err(error) =
-                    version::check(found, self.state.assignment.version, &self.state.markers.data())
+                    version::check(image_version, self.state.assignment.version, &self.state.markers.data())
             {
                 self.back_off(Phase::Refused, error).await;
                 continue;
             }
+
             match (verdict, report.take()) {
                 (Verdict::Start { first }, Some(report)) => match self.approve(first, report) {
                     Ok(ready) => return ready,
@@ -213,7 +238,7 @@ impl Guard {
                 // A member with its own data always starts. The peers only determine whether the initial
                 // corruption check can run.
                 (Verdict::Start { .. }, None) => {
-                    report = Some(self.query_peers(self.state.admission().as_ref()).await)
+                    report = Some(self.query_peers(self.state.admission().as_ref()).await);
                 }
                 (Verdict::Ask, _) => report = self.resolve_and_query(&mut resolved).await,
                 (Verdict::Wait(reason), _) => self.back_off(Phase::Waiting, reason.into()).await,
@@ -223,17 +248,17 @@ impl Guard {
     }
 
     /// Writes the start markers, unless a restore or a forced new cluster comes first.
-    fn approve(&self, first: bool, report: PeerReport) -> Result<Ready, String> {
+    fn approve(&self, is_first_start: bool, report: PeerReport) -> Result<Ready, String> {
         let force_new_cluster = self.must_force_new_cluster()?;
-        let restores = first && self.state.assignment.restores.is_some();
+        let restores = is_first_start && self.state.assignment.restores.is_some();
         if !force_new_cluster && !restores {
-            self.mark(first)?;
+            self.mark(is_first_start)?;
         }
 
         let was_stopped_cleanly = clean_stop::take(&self.state.markers.data());
         let needs_check = !was_stopped_cleanly || std::env::var_os(REQUIRE_INITIAL_CHECK).is_some();
-        let can_check = first || report.quorum;
-        Ok(Ready { first, initial_check: needs_check && can_check, force_new_cluster })
+        let can_check = is_first_start || report.quorum;
+        Ok(Ready { is_first_start, initial_check: needs_check && can_check, force_new_cluster })
     }
 
     /// Prints why etcd has exited and whether its data is damaged, and returns its exit code.
@@ -241,8 +266,9 @@ impl Guard {
         let cause = self.log.cause(status).await;
         let database_revision = crate::data::database_revision(&self.state.markers.data());
         let print = |data_after_exit, integrity| {
-            cause.print(&ExitReport { data_after_exit, integrity: Some(integrity), database_revision })
+            cause.print(&ExitReport { data_after_exit, integrity: Some(integrity), database_revision });
         };
+
         let data = self.state.markers.inspect();
         // This report counts if the guard is stopped during the inspection.
         print(data.clone(), Integrity::Unknown);
@@ -305,32 +331,39 @@ impl Guard {
     /// start request arrives first.
     async fn resolve_and_query(&self, resolved: &mut Option<Admission>) -> Option<PeerReport> {
         let admission = self.state.admission();
-        let found = async {
+        let query = async {
             if *resolved != admission {
-                self.state.set_phase(Phase::Resolving, None);
-                // An existing cluster also has Pods that are not in the admission, so their number proves nothing.
-                let initial = admission.as_ref().filter(|admission| admission.state == ClusterState::New);
-                let count = initial.map(|admission| admission.initial_cluster.len());
-                names::allow_for_new_records(&self.state.assignment.peers, count).await;
-                let urls = admission
-                    .iter()
-                    .flat_map(|admission| &admission.initial_cluster)
-                    .map(|peer| peer.url.as_str());
-                names::resolve(urls.chain([self.state.assignment.peer_url.as_str()])).await;
+                self.resolve_peers(admission.as_ref()).await;
                 resolved.clone_from(&admission);
             }
             self.query_peers(admission.as_ref()).await
         };
+
         tokio::select! {
             () = self.state.changed() => None,
-            report = found => Some(report),
+            report = query => Some(report),
         }
     }
 
+    async fn resolve_peers(&self, admission: Option<&Admission>) {
+        self.state.set_phase(Phase::Resolving, None);
+
+        // An existing cluster also has Pods that are not in the admission, so their number proves nothing.
+        let initial = admission.filter(|admission| admission.state == ClusterState::New);
+        let count = initial.map(|admission| admission.initial_cluster.len());
+        names::allow_for_new_records(&self.state.assignment.peers, count).await;
+
+        let urls = admission
+            .iter()
+            .flat_map(|admission| &admission.initial_cluster)
+            .map(|peer| peer.url.as_str());
+        names::resolve(urls.chain([self.state.assignment.peer_url.as_str()])).await;
+    }
+
     /// Writes the start markers. A failure blocks only the first start.
-    pub(super) fn mark(&self, first: bool) -> Result<(), String> {
+    pub(super) fn mark(&self, is_first_start: bool) -> Result<(), String> {
         match self.state.markers.mark(&self.state.mark()) {
-            Err(error) if first => {
+            Err(error) if is_first_start => {
                 Err(format!("cannot write the start marker: {}", self.state.markers.refusal(&error)))
             }
             Err(error) => {
@@ -341,8 +374,8 @@ impl Guard {
         }
     }
 
-    fn unmark_if(&self, no_data: bool) {
-        if no_data && let Err(error) = self.state.markers.unmark() {
+    fn unmark(&self) {
+        if let Err(error) = self.state.markers.unmark() {
             tracing::warn!(%error, "failed to remove the start markers, although etcd created no data");
         }
     }
@@ -361,7 +394,7 @@ impl Guard {
             addresses,
             &self.state.markers.data(),
             self.state.certificates(),
-            ready.first,
+            ready.is_first_start,
             ready.initial_check,
         )
     }
@@ -382,57 +415,76 @@ impl Guard {
         ready: &Ready,
         mut monitor: Monitor,
         signals: &mut StopSignals,
-        seen: &mut bool,
+        has_seen_data: &mut bool,
     ) -> io::Result<Option<ExitStatus>> {
-        let (mut present, started) = (true, Instant::now());
-        let joins = |admission: Admission| admission.state == ClusterState::Existing;
-        let mut joins = ready.first && self.state.admission().is_some_and(joins);
+        let started = Instant::now();
+        let mut was_data_lost = false;
+        let mut is_joining = ready.is_first_start
+            && self
+                .state
+                .admission()
+                .is_some_and(|admission| admission.state == ClusterState::Existing);
         let mut client_port_stalled = pin!(self.client_port_stalled());
         let mut samples = tokio::time::interval(SAMPLE_INTERVAL);
         samples.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
         loop {
+            let poll_interval = if *has_seen_data {
+                POLL_INTERVAL
+            } else {
+                FIRST_START_POLL_INTERVAL
+            };
             tokio::select! {
                 () = signals.received() => break,
                 status = child.wait() => {
                     let status = status?;
-                    // A removed member usually exits with 0.
-                    match status.success() {
-                        true => tracing::info!(status = status.to_string(), "etcd exited"),
-                        false => tracing::warn!(status = status.to_string(), "etcd exited"),
-                    }
+                    log_exit(status);
                     return Ok(Some(status));
                 }
-                () = &mut client_port_stalled, if joins => {
-                    joins = false;
+                () = &mut client_port_stalled, if is_joining => {
+                    is_joining = false;
                     tracing::info!("restarting etcd: it has caught up, but its client port does not respond");
                     etcd::stop(child, &self.state.markers.data()).await;
+
                     // The data has just become unusable. Exit, and let the restarted guard handle that.
                     if self.state.markers.inspect() != DataReport::Present {
                         return Ok(None);
                     }
-                    let again = Ready { first: false, initial_check: false, ..*ready };
-                    *child = self.spawn(&self.flags(&again, &self.addresses), &monitor)?;
+                    let restart = Ready { is_first_start: false, initial_check: false, ..*ready };
+                    *child = self.spawn(&self.flags(&restart, &self.addresses), &monitor)?;
                 }
                 _ = samples.tick() => {
                     if let Some(pid) = child.id() {
-                        let data = self.state.markers.data();
-                        let report = monitor.sample(pid, &data, &command::metrics(&self.addresses)).await;
-                        let stall = self.stall(pid, started.elapsed()).await;
-                        *self.state.resources.lock() = ResourceReport { stall, ..report };
+                        self.sample_resources(&mut monitor, pid, started).await;
                     }
                 }
-                () = tokio::time::sleep(if *seen { POLL_INTERVAL } else { FIRST_START_POLL_INTERVAL }) => {
-                    let now = data_present(&self.state.markers.data());
-                    *seen |= now;
-                    if *seen && present && !now {
+                () = tokio::time::sleep(poll_interval) => {
+                    let is_present = data_present(&self.state.markers.data());
+                    *has_seen_data |= is_present;
+
+                    let is_data_lost = *has_seen_data && !is_present;
+                    if is_data_lost && !was_data_lost {
                         tracing::error!(
                             "the data directory was emptied while etcd was running; replace the member"
                         );
                     }
-                    present = now || !*seen;
+                    was_data_lost = is_data_lost;
                 }
             }
         }
+
+        self.stop_gracefully(child).await;
+        Ok(None)
+    }
+
+    async fn sample_resources(&self, monitor: &mut Monitor, pid: u32, started: Instant) {
+        let data = self.state.markers.data();
+        let report = monitor.sample(pid, &data, &command::metrics(&self.addresses)).await;
+        let stall = self.stall(pid, started.elapsed()).await;
+        *self.state.resources.lock() = ResourceReport { stall, ..report };
+    }
+
+    async fn stop_gracefully(&self, child: &mut Child) {
         self.state.set_phase(Phase::Stopping, None);
         leadership::transfer(&self.http(), &self.addresses).await;
 
@@ -443,6 +495,14 @@ impl Guard {
         }
 
         self.log.finish().await;
-        Ok(None)
+    }
+}
+
+fn log_exit(status: ExitStatus) {
+    // A removed member usually exits with 0.
+    if status.success() {
+        tracing::info!(status = status.to_string(), "etcd exited");
+    } else {
+        tracing::warn!(status = status.to_string(), "etcd exited");
     }
 }

@@ -27,7 +27,7 @@ use super::{
 use crate::v2::Precheck;
 
 /// The maximum size of a request body in bytes. A start request for nine members takes 2 kB.
-const LIMIT: usize = 64 * 1024;
+const BODY_LIMIT: usize = 64 * 1024;
 
 /// Serves until the future is dropped.
 ///
@@ -46,7 +46,7 @@ pub(super) async fn serve(
         .route("/sealed-snapshot", post(sealed_snapshot))
         .route("/trial", post(try_options))
         .route("/reconnect", post(reconnect))
-        .layer(DefaultBodyLimit::max(LIMIT))
+        .layer(DefaultBodyLimit::max(BODY_LIMIT))
         .with_state(shared)
         .route("/ready", get(async move || status_code(readiness.probe().await)));
     axum::serve(listener, app).await
@@ -83,7 +83,7 @@ async fn start(
     headers: HeaderMap,
     body: Bytes,
 ) -> Result<(), Refusal> {
-    let start: Start = read(&shared, &headers, &body, "start")?;
+    let start: Start = authorize_and_parse(&shared, &headers, &body, "start")?;
     shared.accept_start(start).map_err(|error| {
         let code = match &error {
             StartError::Invalid(_) => StatusCode::BAD_REQUEST,
@@ -99,8 +99,9 @@ async fn snapshot(
     headers: HeaderMap,
     body: Bytes,
 ) -> Result<StatusCode, Refusal> {
-    let request: TakeSnapshot = read(&shared, &headers, &body, "snapshot")?;
-    Ok(begin_snapshot(&shared, shared.credentials().with_password(request.password), request.to))
+    let request: TakeSnapshot = authorize_and_parse(&shared, &headers, &body, "snapshot")?;
+    let credentials = shared.credentials().with_password(request.password);
+    Ok(begin_snapshot(&shared, credentials, request.to))
 }
 
 async fn sealed_snapshot(
@@ -108,7 +109,7 @@ async fn sealed_snapshot(
     headers: HeaderMap,
     body: Bytes,
 ) -> Result<StatusCode, Refusal> {
-    let request: TakeSealedSnapshot = read(&shared, &headers, &body, "snapshot")?;
+    let request: TakeSealedSnapshot = authorize_and_parse(&shared, &headers, &body, "snapshot")?;
     let credentials = shared
         .unseal_credentials(&request.credentials)
         .map_err(|error| (StatusCode::CONFLICT, error))?;
@@ -116,13 +117,14 @@ async fn sealed_snapshot(
 }
 
 fn begin_snapshot(shared: &SharedState, credentials: Credentials, to: Minor) -> StatusCode {
-    let urls = shared.assignment.client_url.split(',');
-    let url = leadership::usable(urls, &credentials).unwrap_or(&shared.assignment.client_url);
     let assignment = &shared.assignment;
+    let urls = assignment.client_url.split(',');
+    let url = leadership::usable(urls, &credentials).unwrap_or(&assignment.client_url);
     let precheck = shared
         .etcd
         .get()
         .and_then(|etcd| Precheck::of(assignment.version, &assignment.options, etcd, shared.markers.data()));
+
     shared.snapshots.begin_after(precheck, url.to_owned(), credentials, to);
     StatusCode::ACCEPTED
 }
@@ -132,11 +134,12 @@ async fn try_options(
     headers: HeaderMap,
     body: Bytes,
 ) -> Result<(), Refusal> {
-    let request = read(&shared, &headers, &body, "trial")?;
+    let request = authorize_and_parse(&shared, &headers, &body, "trial")?;
     let etcd = shared
         .etcd
         .get()
         .ok_or((StatusCode::CONFLICT, "the guard is still starting".to_owned()))?;
+
     trial::run(&shared, etcd, request).await.map_err(|error| match error {
         TrialError::Rejected(cause) => (StatusCode::UNPROCESSABLE_ENTITY, cause),
         TrialError::Unknown(cause) | TrialError::NoRoom(cause) => (StatusCode::SERVICE_UNAVAILABLE, cause),
@@ -148,7 +151,8 @@ async fn reconnect(
     headers: HeaderMap,
     body: Bytes,
 ) -> Result<(), Refusal> {
-    let stream: IdleStream = read(&shared, &headers, &body, "reconnect")?;
+    let stream: IdleStream = authorize_and_parse(&shared, &headers, &body, "reconnect")?;
+
     // etcd accepts the member's certificate from the Pod's address, but not necessarily from loopback.
     let endpoint = Endpoint::at(&shared.assignment.peer_url);
     let client = MemberClient::new(endpoint, Http::with(shared.credentials()), None);
@@ -159,16 +163,18 @@ async fn reconnect(
 }
 
 /// Checks that the bearer token is the member's UID, and parses the body. `kind` names the request in errors.
-fn read<T: DeserializeOwned>(
+fn authorize_and_parse<T: DeserializeOwned>(
     shared: &SharedState,
     headers: &HeaderMap,
     body: &[u8],
     kind: &str,
 ) -> Result<T, Refusal> {
-    let bearer = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
-    if bearer.and_then(|value| value.strip_prefix("Bearer ")) != Some(&shared.assignment.uid) {
+    let authorization = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
+    let token = authorization.and_then(|value| value.strip_prefix("Bearer "));
+    if token != Some(&shared.assignment.uid) {
         return Err((StatusCode::UNAUTHORIZED, "the bearer token is not the UID of this member\n".into()));
     }
+
     serde_json::from_slice(body)
         .map_err(|error| (StatusCode::BAD_REQUEST, format!("invalid {kind} request: {error}\n")))
 }

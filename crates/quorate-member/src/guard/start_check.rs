@@ -105,55 +105,66 @@ pub fn check_start(facts: &Facts<'_>) -> Verdict {
         }
         Owner::Marked(_) | Owner::Unmarked => {}
     }
-    match (facts.present, started_by(facts)) {
-        (true, Some(_)) => Verdict::Start { first: false },
-        (true, None) => Verdict::Refuse(
+
+    match started_by(facts) {
+        Some(_) if facts.present => Verdict::Start { first: false },
+        Some(evidence) => Verdict::Refuse(format!(
+            "the data directory is empty, but the member has started before, according to {evidence}; \
+             restore the data directory or replace the member"
+        )),
+        None if facts.present => Verdict::Refuse(
             "the volume contains data, but there is no record that this member ever started on it; empty the \
              volume or bind another volume"
                 .into(),
         ),
-        (false, Some(evidence)) => Verdict::Refuse(format!(
-            "the data directory is empty, but the member has started before, according to {evidence}; \
-             restore the data directory or replace the member"
-        )),
-        (false, None) => first_start(facts),
+        None => first_start(facts),
     }
 }
 
 /// Returns the source that proves an earlier start, as a noun phrase for the refusal message.
 fn started_by(facts: &Facts<'_>) -> Option<&'static str> {
-    let marked = matches!(&facts.owner, Owner::Marked(mark) if mark.started);
+    if matches!(&facts.owner, Owner::Marked(mark) if mark.started) {
+        return Some("the marker on its volume");
+    }
+    if facts.pod_mark {
+        return Some("the marker in its Pod");
+    }
+    if facts.told_started {
+        return Some("the operator");
+    }
+
     // Peers know nothing about the volume, so they cannot prove that existing data belongs to this member.
-    let listed = facts.peers == Peers::Started && !facts.present;
-    [
-        (marked, "the marker on its volume"),
-        (facts.pod_mark, "the marker in its Pod"),
-        (facts.told_started, "the operator"),
-        (listed, "its peers"),
-    ]
-    .into_iter()
-    .find_map(|(applies, evidence)| applies.then_some(evidence))
+    if facts.peers == Peers::Started && !facts.present {
+        return Some("its peers");
+    }
+    None
 }
 
 /// Decides on a first start, which must be allowed and must be consistent with the peers' member lists.
 fn first_start(facts: &Facts<'_>) -> Verdict {
-    match (facts.admission, facts.word, facts.peers) {
-        (None, ..) => Verdict::Wait("waiting for the operator to send the initial cluster configuration"),
-        (_, false, _) => Verdict::Wait("waiting for all members of the initial cluster to have addresses"),
-        (_, true, Peers::NotAsked) => Verdict::Ask,
-        (Some(ClusterState::Existing), _, Peers::Silent) => {
+    let Some(cluster_state) = facts.admission else {
+        return Verdict::Wait("waiting for the operator to send the initial cluster configuration");
+    };
+    if !facts.word {
+        return Verdict::Wait("waiting for all members of the initial cluster to have addresses");
+    }
+
+    match (cluster_state, facts.peers) {
+        (_, Peers::NotAsked) => Verdict::Ask,
+        (ClusterState::Existing, Peers::Silent) => {
             Verdict::Wait("no member of the existing cluster responds at its peer URL")
         }
         // An initial member is listed from the beginning, and a learner is listed before its guard is told to
         // start. So either the member was removed, or the list is stale.
-        (.., Peers::Absent) => Verdict::Wait("the responding peers do not list this member"),
+        (_, Peers::Absent) => Verdict::Wait("the responding peers do not list this member"),
         // etcd exits if a joining member's initial cluster is wrong. The operator sends an updated one.
-        (Some(ClusterState::Existing), _, Peers::Otherwise) => {
+        (ClusterState::Existing, Peers::Otherwise) => {
             Verdict::Wait("the member list differs from the initial cluster configuration")
         }
         // Initial members start together, so their peers may not be running yet.
-        (Some(ClusterState::New), _, Peers::Silent | Peers::Otherwise)
-        | (.., Peers::Unstarted | Peers::Started) => Verdict::Start { first: true },
+        (ClusterState::New, Peers::Silent | Peers::Otherwise) | (_, Peers::Unstarted | Peers::Started) => {
+            Verdict::Start { first: true }
+        }
     }
 }
 

@@ -11,7 +11,7 @@ use std::{
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use quorate_etcd::Credentials;
-use quorate_plan::{Admission, Peer};
+use quorate_plan::Admission;
 use quorate_util::files::{self, FileError};
 use tokio::sync::Notify;
 
@@ -85,6 +85,7 @@ impl SharedState {
             peers_saw_start: false,
         };
         let snapshots = Arc::new(Snapshots::new(markers.snapshots()));
+
         Self {
             assignment,
             markers,
@@ -101,21 +102,27 @@ impl SharedState {
 
     /// Decides whether etcd may start, given the peers' responses.
     pub(super) fn check_start(&self, peers: Peers) -> Verdict {
-        let (present, pod_mark) = match (self.markers.inspect(), self.markers.started_in_pod()) {
-            (DataReport::Unreadable(error), _) => return Verdict::Refuse(error),
-            (_, Err(error)) => return Verdict::Refuse(error.to_string()),
-            (data, Ok(pod_mark)) => (data != DataReport::Absent, pod_mark),
+        let present = match self.markers.inspect() {
+            DataReport::Unreadable(error) => return Verdict::Refuse(error),
+            data => data != DataReport::Absent,
         };
+        let pod_mark = match self.markers.started_in_pod() {
+            Ok(pod_mark) => pod_mark,
+            Err(error) => return Verdict::Refuse(error.to_string()),
+        };
+
         let mut current = self.current.lock();
         current.peers_saw_start |= peers == Peers::Started;
-        if !current.may_start && current.admission.is_some() && self.started_at.elapsed() >= OPERATOR_TIMEOUT
-        {
+
+        let awaits_start_request = !current.may_start && current.admission.is_some();
+        if awaits_start_request && self.started_at.elapsed() >= OPERATOR_TIMEOUT {
             current.may_start = true;
             tracing::info!(
                 timeout = ?OPERATOR_TIMEOUT,
                 "received no start request from the operator; proceeding without one"
             );
         }
+
         check_start(&Facts {
             name: &self.assignment.name,
             uid: &self.assignment.uid,
@@ -136,10 +143,10 @@ impl SharedState {
 
     /// Returns the guard's current credentials for connecting to members.
     pub(super) fn credentials(&self) -> Credentials {
-        match self.assignment.transport.is_default() {
-            true => Credentials::default(),
-            false => certificates::credentials(&self.assignment, &self.certificates),
+        if self.assignment.transport.is_default() {
+            return Credentials::default();
         }
+        certificates::credentials(&self.assignment, &self.certificates)
     }
 
     /// Opens the credentials that the operator has sealed for this member.
@@ -169,24 +176,29 @@ impl SharedState {
     }
 
     /// Like [`Self::set_phase`], for a reason that the operator acts on.
-    pub(super) fn set_phase_with_code(&self, phase: Phase, cause: Option<String>, code: ReasonCode) {
+    pub(super) fn set_phase_with_code(&self, phase: Phase, reason: Option<String>, code: ReasonCode) {
         let mut current = self.current.lock();
-        if (current.phase, &current.reason) != (phase, &cause) {
-            let name = &self.assignment.name;
-            match (phase, &cause) {
-                (Phase::Refused, Some(reason)) => {
-                    tracing::error!(member = %name, reason, "refusing to start etcd")
-                }
-                (_, Some(reason)) => {
-                    tracing::info!(member = %name, ?phase, reason, "etcd is not started yet")
-                }
-                (_, None) => tracing::info!(member = %name, ?phase, "guard changed phase"),
-            }
+        if current.phase != phase || current.reason != reason {
+            self.log_phase(phase, reason.as_deref());
         }
+
         if phase == Phase::Running {
             current.since = Some(Timestamp::now());
         }
-        (current.phase, current.reason, current.code) = (phase, cause, code);
+        current.phase = phase;
+        current.reason = reason;
+        current.code = code;
+    }
+
+    fn log_phase(&self, phase: Phase, reason: Option<&str>) {
+        let name = &self.assignment.name;
+        match reason {
+            Some(reason) if phase == Phase::Refused => {
+                tracing::error!(member = %name, reason, "refusing to start etcd");
+            }
+            Some(reason) => tracing::info!(member = %name, ?phase, reason, "etcd is not started yet"),
+            None => tracing::info!(member = %name, ?phase, "guard changed phase"),
+        }
     }
 
     /// Returns the response to `GET /state`.
@@ -195,7 +207,8 @@ impl SharedState {
         if self.current.lock().phase == Phase::Running {
             self.snapshots.expire();
         }
-        let marked = matches!(self.markers.owner(), Owner::Marked(mark) if mark == self.mark());
+
+        let is_marked = matches!(self.markers.owner(), Owner::Marked(mark) if mark == self.mark());
         let data = self.markers.inspect();
         #[expect(clippy::disallowed_methods, reason = "the description is only displayed")]
         let restored = files::read(&self.markers.restored()).ok().flatten();
@@ -207,19 +220,29 @@ impl SharedState {
         }
 
         let current = self.current.lock();
+        let certificate_error = if current.phase == Phase::Waiting {
+            self.check_certificates().err()
+        } else {
+            None
+        };
+        let has_started = self.assignment.started
+            || current.peers_saw_start
+            || is_marked
+            || matches!(self.markers.started_in_pod(), Ok(true));
+        let accepted_admission = if current.may_start {
+            current.admission.clone()
+        } else {
+            None
+        };
+
         let state = GuardState {
             phase: current.phase,
             why: current.reason.clone(),
-            unfit: (current.phase == Phase::Waiting)
-                .then(|| self.check_certificates().err())
-                .flatten(),
-            started: self.assignment.started
-                || current.peers_saw_start
-                || marked
-                || matches!(self.markers.started_in_pod(), Ok(true)),
+            unfit: certificate_error,
+            started: has_started,
             present: data != DataReport::Absent,
             since: current.since,
-            told: current.admission.clone().filter(|_| current.may_start),
+            told: accepted_admission,
             snapshots: self.snapshots.seen(),
             restored,
         };
@@ -237,19 +260,23 @@ impl SharedState {
     pub(super) fn accept_start(&self, start: Start) -> Result<(), StartError> {
         let Assignment { name, peer_url, .. } = &self.assignment;
         let admission = start.admission;
-        let is_owned = |peer: &Peer| peer.name == name.0 && self.assignment.is_at(&peer.url);
-        if !admission.initial_cluster.iter().any(is_owned) {
+        let is_listed = admission
+            .initial_cluster
+            .iter()
+            .any(|peer| peer.name == name.0 && self.assignment.is_at(&peer.url));
+        if !is_listed {
             return Err(StartError::Invalid(format!(
                 "the initial cluster does not list member {name} with its peer URL {peer_url}"
             )));
         }
+
         let mut current = self.current.lock();
-        let same = current.admission.as_ref() == Some(&admission);
+        let is_same = current.admission.as_ref() == Some(&admission);
         let too_late = |reason: &str| Err(StartError::TooLate(format!("member {name} {reason}")));
         match current.phase {
-            Phase::Waiting | Phase::Resolving if same && current.may_start => return Ok(()),
+            Phase::Waiting | Phase::Resolving if is_same && current.may_start => return Ok(()),
             Phase::Waiting | Phase::Resolving => {}
-            Phase::Running if same => return Ok(()),
+            Phase::Running if is_same => return Ok(()),
             Phase::Running => {
                 return too_late("is already running with a different initial cluster configuration");
             }
@@ -258,6 +285,7 @@ impl SharedState {
                 return too_late(&format!("cannot start: {}", current.reason.as_deref().unwrap_or_default()));
             }
         }
+
         self.markers.save_admission(&admission)?;
         current.admission = Some(admission);
         current.may_start = true;
@@ -273,7 +301,7 @@ impl SharedState {
 
 #[cfg(test)]
 mod tests {
-    use quorate_plan::ClusterState;
+    use quorate_plan::{ClusterState, Peer};
 
     use super::*;
     use crate::guard::protocol::MINIMAL;

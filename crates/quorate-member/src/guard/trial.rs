@@ -14,16 +14,20 @@ use super::{
 /// Returns why etcd would not serve with the requested options.
 pub(super) async fn run(state: &SharedState, binary: &Path, request: TryOptions) -> Result<(), TrialError> {
     let next = Assignment { options: request.options, ..state.assignment.clone() };
-    let (addresses, data) = (command::addresses(&next, None), state.markers.data());
+    let addresses = command::addresses(&next, None);
+    let data = state.markers.data();
     let flags =
         command::flags(&next, state.admission(), &addresses, &data, state.certificates(), false, true);
+
     let current_env = &state.assignment.options.extra_env;
     let mut start = etcd::command(binary, &flags, current_env, Monitor::new().go_memory_limit);
     for name in current_env.keys().filter(|name| is_read_by_go(name)) {
         start.env_remove(name);
     }
     start.envs(next.options.extra_env.iter().filter(|(name, _)| is_read_by_go(name)));
-    state.trials.run(&start, data.parent().filter(|_| request.may_write)).await
+
+    let scratch_parent = if request.may_write { data.parent() } else { None };
+    state.trials.run(&start, scratch_parent).await
 }
 
 /// Anyone who can read the Pod can request a trial, and must not run code through a variable such as `LD_PRELOAD`.

@@ -16,17 +16,19 @@ pub(super) fn of_image(etcd: &Path) -> Option<String> {
     version_in(&version_line(etcd, "--version").ok()?).map(str::to_owned)
 }
 
-/// Checks that etcd `found` may start on `data`, for a member that is configured for version `configured`.
+/// Checks that etcd `image_version` may start on `data`, for a member that is configured for version `configured`.
 ///
 /// A cluster whose image has never matched `spec.version` keeps working: its data has the minor version of the
 /// image, and its new members have no data.
-pub(super) fn check(found: &str, configured: EtcdVersion, data: &Path) -> Result<(), String> {
-    let fits = |minor| minor == configured.minor() || data_minor(data) == Some(minor);
-    if Minor::of(found).is_some_and(fits) || !has_log(data) {
+pub(super) fn check(image_version: &str, configured: EtcdVersion, data: &Path) -> Result<(), String> {
+    let is_compatible = Minor::of(image_version)
+        .is_some_and(|minor| minor == configured.minor() || data_minor(data) == Some(minor));
+    if is_compatible || !has_log(data) {
         return Ok(());
     }
+
     Err(format!(
-        "the image contains etcd {found}, but the member is configured for {configured} and its data is from \
+        "the image contains etcd {image_version}, but the member is configured for {configured} and its data is from \
          another minor version: set spec.version and spec.image to the same version"
     ))
 }
