@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use quorate_etcd::{Class, Failure, IdleStream, MemberClient};
-use quorate_plan::{MemberId, MemberName, Membership, Step, World, configuration, maintenance::NOSPACE};
+use quorate_plan::{
+    Listed, MemberId, MemberName, Membership, Step, World, configuration, maintenance::NOSPACE,
+};
 
 use super::{
     auth::{AuthCache, password_for},
@@ -61,17 +63,17 @@ pub(super) async fn run_step<P: Platform>(
     world: &World,
     step: &Step,
 ) -> Result<(), StepError> {
-    let refused = |error: P::Error| StepError::Platform(Box::new(error));
     if matches!(step, Step::Remove { .. } | Step::Discard { .. }) {
-        platform.confirm(step).await.map_err(refused)?;
+        platform.confirm(step).await.map_err(platform_error)?;
     }
-    let done_by_platform = match step {
+
+    let platform_result = match step {
         Step::Reserve { name, serial, recipe: config, admission, predecessor } => {
-            match world
+            let predecessor = world
                 .incarnations
                 .iter()
-                .find(|member| Some(&member.name) == predecessor.as_ref())
-            {
+                .find(|member| Some(&member.name) == predecessor.as_ref());
+            match predecessor {
                 Some(predecessor) => platform.reserve_successor(name, *serial, config, predecessor).await,
                 None => platform.reserve(name, *serial, config, admission.as_ref()).await,
             }
@@ -125,23 +127,25 @@ pub(super) async fn run_step<P: Platform>(
             return accept_done(client.move_leader(*to).await);
         }
         Step::Defragment { name } => {
-            maintenance.defragment(name, clients.get(name).ok_or(StepError::NobodyToAsk)?.clone());
+            let client = clients.get(name).ok_or(StepError::NobodyToAsk)?;
+            maintenance.defragment(name, client.clone());
             Ok(())
         }
         Step::Compact { revision } => {
             return accept_done(client_for(clients, world, None)?.compact(*revision).await);
         }
         Step::DisarmNospace => {
-            return accept_done(disarm(client_for(clients, world, None)?, |_, alarm| alarm == NOSPACE).await);
+            let client = client_for(clients, world, None)?;
+            return accept_done(disarm(client, |_, alarm| alarm == NOSPACE).await);
         }
         Step::Auth(change) => {
             let admin = clients.password();
             let password = password_for(platform, world, admin.as_ref(), change).map_err(|user| {
                 StepError::Platform(format!("the password of user {user} has just changed").into())
             })?;
-            return accept_done(
-                auth.change(client_for(clients, world, None)?, change, admin, password).await,
-            );
+
+            let client = client_for(clients, world, None)?;
+            return accept_done(auth.change(client, change, admin, password).await);
         }
         // Send the request to another member: the removed member could exit before it responds.
         Step::Remove { id, .. } | Step::Retire { id, .. } => {
@@ -149,7 +153,12 @@ pub(super) async fn run_step<P: Platform>(
             return accept_done(client.remove(*id).await);
         }
     };
-    done_by_platform.map_err(refused)
+
+    platform_result.map_err(platform_error)
+}
+
+fn platform_error(error: impl std::error::Error + Send + Sync + 'static) -> StepError {
+    StepError::Platform(Box::new(error))
 }
 
 async fn reconnect(
@@ -159,21 +168,15 @@ async fn reconnect(
     name: &MemberName,
     peer: MemberId,
 ) -> Result<(), StepError> {
-    let stream = world
-        .incarnations
-        .iter()
-        .find(|member| member.name == *name)
-        .and_then(|member| {
-            let report = member.report.as_ref()?;
-            Some(IdleStream {
-                cluster_id: report.cluster_id,
-                follower: report.id,
-                version: member.version,
-                peer,
-            })
-        });
-    let (client, stream) = clients.get(name).zip(stream).ok_or(StepError::NobodyToAsk)?;
+    let stream = idle_stream(world, name, peer).ok_or(StepError::NobodyToAsk)?;
+    let client = clients.get(name).ok_or(StepError::NobodyToAsk)?;
     platform.reopen_stream(name, client, stream).await.map_err(StepError::Platform)
+}
+
+fn idle_stream(world: &World, follower: &MemberName, peer: MemberId) -> Option<IdleStream> {
+    let member = world.incarnations.iter().find(|member| member.name == *follower)?;
+    let report = member.report.as_ref()?;
+    Some(IdleStream { cluster_id: report.cluster_id, follower: report.id, version: member.version, peer })
 }
 
 /// Disarms the alarms of removed members. An alarm outlives its member and keeps blocking all writes.
@@ -181,26 +184,28 @@ async fn disarm_removed(clients: &Clients, world: &World) -> Result<(), StepErro
     let Membership::Known(list) = &world.membership else {
         return Ok(());
     };
+
     // A restore that is switching discards the whole cluster, with its alarms and the member that would be asked.
     let restored = world.successor.as_ref().and_then(|next| next.member.as_ref()?.report.as_ref());
     if restored.is_some_and(|report| report.ready) {
         return Ok(());
     }
+
     let client = client_for(clients, world, None)?;
-    match disarm(client, |member_id, _| {
-        member_id != MemberId(0) && list.iter().all(|member| member.id != member_id)
-    })
-    .await
-    {
+    match disarm(client, |member_id, _| is_removed(member_id, list)).await {
         // Without the root role, an administrator has to disarm the alarm manually.
         Err(Failure { class: Class::Forbidden, .. }) => Ok(()),
         result => accept_done(result),
     }
 }
 
-async fn disarm(client: &MemberClient, selected: impl Fn(MemberId, &str) -> bool) -> Result<(), Failure> {
+fn is_removed(id: MemberId, list: &[Listed]) -> bool {
+    id != MemberId(0) && list.iter().all(|member| member.id != id)
+}
+
+async fn disarm(client: &MemberClient, is_selected: impl Fn(MemberId, &str) -> bool) -> Result<(), Failure> {
     for (member_id, alarm) in client.alarms().await? {
-        if selected(member_id, &alarm) {
+        if is_selected(member_id, &alarm) {
             client.disarm(member_id, &alarm).await?;
         }
     }
@@ -210,9 +215,9 @@ async fn disarm(client: &MemberClient, selected: impl Fn(MemberId, &str) -> bool
 fn client_for<'c>(
     clients: &'c Clients,
     world: &World,
-    not: Option<MemberId>,
+    excluded: Option<MemberId>,
 ) -> Result<&'c MemberClient, StepError> {
-    preferred_client(clients, world, not).ok_or(StepError::NobodyToAsk)
+    preferred_client(clients, world, excluded).ok_or(StepError::NobodyToAsk)
 }
 
 /// Treats a rejection as success if it shows that an earlier attempt was applied and its response lost.

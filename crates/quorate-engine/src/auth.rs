@@ -32,12 +32,12 @@ pub(super) fn password_role_prefix() -> String {
 
 #[derive(Default)]
 pub(super) struct AuthCache {
-    read: Option<Read>,
-    failed: Option<Instant>,
+    cached: Option<CachedStore>,
+    failed_at: Option<Instant>,
     logins: LoginChecks,
 }
 
-struct Read {
+struct CachedStore {
     store: Arc<AuthStore>,
     cluster: Option<ClusterId>,
     at: Instant,
@@ -45,76 +45,90 @@ struct Read {
     quiet_index: u64,
 }
 
+impl CachedStore {
+    fn is_recent(&self, world: &World, raft_index: u64) -> bool {
+        let max_age = if self.store.enabled {
+            MAX_AGE.min(world.policy.compare)
+        } else {
+            world.policy.compare
+        };
+        raft_index == self.quiet_index || self.at.elapsed() < max_age
+    }
+}
+
 impl AuthCache {
     /// Adds the auth store to the observed state. If a change is pending, the cached store is first
     /// revalidated against etcd.
     pub async fn observe(&mut self, world: &mut World, clients: &Clients) {
-        let readable = matches!(world.membership, Membership::Known(_))
-            && world.record.open_join().is_none()
-            && world.missing_role.is_none()
-            && self.failed.is_none_or(|at| at.elapsed() >= BACKOFF);
-        let (true, Some(operator), Some(client)) =
-            (readable, clients.user(), preferred_client(clients, world, None))
-        else {
+        if !self.can_read(world) {
+            return;
+        }
+        let Some(operator) = clients.user() else {
             return;
         };
+        let Some(client) = preferred_client(clients, world, None) else {
+            return;
+        };
+
         let cluster = world.record.cluster_id;
-        let password = clients.password().filter(|_| !world.desired.knows_clients());
-        let password_role = password.map(|password| password_role_prefix() + &password.fingerprint());
+        let password_role = password_role(world, clients);
         let reports = world.incarnations.iter().filter_map(|member| member.report.as_ref());
         let index = reports.map(|report| report.raft_index).max().unwrap_or_default();
-        if let Some(read) = self.read.as_ref().filter(|read| {
-            read.cluster == cluster
-                && read.store.operator == operator
-                && read.store.password_role == password_role
-        }) {
-            world.auth = Some(Arc::clone(&read.store));
-            let max_age = if read.store.enabled {
-                MAX_AGE.min(world.policy.compare)
-            } else {
-                world.policy.compare
-            };
-            let recent = index == read.quiet_index || read.at.elapsed() < max_age;
-            if recent && plan::auth_changes(world, Timestamp::now()).is_empty() {
+
+        if let Some(cached) = &self.cached
+            && cached.cluster == cluster
+            && cached.store.operator == operator
+            && cached.store.password_role == password_role
+        {
+            world.auth = Some(Arc::clone(&cached.store));
+            if cached.is_recent(world, index) && plan::auth_changes(world, Timestamp::now()).is_empty() {
                 return;
             }
         }
+
         match Box::pin(read(client, operator, password_role, world.auth.take())).await {
             Ok(store) => {
-                if self.read.as_ref().is_none_or(|read| !Arc::ptr_eq(&read.store, &store)) {
+                let has_changed =
+                    self.cached.as_ref().is_none_or(|cached| !Arc::ptr_eq(&cached.store, &store));
+                if has_changed {
                     self.logins.expire();
                 }
+
                 world.auth = Some(Arc::clone(&store));
-                self.read = Some(Read { store, cluster, at: Instant::now(), quiet_index: index + 1 });
+                self.cached =
+                    Some(CachedStore { store, cluster, at: Instant::now(), quiet_index: index + 1 });
             }
             Err(error) => {
                 debug!(%error, "failed to read etcd users and roles");
-                self.failed = Some(Instant::now());
+                self.failed_at = Some(Instant::now());
             }
         }
     }
 
+    fn can_read(&self, world: &World) -> bool {
+        matches!(world.membership, Membership::Known(_))
+            && world.record.open_join().is_none()
+            && world.missing_role.is_none()
+            && self.failed_at.is_none_or(|at| at.elapsed() >= BACKOFF)
+    }
+
     /// Adds the managed users that cannot log in with their published password to the observed state.
     pub async fn check_logins(&mut self, world: &mut World, clients: &Clients, platform: &impl Platform) {
-        let store = world.auth.as_deref().filter(|store| store.enabled);
-        let (Some(store), Some(admin), Some(client)) =
-            (store, clients.password(), preferred_client(clients, world, None))
-        else {
+        let Some(store) = world.auth.as_deref().filter(|store| store.enabled) else {
             return;
         };
-        let all_log_in = store.password_role.is_some();
-        let mut users = Vec::from_iter((all_log_in && store.users.contains_key(ADMIN)).then_some(ADMIN));
-        for (user, desired) in world.desired.users.iter().flatten() {
-            let logs_in = all_log_in || desired.iter().any(Permission::is_password_mark);
-            users
-                .extend((logs_in && store.state(user, desired) == UserState::Ready).then_some(user.as_str()));
-        }
-        let password_of = |user: &str| {
-            let own =
-                password_for(platform, world, Some(&admin), &AuthChange::UserAddWithPassword(user.into()));
-            Some(own.ok()?.unwrap_or_else(|| admin.of_user(user)))
+        let Some(admin) = clients.password() else {
+            return;
         };
-        world.rejected_logins = self.logins.run(client, users, password_of).await;
+        let Some(client) = preferred_client(clients, world, None) else {
+            return;
+        };
+
+        let users = users_with_login(world, store);
+        world.rejected_logins = self
+            .logins
+            .run(client, users, |user| published_password(platform, world, &admin, user))
+            .await;
     }
 
     /// Applies a change to etcd and to the cache. A failure clears the cache. `password` is the password of a user that
@@ -132,16 +146,56 @@ impl AuthCache {
             }
             _ => Box::pin(client.change_auth(change.clone(), admin)).await,
         };
-        match (&result, &mut self.read) {
-            (Ok(()), Some(read)) => {
-                Arc::make_mut(&mut read.store).apply(change);
-                self.logins.record(change);
-            }
-            (Ok(()), None) => {}
-            (Err(_), _) => (self.read, self.failed) = (None, Some(Instant::now())),
+
+        if result.is_err() {
+            self.cached = None;
+            self.failed_at = Some(Instant::now());
+        } else if let Some(cached) = &mut self.cached {
+            Arc::make_mut(&mut cached.store).apply(change);
+            self.logins.record(change);
         }
+
         result
     }
+}
+
+/// Returns the role that marks users with the current password, unless certificates identify the clients.
+fn password_role(world: &World, clients: &Clients) -> Option<String> {
+    let password = clients.password()?;
+    if world.desired.knows_clients() {
+        return None;
+    }
+    Some(password_role_prefix() + &password.fingerprint())
+}
+
+/// Returns the managed users that should be able to log in with a password.
+fn users_with_login<'w>(world: &'w World, store: &AuthStore) -> Vec<&'w str> {
+    let all_log_in = store.password_role.is_some();
+    let mut users = Vec::new();
+    if all_log_in && store.users.contains_key(ADMIN) {
+        users.push(ADMIN);
+    }
+
+    for (user, desired) in world.desired.users.iter().flatten() {
+        let logs_in = all_log_in || desired.iter().any(Permission::is_password_mark);
+        if logs_in && store.state(user, desired) == UserState::Ready {
+            users.push(user.as_str());
+        }
+    }
+
+    users
+}
+
+/// Returns the user's `spec.password` or else its derived password, and `None` if the password has just changed.
+fn published_password(
+    platform: &impl Platform,
+    world: &World,
+    admin: &Password,
+    user: &str,
+) -> Option<Password> {
+    let change = AuthChange::UserAddWithPassword(user.into());
+    let spec_password = password_for(platform, world, Some(admin), &change).ok()?;
+    Some(spec_password.unwrap_or_else(|| admin.of_user(user)))
 }
 
 /// Returns the password for a user that `change` adds, if the user has `spec.password`.
@@ -161,12 +215,13 @@ pub(super) fn password_for(
     let Some(mark) = desired.find(|permission| permission.is_password_mark()) else {
         return Ok(None);
     };
-    let is_planned = |password: &Password| admin.is_some_and(|admin| admin.mark(user, password) == *mark);
-    platform
-        .user_password(user)
-        .filter(is_planned)
-        .map(Some)
-        .ok_or_else(|| user.clone())
+
+    if let Some(password) = platform.user_password(user)
+        && admin.is_some_and(|admin| admin.mark(user, &password) == *mark)
+    {
+        return Ok(Some(password));
+    }
+    Err(user.clone())
 }
 
 async fn read(
@@ -177,9 +232,13 @@ async fn read(
 ) -> Result<Arc<AuthStore>, Failure> {
     // Read the revision first, so that a concurrent change shows up as a newer revision next time.
     let (enabled, revision) = client.auth_status().await?;
-    if let Some(known) = known.filter(|known| (known.enabled, known.revision) == (enabled, revision)) {
+    if let Some(known) = known
+        && known.enabled == enabled
+        && known.revision == revision
+    {
         return Ok(known);
     }
+
     let mut store = AuthStore { operator, password_role, enabled, revision, ..AuthStore::default() };
     client.read_auth(&mut store).await?;
     Ok(Arc::new(store))

@@ -13,13 +13,14 @@ const GRACE: Duration = Duration::from_secs(5);
 
 /// Returns whether the members of an unformed cluster are just being started. The cluster cannot form until all run.
 pub(super) fn is_starting(members: &[Incarnation], now: Timestamp) -> bool {
-    let is_new = |member: &Incarnation| {
-        member
-            .admission
-            .as_ref()
-            .is_some_and(|admission| admission.state == ClusterState::New && !admission.is_over_data())
-    };
     members.iter().all(is_new) && are_starting(members.iter().map(|member| &member.process), now)
+}
+
+fn is_new(member: &Incarnation) -> bool {
+    member
+        .admission
+        .as_ref()
+        .is_some_and(|admission| admission.state == ClusterState::New && !admission.is_over_data())
 }
 
 fn are_starting<'p>(processes: impl Iterator<Item = &'p Process>, now: Timestamp) -> bool {

@@ -15,38 +15,41 @@ use tracing::{debug, error, info};
 use super::observe::Clients;
 
 /// Starts a comparison in the background. Returns `None` if a member has no client.
-pub(super) fn start(question: Comparison, clients: &Clients) -> Option<JoinHandle<Divergence>> {
-    let voters: Option<Vec<_>> = question
+pub(super) fn start(comparison: Comparison, clients: &Clients) -> Option<JoinHandle<Divergence>> {
+    let voters = comparison
         .members
         .iter()
         .map(|(name, _)| Some((name.clone(), clients.get(name)?.clone())))
-        .collect();
+        .collect::<Option<Vec<_>>>()?;
+
     // Boxed, because a finished task keeps the memory of its future until the next pass takes the result.
-    Some(tokio::spawn(Box::pin(run(question, voters?))))
+    Some(tokio::spawn(Box::pin(run(comparison, voters))))
 }
 
 /// Hashes one voter at a time. A member applies no writes while it hashes, so the others must form the
 /// quorum.
-async fn run(question: Comparison, voters: Vec<(MemberName, MemberClient)>) -> Divergence {
+async fn run(comparison: Comparison, voters: Vec<(MemberName, MemberClient)>) -> Divergence {
     let mut hashes = Vec::new();
     let mut elapsed = Duration::ZERO;
     for (name, client) in voters {
         let start = Instant::now();
-        match client.read_database().and_then(|()| client.hash_kv(question.revision)).await {
+        match client.read_database().and_then(|()| client.hash_kv(comparison.revision)).await {
             Ok((hash, compact_revision)) => hashes.push(Hash { name, hash, compact_revision }),
             Err(Failure { class: Class::Forbidden, .. }) => {
-                return question.answered(Timestamp::now(), elapsed, Outcome::Forbidden);
+                return comparison.answered(Timestamp::now(), elapsed, Outcome::Forbidden);
             }
             Err(error) => debug!(member = %name, %error, "failed to hash member data"),
         }
+
         elapsed = elapsed.max(start.elapsed());
         // etcd keeps hashing after the call times out, so the next voter must not start.
         if elapsed >= Call::HashKv.deadline() {
             break;
         }
     }
-    let outcome = divergence::compare(&hashes, question.voters);
-    question.answered(Timestamp::now(), elapsed, outcome)
+
+    let outcome = divergence::compare(&hashes, comparison.voters);
+    comparison.answered(Timestamp::now(), elapsed, outcome)
 }
 
 /// Logs the result of a comparison. Only an inconsistency and its end are logged above debug level.

@@ -84,13 +84,15 @@ pub struct Pass {
 
 impl From<&crate::Pass> for Pass {
     fn from(pass: &crate::Pass) -> Self {
-        let outcome = |outcome: &crate::Outcome| {
-            Some(Outcome { step: step(&outcome.step)?, error: outcome.error.clone() })
-        };
+        let outcomes = pass
+            .outcomes
+            .iter()
+            .filter_map(|outcome| Some(Outcome { step: step(&outcome.step)?, error: outcome.error.clone() }));
+
         Self {
             status: pass.status.released.clone(),
             decision: (&crate::shown(&pass.decision, &pass.outcomes, pass.rest)).into(),
-            outcomes: pass.outcomes.iter().filter_map(outcome).collect(),
+            outcomes: outcomes.collect(),
             rest: pass.rest,
         }
     }
@@ -108,10 +110,12 @@ pub async fn execute<P: crate::Platform>(
     let Err(error) = engine.execute(&world, &step.into()).await else {
         return Ok(());
     };
+
     engine.links.observe(&mut world, &engine.clients).await;
     if let Some(reconnect) = quorate_plan::links::reconnection(&world, jiff::Timestamp::now()) {
         // The next attempt at `step` reports a lasting failure.
         let _ = Box::pin(engine.execute(&world, &reconnect)).await;
     }
+
     Err(error)
 }

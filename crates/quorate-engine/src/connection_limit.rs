@@ -47,10 +47,12 @@ impl Connections {
         let Some(shared) = &self.shared else {
             return !settled;
         };
+
         if settled {
             self.permit = None;
             return shared.settled.load(Ordering::Relaxed);
         }
+
         if self.permit.is_none() {
             self.permit = Arc::clone(&shared.busy).try_acquire_owned().ok();
         }

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use quorate_plan::{Decision, MemberName, Ruling, World, auth::MAX_PASSWORD_BYTES};
 
-use super::{Engine, Platform, observe_world};
+use super::{Engine, Platform, maintenance::Maintenance, observe_world, trials::Trials};
 
 /// The observed state, with the metadata that the planner does not need.
 pub(super) struct Observation {
@@ -38,12 +38,14 @@ impl<P: Platform> Engine<P> {
         self.trials.expire();
         let reuses_reads = self.platform.reuse_reads(self.settled).await;
         let mut unapplied = self.platform.ensure().await?;
-        let stands = |(observation, _, ruling): &Decided| {
-            ruling.decision == Decision::Settled || !(observation.trusts_kubelet || reuses_reads)
-        };
-        if let Some(decided) = self.try_to_decide(self.settled, &unapplied).await?.filter(stands) {
-            return Ok(decided);
+
+        if let Some((observation, now, ruling)) = self.try_to_decide(self.settled, &unapplied).await? {
+            let is_fresh = !observation.trusts_kubelet && !reuses_reads;
+            if ruling.decision == Decision::Settled || is_fresh {
+                return Ok((observation, now, ruling));
+            }
         }
+
         if reuses_reads {
             self.platform.reuse_reads(false).await;
             unapplied = self.platform.ensure().await?;
@@ -86,38 +88,55 @@ impl<P: Platform> Engine<P> {
         let mut observed = self.platform.observe().await?;
         observed.desired.not_applied.extend(unapplied.iter().cloned());
         self.configurations.complete(&mut observed.configurations);
+
         // An edit is likely to need a step, for which the cluster would be observed again.
         let trust_kubelet = trust_kubelet && observed.generation == self.generation;
         if !trust_kubelet {
             observed.ready_by_kubelet.clear();
         }
+
         let generation = observed.generation;
         let first_starts = std::mem::take(&mut observed.first_starts);
+
         if self.clients.is_other_cluster(observed.record.cluster_id) {
             // A restore has replaced the data, so the findings about the previous data no longer apply.
-            (self.divergence, self.comparing, self.maintenance) = Default::default();
+            self.divergence = None;
+            self.comparing = None;
+            self.maintenance = Maintenance::default();
         }
+
         self.collect_comparison().await;
         self.maintenance.collect().await;
+
         let mut world =
             observe_world(observed, &mut self.clients, self.policy, self.divergence.clone()).await;
+        self.check_password_length(&mut world);
+
+        self.maintenance.observe(&mut world, &self.clients).await;
+        self.auth.observe(&mut world, &self.clients).await;
+        Box::pin(self.auth.check_logins(&mut world, &self.clients, &self.platform)).await;
+        self.server_only.apply(&mut world, &self.clients, &self.platform).await;
+
+        if self.generation != generation {
+            self.generation = generation;
+            self.trials = Trials::default();
+            self.attempts = None;
+        }
+
+        self.delay_drains(&mut world);
+        world.attempts.clone_from(&self.attempts);
+        Box::pin(self.links.observe(&mut world, &self.clients)).await;
+        world.is_comparing = self.comparing.is_some();
+
+        Ok(Observation { world, generation, first_starts, trusts_kubelet: trust_kubelet })
+    }
+
+    fn check_password_length(&self, world: &mut World) {
         if world.desired.needs_password() && self.clients.password().is_some_and(|admin| admin.is_too_long())
         {
             let reason =
                 format!("the admin password is longer than the {MAX_PASSWORD_BYTES} bytes that etcd accepts");
             world.desired.not_applied.push(reason);
         }
-        self.maintenance.observe(&mut world, &self.clients).await;
-        self.auth.observe(&mut world, &self.clients).await;
-        Box::pin(self.auth.check_logins(&mut world, &self.clients, &self.platform)).await;
-        self.server_only.apply(&mut world, &self.clients, &self.platform).await;
-        if std::mem::replace(&mut self.generation, generation) != generation {
-            (self.trials, self.attempts) = Default::default();
-        }
-        self.delay_drains(&mut world);
-        world.attempts.clone_from(&self.attempts);
-        Box::pin(self.links.observe(&mut world, &self.clients)).await;
-        world.is_comparing = self.comparing.is_some();
-        Ok(Observation { world, generation, first_starts, trusts_kubelet: trust_kubelet })
     }
 }

@@ -22,11 +22,13 @@ impl Deferred {
         let StepError::Etcd(Failure { class: Class::RetryAfter(_), code: Some(_), .. }) = error else {
             return None;
         };
+
         if let Some((known, since)) = &self.0
             && **known == *step
         {
             return Some(since.elapsed());
         }
+
         self.0 = Some((Box::new(step.clone()), Instant::now()));
         Some(Duration::ZERO)
     }

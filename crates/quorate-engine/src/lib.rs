@@ -203,10 +203,12 @@ impl<P: Platform> Engine<P> {
     pub async fn pass(&mut self) -> Result<Pass, P::Error> {
         let span = info_span!("reconcile");
         let pass = self.pass_in_span().instrument(span).await;
+
         self.settled = pass.as_ref().is_ok_and(|pass| pass.decision == Decision::Settled);
         if !self.connections.keep_open(self.settled) {
             self.clients.disconnect();
         }
+
         pass
     }
 
@@ -229,6 +231,7 @@ impl<P: Platform> Engine<P> {
                 return;
             }
         }
+
         tokio::time::sleep_until(due).await;
     }
 
@@ -239,6 +242,7 @@ impl<P: Platform> Engine<P> {
         let Some(client) = leader.and_then(|name| self.clients.get(&MemberName(name))) else {
             return true;
         };
+
         let report = client.report_of_ready().await;
         report.is_ok_and(|report| report.leader == Some(report.id) && report.alarms.is_empty())
     }
@@ -247,22 +251,28 @@ impl<P: Platform> Engine<P> {
         let started = Instant::now();
         let (observation, now, ruling) = self.ensure_and_decide().await?;
         let Observation { mut world, generation, first_starts, .. } = observation;
+
         self.record_starts(&first_starts).await;
         Box::pin(self.configurations.store(&self.platform)).await;
         self.attempts = plan::retries::after(&world, &ruling.decision, now);
+
         let (outcomes, idle_time) = self.act(&world, &ruling.decision).await;
         let has_drained = routing::add_drains(&mut world, &outcomes, now);
+
         let shown = shown(&ruling.decision, &outcomes, idle_time);
         let previous = self.status();
         let mut released = plan::status::describe(&world, &shown, generation, previous, now);
         plan::status::add_failures(&mut released, &self.platform.optional_failures(), previous, now);
         let mut status = Status { released, added: AddedStatus::of(&world, &ruling, now) };
+
         self.route(&world, &status).await?;
         if let Some(store) = &world.auth {
             self.platform.distribute_credentials(store, &world);
         }
+
         self.metrics.record_pass(started.elapsed(), &desired_in_effect(&world), &status);
         self.metrics.record_backlog(self.platform.backlog());
+
         self.platform.complete_status(&world, &mut status.added).await;
         let visible = match &self.published {
             Some(published) if self.until_publishable(&status) != Some(Duration::ZERO) => published.clone(),
@@ -270,7 +280,10 @@ impl<P: Platform> Engine<P> {
         };
         self.platform.end_pass(&world, &visible).await;
         self.publish(visible).await?;
-        self.drain_published = has_drained.then(Timestamp::now).or(self.drain_published);
+        if has_drained {
+            self.drain_published = Some(Timestamp::now());
+        }
+
         let delay = self.until_publishable(&status).map_or(idle_time, |delay| delay.min(idle_time));
         Ok(Pass { status, decision: ruling.decision, outcomes, rest: delay })
     }
@@ -297,21 +310,13 @@ impl<P: Platform> Engine<P> {
     async fn act(&mut self, world: &World, decision: &Decision) -> (Vec<Outcome>, Duration) {
         let mut outcomes = Vec::new();
         for step in decision.steps() {
-            let Err(error) = self.execute(world, step).await else {
-                step_log::success(step, decision.reason());
-                self.metrics.step(step.kind(), "done");
-                self.last_error.settle();
-                self.deferred.settle(step);
-                outcomes.push(Outcome { step: step.clone(), error: None, is_deferred: false });
-                continue;
-            };
-            let is_rejected = matches!(&error, StepError::Platform(cause)
-                if cause.downcast_ref::<P::Error>().is_some_and(P::rejects_authority));
-            self.trials.record_failure(step, error.to_string(), is_rejected);
-            self.metrics.step(step.kind(), error.result());
-            outcomes.push(self.report_failure(step, &error));
-            return (outcomes, error.pause());
+            if let Err(error) = self.execute(world, step).await {
+                outcomes.push(self.record_failure(step, &error));
+                return (outcomes, error.pause());
+            }
+            outcomes.push(self.record_success(step, decision.reason()));
         }
+
         if *decision == Decision::Settled {
             self.maintenance.scan_if_full(world, &self.clients);
         }
@@ -331,6 +336,26 @@ impl<P: Platform> Engine<P> {
         result
     }
 
+    fn record_success(&mut self, step: &Step, reason: &str) -> Outcome {
+        step_log::success(step, reason);
+        self.metrics.step(step.kind(), "done");
+        self.last_error.settle();
+        self.deferred.settle(step);
+
+        Outcome { step: step.clone(), error: None, is_deferred: false }
+    }
+
+    fn record_failure(&mut self, step: &Step, error: &StepError) -> Outcome {
+        let is_rejected = match error {
+            StepError::Platform(cause) => cause.downcast_ref::<P::Error>().is_some_and(P::rejects_authority),
+            StepError::Etcd(_) | StepError::NobodyToAsk => false,
+        };
+        self.trials.record_failure(step, error.to_string(), is_rejected);
+        self.metrics.step(step.kind(), error.result());
+
+        self.report_failure(step, error)
+    }
+
     /// Logs a failed step. Consecutive failures with the same error produce only one warning.
     fn report_failure(&mut self, step: &Step, error: &StepError) -> Outcome {
         let mut message = error.to_string();
@@ -339,10 +364,14 @@ impl<P: Platform> Engine<P> {
         if deferred_for.is_some() && !is_deferred {
             message += &format!("; this has lasted more than {} s", deferral::LIMIT.as_secs());
         }
-        match self.last_error.is_new(&message) {
-            true if is_deferred => step_log::deferral(step, &message),
-            is_new => step_log::failure(step, &message, !is_new),
+
+        let is_new = self.last_error.is_new(&message);
+        if is_new && is_deferred {
+            step_log::deferral(step, &message);
+        } else {
+            step_log::failure(step, &message, !is_new);
         }
+
         Outcome { step: step.clone(), error: Some(message), is_deferred }
     }
 
@@ -352,6 +381,7 @@ impl<P: Platform> Engine<P> {
         let released = plan::status::unobserved(self.status(), reason, Timestamp::now());
         let added = self.published.as_ref().map(|status| status.added.clone()).unwrap_or_default();
         let status = Status { released, added: added.unobserved() };
+
         self.metrics.failed_pass();
         self.metrics.unobserved(&status);
         status
@@ -365,6 +395,7 @@ impl<P: Platform> Engine<P> {
         if self.until_publishable(&status) != Some(Duration::ZERO) {
             return Ok(());
         }
+
         self.platform.publish(&status).await?;
         self.published = Some(status);
         self.published_at = Some(Instant::now());
@@ -376,16 +407,22 @@ impl<P: Platform> Engine<P> {
         let Some(published) = &self.published else {
             return Some(Duration::ZERO);
         };
+        if published == status {
+            return None;
+        }
+
         let due = plan::status::rate_limit::delay(published, status, &self.policy);
         let waited = self.published_at.map_or(Duration::MAX, |at| at.elapsed());
-        (published != status).then(|| due.saturating_sub(waited))
+        Some(due.saturating_sub(waited))
     }
 
     /// Stores the result of a finished data comparison.
     async fn collect_comparison(&mut self) {
-        if let Some(task) = self.comparing.take_if(|task| task.is_finished())
-            && let Ok(result) = task.await
-        {
+        let Some(task) = self.comparing.take_if(|task| task.is_finished()) else {
+            return;
+        };
+
+        if let Ok(result) = task.await {
             compare::log(self.divergence.as_ref(), &result);
             self.divergence = Some(result.after(self.divergence.as_ref()));
         }

@@ -35,25 +35,26 @@ impl Links {
             Step::Reconnect { .. } if result.is_ok() => None,
             _ => return,
         };
+
         let is_deferred = matches!(result, Err(StepError::Etcd(Failure { class: Class::RetryAfter(_), .. })));
-        let asked = preferred_client(clients, world, removed).filter(|_| is_deferred);
-        self.0 = asked.and_then(|asked| {
-            let (report, _) = clients
-                .responding(world)
-                .find(|(_, client)| client.endpoint() == asked.endpoint())?;
-            Some((report.id, Instant::now()))
-        });
+        self.0 = if is_deferred {
+            recipient(world, clients, removed).map(|id| (id, Instant::now()))
+        } else {
+            None
+        };
     }
 
     /// Adds the connections to the observation.
     pub(super) async fn observe(&self, world: &mut World, clients: &Clients) {
         world.deferral = self.deferral(world, clients).await;
+
         let due = links::due(world, Timestamp::now());
         let members = world.incarnations.iter_mut().filter(|member| due.contains(&member.name));
         join_all(members.map(|member| async move {
             let Some(client) = clients.get(&member.name) else {
                 return;
             };
+
             let peers = active_peers(client).await.inspect_err(|error| {
                 tracing::debug!(member = %member.name, %error, "failed to read the member's connections");
             });
@@ -64,8 +65,19 @@ impl Links {
     }
 
     async fn deferral(&self, world: &World, clients: &Clients) -> Option<Deferral> {
-        let (by, _) = self.0.filter(|(_, at)| at.elapsed() < RECONNECT_PERIOD)?;
+        let (by, at) = self.0?;
+        if at.elapsed() >= RECONNECT_PERIOD {
+            return None;
+        }
+
         let (_, client) = clients.responding(world).find(|(report, _)| report.id == by)?;
         Some(Deferral { by, active_peers: active_peers(client).await.ok()? })
     }
+}
+
+/// Returns the member that a membership change is sent to.
+fn recipient(world: &World, clients: &Clients, removed: Option<MemberId>) -> Option<MemberId> {
+    let endpoint = preferred_client(clients, world, removed)?.endpoint();
+    let (report, _) = clients.responding(world).find(|(_, client)| client.endpoint() == endpoint)?;
+    Some(report.id)
 }

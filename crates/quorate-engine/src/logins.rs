@@ -39,6 +39,7 @@ impl LoginChecks {
         password_of: impl Fn(&str) -> Option<Password>,
     ) -> BTreeSet<String> {
         self.rejected.retain(|user| users.contains(&user.as_str()));
+
         users.retain(|user| !self.checked.contains(*user));
         users.sort_by_key(|user| !self.rejected.contains(*user));
         let due: Vec<_> = users
@@ -46,6 +47,7 @@ impl LoginChecks {
             .filter_map(|user| Some((user, password_of(user)?)))
             .take(BATCH)
             .collect();
+
         for (user, password) in due {
             match client.accepts_password(user, &password).await {
                 Ok(true) => self.rejected.remove(user),
@@ -57,6 +59,7 @@ impl LoginChecks {
             };
             self.checked.insert(user.to_owned());
         }
+
         self.rejected.clone()
     }
 }

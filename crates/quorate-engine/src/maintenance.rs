@@ -28,8 +28,8 @@ pub(super) struct Maintenance {
     findings: Findings,
     defragmenting: Task<()>,
     scanning: Task<Vec<(String, i64)>>,
-    scanned: Option<Instant>,
-    sampled: Option<Instant>,
+    scanned_at: Option<Instant>,
+    sampled_at: Option<Instant>,
     syncs: BTreeMap<MemberName, Syncs>,
     /// When each member that is due for a defragmentation was first seen sending a snapshot.
     sending: BTreeMap<MemberName, Timestamp>,
@@ -48,6 +48,7 @@ impl Maintenance {
             }
             self.findings.defragmented.insert(name, (Timestamp::now(), result.err()));
         }
+
         match take_finished(&mut self.scanning).await {
             Some(Ok(largest)) => self.findings.largest = largest,
             Some(Err(error)) => debug!(error, "failed to scan for the largest key prefixes"),
@@ -60,11 +61,15 @@ impl Maintenance {
         if self.cluster != world.record.cluster_id {
             *self = Self { cluster: world.record.cluster_id, ..Self::default() };
         }
-        if self.sampled.is_none_or(|at| at.elapsed() >= world.policy.sample) {
+
+        if self.sampled_at.is_none_or(|at| at.elapsed() >= world.policy.sample) {
             Box::pin(self.sample(world, clients)).await;
         }
+
         if !world.is_full() {
-            (self.scanned, self.findings.largest, self.findings.compacted) = (None, Vec::new(), None);
+            self.scanned_at = None;
+            self.findings.largest = Vec::new();
+            self.findings.compacted = None;
         } else if let Some(client) = preferred_client(clients, world, None)
             && let Ok(compacted) = Box::pin(client.compacted()).await
             && self.findings.compacted < Some(compacted)
@@ -73,6 +78,7 @@ impl Maintenance {
             self.findings.compacted = Some(compacted);
             self.findings.defragmented.clear();
         }
+
         self.findings.agreed = comparison::last_match(world).or(self.findings.agreed);
         world.findings = self.findings.clone();
         if self.findings.defragmenting.is_none() {
@@ -83,16 +89,19 @@ impl Maintenance {
 
     /// Postpones the defragmentation of the members that are sending a snapshot, for this reconcile pass.
     async fn postpone_senders(&mut self, world: &mut World, clients: &Clients) {
-        let (before, now) = (std::mem::take(&mut self.sending), Timestamp::now());
+        let before = std::mem::take(&mut self.sending);
+        let now = Timestamp::now();
         for member in world.incarnations.iter().filter(|member| is_due(world, member, now)) {
             let Some(client) = clients.get(&member.name) else {
                 continue;
             };
+
             let since = before.get(&member.name).copied();
             if client.sends_snapshot().await.unwrap_or(since.is_some()) {
                 self.sending.insert(member.name.clone(), since.unwrap_or(now));
             }
         }
+
         for (name, since) in &self.sending {
             world.findings.postpone(name.clone(), *since);
         }
@@ -104,22 +113,31 @@ impl Maintenance {
         else {
             return;
         };
-        let Findings { samples, slow_disks, defragmented, .. } = &mut self.findings;
+
+        let Findings { samples, defragmented, .. } = &mut self.findings;
         samples.drain(..samples.len().saturating_sub(SAMPLES - 1));
         samples.push(Sample {
             at: Timestamp::now(),
             revision: report.revision,
             in_use: report.db_size_in_use,
         });
+
         // Results expire after an hour. This limits how long a failure is reported, and lets a database that
         // stays full be defragmented once an hour.
         defragmented.retain(|_, (at, _)| Timestamp::now().duration_since(*at).as_hours() < 1);
+
         // Skip the disk metrics on the first sample, to reduce the load when the operator starts.
-        if self.sampled.replace(Instant::now()).is_none() {
-            return;
+        let is_first_sample = self.sampled_at.is_none();
+        self.sampled_at = Some(Instant::now());
+        if !is_first_sample {
+            self.find_slow_disks(world, clients).await;
         }
-        slow_disks.clear();
+    }
+
+    async fn find_slow_disks(&mut self, world: &World, clients: &Clients) {
+        self.findings.slow_disks.clear();
         let before = std::mem::take(&mut self.syncs);
+
         for member in world.incarnations.iter().filter(|member| member.report.is_some()) {
             let Some(client) = clients.get(&member.name) else {
                 continue;
@@ -127,8 +145,9 @@ impl Maintenance {
             let Ok(syncs) = client.syncs().await else {
                 continue;
             };
+
             if syncs.slow_since(before.get(&member.name).copied().unwrap_or_default()) {
-                slow_disks.push(member.name.clone());
+                self.findings.slow_disks.push(member.name.clone());
             }
             self.syncs.insert(member.name.clone(), syncs);
         }
@@ -136,11 +155,15 @@ impl Maintenance {
 
     /// Starts a scan for the largest key prefixes if the database is still full after maintenance.
     pub fn scan_if_full(&mut self, world: &World, clients: &Clients) {
-        let due = world.is_full()
+        let is_scan_due = world.is_full()
             && self.scanning.is_none()
-            && self.scanned.is_none_or(|at| at.elapsed() >= SCAN_INTERVAL);
-        if let Some(client) = preferred_client(clients, world, None).filter(|_| due).cloned() {
-            self.scanned = Some(Instant::now());
+            && self.scanned_at.is_none_or(|at| at.elapsed() >= SCAN_INTERVAL);
+        if !is_scan_due {
+            return;
+        }
+
+        if let Some(client) = preferred_client(clients, world, None).cloned() {
+            self.scanned_at = Some(Instant::now());
             self.scanning = Some(tokio::spawn(async move { client.largest_prefixes().await }));
         }
     }
@@ -155,24 +178,22 @@ impl Maintenance {
 /// Returns the member that is still running a defragmentation started by a previous reconciler. A member that
 /// exceeds the deadline of the call counts as unhealthy instead.
 async fn inherited_defragmentation(world: &World, clients: &Clients) -> Option<MemberName> {
-    let is_silent =
-        |member: &&Incarnation| member.running() && member.report.as_ref().is_none_or(|report| !report.ready);
-    let in_time = |since| elapsed(since, Timestamp::now()) < Call::Defragment.deadline();
-    let member = world
-        .incarnations
-        .iter()
-        .filter(|member| member.draining_since().is_some_and(in_time))
-        .find(is_silent)?;
-    clients
-        .get(&member.name)?
-        .defragments()
-        .await
-        .ok()?
-        .then(|| member.name.clone())
+    let member = world.incarnations.iter().find(|member| may_be_defragmenting(member))?;
+    let is_defragmenting = clients.get(&member.name)?.defragments().await.ok()?;
+    is_defragmenting.then(|| member.name.clone())
+}
+
+fn may_be_defragmenting(member: &Incarnation) -> bool {
+    let is_within_deadline = member
+        .draining_since()
+        .is_some_and(|since| elapsed(since, Timestamp::now()) < Call::Defragment.deadline());
+    let is_ready = member.report.as_ref().is_some_and(|report| report.ready);
+    is_within_deadline && member.running() && !is_ready
 }
 
 async fn take_finished<T>(task: &mut Task<T>) -> Option<Result<T, String>> {
-    Some(match task.take_if(|task| task.is_finished())?.await {
+    let task = task.take_if(|task| task.is_finished())?;
+    Some(match task.await {
         Ok(result) => result.map_err(|failure| failure.to_string()),
         Err(error) => Err(error.to_string()),
     })

@@ -31,7 +31,7 @@ pub struct Clients {
     cluster_id: Option<ClusterId>,
     by_name: BTreeMap<MemberName, (Endpoint, MemberClient)>,
     /// The clients of the source members of a migration, in the order of [`World::old`].
-    old: Vec<MemberClient>,
+    source_clients: Vec<MemberClient>,
     /// The members that were serving in the last observation, if there was one.
     serving: Option<BTreeSet<MemberName>>,
 }
@@ -44,7 +44,7 @@ impl Clients {
             observer: metrics.call_observer(),
             cluster_id: None,
             by_name: BTreeMap::new(),
-            old: Vec::new(),
+            source_clients: Vec::new(),
             serving: None,
         }
     }
@@ -52,10 +52,14 @@ impl Clients {
     /// Returns the client that probes a running member. A member gets more time before it is first reported as unhealthy,
     /// so that a lost packet is no fault, and less afterwards, so that it does not hold up the others.
     fn for_probe(&self, member: &Incarnation, hosts: &[Host]) -> Option<MemberClient> {
-        let client = self.get(&member.name).filter(|_| member.running())?.clone();
-        let should_respond = self.cluster_id.is_some()
-            && self.serving.as_ref().is_none_or(|serving| serving.contains(&member.name))
-            && hosts.iter().all(|host| host.name != member.node || host.trouble.is_none());
+        if !member.running() {
+            return None;
+        }
+        let client = self.get(&member.name)?.clone();
+
+        let was_serving = self.serving.as_ref().is_none_or(|serving| serving.contains(&member.name));
+        let is_host_healthy = hosts.iter().all(|host| host.name != member.node || host.trouble.is_none());
+        let should_respond = self.cluster_id.is_some() && was_serving && is_host_healthy;
         Some(if should_respond { patient(client) } else { client })
     }
 
@@ -81,24 +85,28 @@ impl Clients {
             self.disconnect();
         }
         self.cluster_id = cluster_id;
+
         self.by_name.retain(|name, (endpoint, _)| endpoints.get(name) == Some(endpoint));
         for (name, endpoint) in endpoints {
-            if !self.by_name.contains_key(name) {
-                let observer = Some(Arc::clone(&self.observer));
-                let http = match Some(name) == successor {
-                    true => Http::with(self.http.credentials().clone().without_token()),
-                    false => self.http.clone(),
-                };
-                let client = MemberClient::new(endpoint.clone(), http, observer);
-                self.by_name.insert(name.clone(), (endpoint.clone(), client));
+            if self.by_name.contains_key(name) {
+                continue;
             }
+
+            let observer = Some(Arc::clone(&self.observer));
+            let http = if Some(name) == successor {
+                Http::with(self.http.credentials().clone().without_token())
+            } else {
+                self.http.clone()
+            };
+            let client = MemberClient::new(endpoint.clone(), http, observer);
+            self.by_name.insert(name.clone(), (endpoint.clone(), client));
         }
     }
 
     /// Closes all connections until the next observation. A running data comparison keeps its connections.
     pub(super) fn disconnect(&mut self) {
         self.by_name.clear();
-        self.old.clear();
+        self.source_clients.clear();
     }
 
     /// Queries the source members at the endpoints recorded for the migration. Members that are not found
@@ -106,29 +114,35 @@ impl Clients {
     async fn query_source_members(
         &mut self,
         join: &Join,
-        own_url: &str,
+        cluster_name: &str,
         learner: Option<MemberId>,
     ) -> source_members::Responses {
-        let client = |url: &String| {
-            MemberClient::new(Endpoint::at(url), self.http.by_url(), Some(Arc::clone(&self.observer)))
-        };
-        self.old.truncate(join.endpoints.len());
-        if !self.old.iter().map(|member| &member.endpoint().client_url).eq(&join.endpoints) {
-            self.old = join.endpoints.iter().map(client).collect();
-        }
-        let mut responses = source_members::query_all(&self.old, join.cluster_id, learner).await;
-        let more: Vec<_> = responses
-            .undiscovered_urls(&self.old, own_url)
-            .await
+        self.source_clients.truncate(join.endpoints.len());
+        let is_up_to_date = self
+            .source_clients
             .iter()
-            .flatten()
-            .map(client)
-            .collect();
+            .map(|client| &client.endpoint().client_url)
+            .eq(&join.endpoints);
+        if !is_up_to_date {
+            self.source_clients = self.for_urls(&join.endpoints);
+        }
+        let mut responses = source_members::query_all(&self.source_clients, join.cluster_id, learner).await;
+
+        let new_urls = responses.undiscovered_urls(&self.source_clients, cluster_name).await;
+        let new_clients = self.for_urls(&new_urls.unwrap_or_default());
+        let new_responses = source_members::query_all(&new_clients, join.cluster_id, learner).await;
+        responses.members.extend(new_responses.members);
+        self.source_clients.extend(new_clients);
+
         responses
-            .members
-            .extend(source_members::query_all(&more, join.cluster_id, learner).await.members);
-        self.old.extend(more);
-        responses
+    }
+
+    fn for_urls(&self, urls: &[String]) -> Vec<MemberClient> {
+        urls.iter()
+            .map(|url| {
+                MemberClient::new(Endpoint::at(url), self.http.by_url(), Some(Arc::clone(&self.observer)))
+            })
+            .collect()
     }
 
     /// Returns the report and client of each member that responded, with source members last.
@@ -136,27 +150,29 @@ impl Clients {
         &'c self,
         world: &'w World,
     ) -> impl Iterator<Item = (&'w Report, &'c MemberClient)> {
-        let own_url = world
+        let own_members = world
             .incarnations
             .iter()
             .filter_map(|member| member.report.as_ref().zip(self.get(&member.name)));
-        own_url.chain(
-            world
-                .old
-                .iter()
-                .zip(&self.old)
-                .filter_map(|(member, client)| Some((member.report.as_ref()?, client))),
-        )
+        let source_members = world
+            .old
+            .iter()
+            .zip(&self.source_clients)
+            .filter_map(|(member, client)| Some((member.report.as_ref()?, client)));
+        own_members.chain(source_members)
     }
 
     /// Returns the etcd user of the operator, or `None` without client TLS and without a password.
     pub(super) fn user(&self) -> Option<String> {
-        let secured = |(endpoint, _): &(Endpoint, _)| Scheme::of(&endpoint.client_url) == Scheme::Https;
-        self.http
-            .credentials()
-            .user()
-            .filter(|_| self.by_name.values().all(secured))
-            .or_else(|| self.password().map(|_| ADMIN.to_owned()))
+        let all_use_tls = self
+            .by_name
+            .values()
+            .all(|(endpoint, _)| Scheme::of(&endpoint.client_url) == Scheme::Https);
+        if all_use_tls && let Some(user) = self.http.credentials().user() {
+            return Some(user);
+        }
+
+        self.password().map(|_| ADMIN.to_owned())
     }
 
     /// Returns the admin password.
@@ -183,42 +199,56 @@ pub async fn observe_world(
         .as_ref()
         .and_then(|successor| Some(&successor.member.as_ref()?.name));
     clients.sync_endpoints(&observed.endpoints, observed.credentials, observed.record.cluster_id, next);
-    let (mut incarnations, mut successor) = (observed.incarnations, observed.successor);
+
+    let mut incarnations = observed.incarnations;
+    let mut successor = observed.successor;
     let desired = observed.desired.version;
-    let formed = observed.record.cluster_id.is_some();
+    let is_formed = observed.record.cluster_id.is_some();
     let queries = incarnations
         .iter()
         .chain(successor.iter().filter_map(|successor| successor.member.as_ref()))
         .map(|member| {
             let client = clients.for_probe(member, &observed.hosts);
-            report(client, member, desired, observed.ready_by_kubelet.contains(&member.name), formed)
+            report(client, member, desired, observed.ready_by_kubelet.contains(&member.name), is_formed)
         });
-    let starting = !formed && bootstrap::is_starting(&incarnations, jiff::Timestamp::now());
-    let responses = if starting { Vec::new() } else { join_all(queries).await };
+    let is_starting = !is_formed && bootstrap::is_starting(&incarnations, jiff::Timestamp::now());
+    let responses = if is_starting {
+        Vec::new()
+    } else {
+        join_all(queries).await
+    };
+
     let mut silent = BTreeMap::new();
     let next = successor.iter_mut().filter_map(|successor| successor.member.as_mut());
     for (member, response) in incarnations.iter_mut().chain(next).zip(responses) {
         match response {
             Some(Ok(report)) => member.report = Some(report),
-            Some(Err(silence)) => _ = silent.insert(member.name.clone(), silence),
+            Some(Err(error)) => {
+                silent.insert(member.name.clone(), error);
+            }
             None => {}
         }
     }
     fill_in_leader(&mut incarnations);
+
     let serving = incarnations
         .iter()
         .filter(|member| member.report.as_ref().is_some_and(|report| report.ready));
     clients.serving = Some(serving.map(|member| member.name.clone()).collect());
+
     let learner = incarnations
         .iter()
-        .find_map(|member| member.report.as_ref().filter(|report| report.learner).map(|report| report.id));
+        .filter_map(|member| member.report.as_ref())
+        .find(|report| report.learner)
+        .map(|report| report.id);
     let source_members::Responses { members: old, list } = match observed.record.open_join() {
         Some(join) => Box::pin(clients.query_source_members(join, &observed.cluster, learner)).await,
         None => {
-            clients.old.clear();
+            clients.source_clients.clear();
             source_members::Responses::default()
         }
     };
+
     let membership = match (list, observed.record.cluster_id) {
         (Some(list), _) => Membership::Known(list),
         (None, Some(id)) => membership(clients, &incarnations, &silent, id).await,
@@ -226,12 +256,9 @@ pub async fn observe_world(
             Membership::Unknown { why: "the cluster has not formed yet".into(), hearsay: Vec::new() }
         }
     };
-    let reports = || incarnations.iter().filter_map(|member| member.report.as_ref());
-    let forbidden = divergence.as_ref().is_some_and(|last| last.outcome == Outcome::Forbidden);
-    // A login to a member that is not serving fails with any password, so it proves nothing about the role.
-    let refuses = |report: &Report| report.term == 0 && (report.ready || clients.password().is_none());
-    let missing_role = forbidden || reports().any(refuses);
-    let logs_in = incarnations.iter().any(|member| member.server_only);
+
+    let missing_role = missing_role(clients, &incarnations, divergence.as_ref());
+
     World {
         cluster: observed.cluster,
         uid: observed.uid,
@@ -243,8 +270,7 @@ pub async fn observe_world(
         incarnations,
         old,
         silent,
-        missing_role: missing_role
-            .then(|| MissingRole { user: if logs_in { Some(ADMIN.into()) } else { clients.user() } }),
+        missing_role,
         membership,
         certificates: observed.certificates,
         snapshots: observed.snapshots,
@@ -267,6 +293,27 @@ pub async fn observe_world(
     }
 }
 
+/// Returns the user that lacks the root role, if etcd has denied a data comparison or a Status call.
+fn missing_role(
+    clients: &Clients,
+    incarnations: &[Incarnation],
+    divergence: Option<&Divergence>,
+) -> Option<MissingRole> {
+    let is_comparison_denied = divergence.is_some_and(|last| last.outcome == Outcome::Forbidden);
+    // A login to a member that is not serving fails with any password, so it proves nothing about the role.
+    let is_status_denied = incarnations
+        .iter()
+        .filter_map(|member| member.report.as_ref())
+        .any(|report| report.term == 0 && (report.ready || clients.password().is_none()));
+    if !is_comparison_denied && !is_status_denied {
+        return None;
+    }
+
+    let logs_in = incarnations.iter().any(|member| member.server_only);
+    let user = if logs_in { Some(ADMIN.into()) } else { clients.user() };
+    Some(MissingRole { user })
+}
+
 /// Fills in the leader when etcd's authentication denies the Status call. In that case each member reports
 /// only whether it is the leader itself.
 fn fill_in_leader(incarnations: &mut [Incarnation]) {
@@ -275,6 +322,7 @@ fn fill_in_leader(incarnations: &mut [Incarnation]) {
         .iter()
         .find(|report| report.leader == Some(report.id))
         .map(|report| report.id);
+
     for report in reports.iter_mut().filter(|report| report.leader == Some(MemberId(0))) {
         report.leader = leader;
     }
@@ -286,7 +334,7 @@ async fn report(
     member: &Incarnation,
     desired: EtcdVersion,
     ready_by_kubelet: bool,
-    formed: bool,
+    is_formed: bool,
 ) -> Option<Result<Report, ProbeError>> {
     let client = client?;
     let response = if ready_by_kubelet {
@@ -294,6 +342,7 @@ async fn report(
     } else {
         client.report().await
     };
+
     match response {
         Ok(mut report) => {
             if version::should_query_cluster_version(member.version, desired) {
@@ -306,14 +355,12 @@ async fn report(
         }
         Err(error) => {
             tracing::debug!(member = %member.name, %error, "failed to read member status");
+
             // Only bootstrap needs this extra call. Later, it would delay the detection of a new leader.
-            let leaderless = !formed && client.has_leader().await == Ok(false);
-            let unresponsive = || ProbeError::Unheard(format!("{}: {}", error.member, error.message));
-            Some(Err(if leaderless {
-                ProbeError::NoLeader
-            } else {
-                unresponsive()
-            }))
+            if !is_formed && client.has_leader().await == Ok(false) {
+                return Some(Err(ProbeError::NoLeader));
+            }
+            Some(Err(ProbeError::Unheard(format!("{}: {}", error.member, error.message))))
         }
     }
 }
@@ -325,11 +372,12 @@ async fn membership(
     silent: &BTreeMap<MemberName, ProbeError>,
     expected: ClusterId,
 ) -> Membership {
-    let unresponsive = silent.iter().find_map(|(name, silence)| match silence {
+    let unresponsive = silent.iter().find_map(|(name, error)| match error {
         ProbeError::Unheard(reason) => Some(format!("no member responds ({name} at {reason})")),
         ProbeError::NoLeader => None,
     });
     let mut reason = unresponsive.unwrap_or_else(|| "no member responds".to_owned());
+
     for member in voters_to_query(incarnations) {
         let Some(client) = clients.get(&member.name).cloned() else {
             continue;
@@ -339,10 +387,11 @@ async fn membership(
         } else {
             client
         };
+
         match client.members().await {
             Ok((cluster_id, list)) if cluster_id == expected => return Membership::Known(list),
             Ok((cluster_id, _)) => {
-                reason = format!("{} belongs to another cluster (ID {cluster_id})", member.name)
+                reason = format!("{} belongs to another cluster (ID {cluster_id})", member.name);
             }
             // The member's `/readyz` has just done a linearizable read, so its peer endpoint is up to date.
             Err(Failure { class: Class::Forbidden, .. }) if is_ready(member, expected) => {
@@ -357,27 +406,26 @@ async fn membership(
             Err(error) => reason = error.to_string(),
         }
     }
+
     Membership::Unknown { why: reason, hearsay: unconfirmed_members(clients, incarnations).await }
 }
 
 /// Builds a member list from the admitted members and their reports. This is the fallback when etcd serves
 /// its list only to members. It omits any member that was added manually.
 fn list_from_reports(incarnations: &[Incarnation]) -> Vec<Listed> {
-    let admitted = incarnations
+    incarnations
         .iter()
-        .filter_map(|member| Some((member, member.admission.as_ref()?)));
-    let listed = admitted.map(|(member, admission)| Listed {
-        id: member
-            .report
-            .as_ref()
-            .map(|report| report.id)
-            .or(admission.id)
-            .unwrap_or(MemberId(0)),
-        name: member.name.0.clone(),
-        peer_urls: vec![member.peer_url.clone()],
-        learner: member.report.as_ref().is_some_and(|report| report.learner),
-    });
-    listed.collect()
+        .filter_map(|member| {
+            let admission = member.admission.as_ref()?;
+            let report = member.report.as_ref();
+            Some(Listed {
+                id: report.map(|report| report.id).or(admission.id).unwrap_or(MemberId(0)),
+                name: member.name.0.clone(),
+                peer_urls: vec![member.peer_url.clone()],
+                learner: report.is_some_and(|report| report.learner),
+            })
+        })
+        .collect()
 }
 
 fn is_ready(member: &Incarnation, cluster_id: ClusterId) -> bool {
@@ -391,15 +439,11 @@ fn is_ready(member: &Incarnation, cluster_id: ClusterId) -> bool {
 fn voters_to_query(incarnations: &[Incarnation]) -> Vec<&Incarnation> {
     let mut responding: Vec<_> = incarnations
         .iter()
-        .filter_map(|member| {
-            member
-                .report
-                .as_ref()
-                .filter(|r| !r.learner && r.leader.is_some())
-                .map(|report| (member, report))
-        })
+        .filter_map(|member| Some((member, member.report.as_ref()?)))
+        .filter(|(_, report)| !report.learner && report.leader.is_some())
         .collect();
     responding.sort_by_key(|(_, report)| report.leader != Some(report.id));
+
     // Two are enough: without a quorum, every attempt runs until its deadline and fails.
     responding.into_iter().map(|(member, _)| member).take(2).collect()
 }
@@ -415,16 +459,16 @@ async fn unconfirmed_members(clients: &Clients, incarnations: &[Incarnation]) ->
     responses.into_iter().flatten().max_by_key(Vec::len).unwrap_or_default()
 }
 
-/// Returns the client of a ready member other than `not`. Prefers the leader, because the member that
+/// Returns the client of a ready member other than `excluded`. Prefers the leader, because the member that
 /// receives a membership change runs etcd's safety checks.
 pub(super) fn preferred_client<'c>(
     clients: &'c Clients,
     world: &World,
-    not: Option<MemberId>,
+    excluded: Option<MemberId>,
 ) -> Option<&'c MemberClient> {
     clients
         .responding(world)
-        .filter(|(report, _)| report.ready && Some(report.id) != not)
+        .filter(|(report, _)| report.ready && Some(report.id) != excluded)
         .min_by_key(|(report, _)| report.leader != Some(report.id))
         .map(|(_, client)| client)
 }

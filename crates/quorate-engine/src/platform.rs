@@ -127,7 +127,7 @@ pub trait Platform {
     ) -> impl Future<Output = Result<(), Self::Error>> {
         self.reserve(name, serial, config, None)
     }
-    /// Creates a member on a volume left by a former cluster with this name. `alone` is set if no other
+    /// Creates a member on a volume left by a former cluster with this name. `is_sole_volume` is set if no other
     /// volume is left.
     fn adopt(
         &self,

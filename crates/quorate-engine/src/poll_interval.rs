@@ -11,8 +11,8 @@ const FIRST_INTERVAL: Duration = Duration::from_millis(150);
 /// A back-off that starts short during an operation and grows while nothing changes.
 #[derive(Debug, Default)]
 pub(super) struct PollInterval {
-    waited: u32,
-    settled: Option<Instant>,
+    waits: u32,
+    settled_since: Option<Instant>,
 }
 
 impl PollInterval {
@@ -23,14 +23,14 @@ impl PollInterval {
                 Duration::ZERO
             }
             Decision::Wait { again, .. } => {
-                let delay = FIRST_INTERVAL.mul_f64(1.5_f64.powi(self.waited.min(20).cast_signed()));
-                *self = Self { waited: self.waited + 1, settled: None };
+                let delay = FIRST_INTERVAL.mul_f64(1.5_f64.powi(self.waits.min(20).cast_signed()));
+                *self = Self { waits: self.waits + 1, settled_since: None };
                 delay.min(*again)
             }
             Decision::Settled => {
-                self.waited = 0;
+                self.waits = 0;
                 // Back off by elapsed time rather than by count, because events trigger passes in bursts.
-                let settled_for = self.settled.get_or_insert_with(Instant::now).elapsed();
+                let settled_for = self.settled_since.get_or_insert_with(Instant::now).elapsed();
                 settled_for.max(policy.rest).min(policy.longest_rest)
             }
         }

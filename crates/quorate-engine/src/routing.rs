@@ -15,7 +15,8 @@ pub(super) fn add_drains(world: &mut World, outcomes: &[Outcome], now: Timestamp
     for member in &mut world.incarnations {
         let drain = Step::Drain { name: member.name.clone() };
         if outcomes.iter().any(|outcome| outcome.step == drain && outcome.error.is_none()) {
-            (member.draining, has_drained) = (Some(Draining { since: now, spread: None }), true);
+            member.draining = Some(Draining { since: now, spread: None });
+            has_drained = true;
         }
     }
     has_drained
@@ -28,11 +29,9 @@ impl<P: Platform> Engine<P> {
         let Some(published) = self.drain_published.filter(|at| *at <= Timestamp::now()) else {
             return;
         };
-        for spread in world
-            .incarnations
-            .iter_mut()
-            .filter_map(|member| member.draining.as_mut()?.spread.as_mut())
-        {
+
+        let drains = world.incarnations.iter_mut().filter_map(|member| member.draining.as_mut());
+        for spread in drains.filter_map(|drain| drain.spread.as_mut()) {
             *spread = published.max(*spread);
         }
     }
@@ -41,24 +40,32 @@ impl<P: Platform> Engine<P> {
     ///
     /// No member enters service while the spec asks for authentication that is not enabled yet.
     pub(super) async fn route(&mut self, world: &World, status: &ClusterStatus) -> Result<(), P::Error> {
-        let is_required = world.desired.auth == Some(true) && world.missing_role.is_none();
-        self.awaits_authentication = is_required
-            && match &world.auth {
-                Some(store) => !store.enabled,
-                // Without credentials, the operator cannot enable authentication. A failed read proves nothing.
-                None => self.clients.user().is_none() || self.awaits_authentication,
-            };
+        self.awaits_authentication = self.is_authentication_pending(world);
         let Some(mut open) = status::in_service(world) else {
             return self.keep_routing(status).await;
         };
+
         let names = world.incarnations.iter().map(|member| member.name.clone());
         // Only observed members are closed. The next reconcile pass handles any member added since.
         let closed: Vec<_> = names.filter(|name| !open.contains(name)).collect();
         let withheld = links::withheld(world, Timestamp::now());
         open.retain(|name| !withheld.contains(name));
-        self.platform
-            .serve(if self.awaits_authentication { &[] } else { &open }, &closed)
-            .await
+
+        let open: &[MemberName] = if self.awaits_authentication { &[] } else { &open };
+        self.platform.serve(open, &closed).await
+    }
+
+    fn is_authentication_pending(&self, world: &World) -> bool {
+        let is_required = world.desired.auth == Some(true) && world.missing_role.is_none();
+        if !is_required {
+            return false;
+        }
+
+        match &world.auth {
+            Some(store) => !store.enabled,
+            // Without credentials, the operator cannot enable authentication. A failed read proves nothing.
+            None => self.clients.user().is_none() || self.awaits_authentication,
+        }
     }
 
     /// Keeps the voters in `status` in service while no member list is confirmed.
@@ -66,11 +73,13 @@ impl<P: Platform> Engine<P> {
         if status.cluster_id.is_none() || self.awaits_authentication {
             return Ok(());
         }
-        let voters = status
+
+        let voters: Vec<_> = status
             .members
             .iter()
-            .filter(|member| matches!(member.role(), Some(Role::Leader | Role::Voter)));
-        let voters: Vec<_> = voters.map(|member| MemberName(member.name.clone())).collect();
+            .filter(|member| matches!(member.role(), Some(Role::Leader | Role::Voter)))
+            .map(|member| MemberName(member.name.clone()))
+            .collect();
         self.platform.keep_serving(&voters).await
     }
 }

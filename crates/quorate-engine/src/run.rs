@@ -94,6 +94,7 @@ impl<P: Platform> Engine<P> {
     ) -> ControlFlow<()> {
         // Boxed, so that the future of an idle cluster does not hold the memory of a pass.
         let delay = Box::pin(self.run_pass(driver, turn, retries)).await?;
+
         if start.elapsed() < D::MIN_INTERVAL {
             sleep_until(start + D::MIN_INTERVAL).await;
         }
@@ -103,10 +104,12 @@ impl<P: Platform> Engine<P> {
 
     /// Runs one pass. If that takes so long that the commands show the status as outdated, the metrics do so too.
     pub(super) async fn pass_with_expiry(&mut self) -> Result<Pass, P::Error> {
-        let (metrics, mut pass) = (Arc::clone(&self.metrics), pin!(self.pass()));
+        let metrics = Arc::clone(&self.metrics);
+        let mut pass = pin!(self.pass());
         if let Ok(result) = timeout(MAX_AGE, &mut pass).await {
             return result;
         }
+
         quorate_telemetry::metrics::expire(&metrics);
         pass.await
     }
@@ -126,6 +129,7 @@ impl<P: Platform> Engine<P> {
             Turn::Fail(reason) => Err(PassError::Skipped(reason)),
             Turn::Stop => return ControlFlow::Break(()),
         };
+
         let error = match result {
             Ok(pass) => {
                 *failures = 0;
@@ -135,16 +139,19 @@ impl<P: Platform> Engine<P> {
             }
             Err(error) => error,
         };
+
         // A pass that was canceled or skipped has not reset this.
         self.settled = false;
         *failures = failures.saturating_add(1);
         let Some(delay) = driver.retry_after(&error, *failures) else {
             return ControlFlow::Break(());
         };
+
         let message = error.to_string();
         if last_error.is_new(&message) {
             error!(error = %message, "reconcile pass failed");
         }
+
         let status = self.pass_failed(&message);
         if let Err(error) = self.keep_routing(&status).await {
             debug!(%error, "failed to route clients to recreated members");
@@ -155,6 +162,7 @@ impl<P: Platform> Engine<P> {
             // The log already has the cause of the failure.
             let _ = self.publish(status.clone()).await;
         }
+
         driver.end(&self.platform, Err(&status.released))?;
         ControlFlow::Continue(delay)
     }

@@ -23,30 +23,44 @@ impl ServerOnlyGate {
             self.exposed = None;
             return;
         }
-        let is_exposed = server_only::is_cluster_exposed(world);
-        // A restore replaces the data, and must not lock out the clients that the cluster had.
-        let is_on = is_exposed.is_some() && world.incarnations.iter().all(|member| member.server_only);
-        let is_restored = !is_on
-            && (self.exposed.is_some_and(|id| Some(id) != world.record.cluster_id)
-                || world.restored.is_some() && platform.replaced_exposed_members());
-        if is_exposed == Some(true) {
-            self.exposed = world.record.cluster_id;
-        } else if !is_restored {
-            self.exposed.take_if(|_| is_exposed.is_some());
-            server_only::restrict(world);
-        }
+
+        self.restrict_by_version(world, platform);
         if !world.desired.server_only || passwords::has_server_only_member(world) {
             return;
         }
+
         let is_ready = world.auth.as_deref().is_some_and(passwords::admin_is_ready);
-        if let Some(client) = preferred_client(clients, world, None).filter(|_| is_ready) {
+        if is_ready && let Some(client) = preferred_client(clients, world, None) {
             if Box::pin(client.can_log_in()).await {
                 return;
             }
+
             let reason =
                 format!("spec.tls.client.serverOnly: cannot log in as {ADMIN} with the stored password");
             world.desired.not_applied.push(reason);
         }
         world.desired.server_only = false;
+    }
+
+    /// Applies [`server_only::restrict`], unless the cluster is exposed already or was restored from an exposed one.
+    fn restrict_by_version(&mut self, world: &mut World, platform: &impl Platform) {
+        let is_exposed = server_only::is_cluster_exposed(world);
+        // A restore replaces the data, and must not lock out the clients that the cluster had.
+        let is_on = is_exposed.is_some() && world.incarnations.iter().all(|member| member.server_only);
+        let is_restored = !is_on && self.has_replaced_exposed_cluster(world, platform);
+
+        if is_exposed == Some(true) {
+            self.exposed = world.record.cluster_id;
+        } else if !is_restored {
+            if is_exposed == Some(false) {
+                self.exposed = None;
+            }
+            server_only::restrict(world);
+        }
+    }
+
+    fn has_replaced_exposed_cluster(&self, world: &World, platform: &impl Platform) -> bool {
+        let was_other_cluster_exposed = self.exposed.is_some_and(|id| Some(id) != world.record.cluster_id);
+        was_other_cluster_exposed || (world.restored.is_some() && platform.replaced_exposed_members())
     }
 }

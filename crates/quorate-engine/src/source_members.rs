@@ -26,34 +26,48 @@ pub(super) async fn query_all(
 
 impl Responses {
     /// Returns the client URLs of listed source members that did not respond through `clients`. These members
-    /// were added or changed their address after the migration began. `own_url` is the Quorate cluster's name.
-    pub async fn undiscovered_urls(&self, clients: &[MemberClient], own_url: &str) -> Option<Vec<String>> {
-        let responded = |id| {
-            self.members
-                .iter()
-                .flat_map(|member| &member.report)
-                .any(|report| report.id == id)
-        };
-        let others = self
+    /// were added or changed their address after the migration began. `cluster_name` names the Quorate cluster.
+    pub async fn undiscovered_urls(
+        &self,
+        clients: &[MemberClient],
+        cluster_name: &str,
+    ) -> Option<Vec<String>> {
+        let missing: Vec<_> = self
             .list
             .iter()
             .flatten()
-            .filter(|member| !member.name.is_empty() && !member.is_named_for(own_url));
-        let missing: Vec<_> = others.map(|member| member.id).filter(|id| !responded(*id)).collect();
-        missing.first()?;
-        let serves = |member: &OldMember| member.report.as_ref().is_some_and(|report| report.ready);
-        let (serving, client) = self.members.iter().zip(clients).find(|(member, _)| serves(member))?;
-        let is_new = |url: &String| {
-            Scheme::of(url) == Scheme::of(&serving.client_url)
-                && self.members.iter().all(|member| member.client_url != *url)
-        };
-        let advertised = client.client_urls().await.ok()?.into_iter();
-        Some(
-            advertised
-                .filter(|(id, url)| missing.contains(id) && is_new(url))
-                .map(|(_, url)| url)
-                .collect(),
-        )
+            .filter(|member| !member.name.is_empty() && !member.is_named_for(cluster_name))
+            .map(|member| member.id)
+            .filter(|id| !self.has_responded(*id))
+            .collect();
+        if missing.is_empty() {
+            return None;
+        }
+
+        let (serving, client) = self
+            .members
+            .iter()
+            .zip(clients)
+            .find(|(member, _)| member.report.as_ref().is_some_and(|report| report.ready))?;
+        let advertised = client.client_urls().await.ok()?;
+
+        let scheme = Scheme::of(&serving.client_url);
+        let urls = advertised
+            .into_iter()
+            .filter(|(id, url)| missing.contains(id) && Scheme::of(url) == scheme && !self.has_queried(url))
+            .map(|(_, url)| url);
+        Some(urls.collect())
+    }
+
+    fn has_responded(&self, id: MemberId) -> bool {
+        self.members
+            .iter()
+            .flat_map(|member| &member.report)
+            .any(|report| report.id == id)
+    }
+
+    fn has_queried(&self, url: &str) -> bool {
+        self.members.iter().any(|member| member.client_url == url)
     }
 }
 
@@ -66,6 +80,7 @@ async fn query(
 ) -> (OldMember, Option<Vec<Listed>>) {
     let reached = async { client.has_reached(learner?).await.ok() };
     let (report, list, reached) = tokio::join!(client.report_of_ready(), client.members(), reached);
+
     let list = list.ok().filter(|(id, _)| *id == cluster).map(|(_, list)| list);
     let report = report.ok().filter(|report| report.cluster_id == cluster);
     let member = OldMember {

@@ -40,14 +40,14 @@ macro_rules! log_step {
 
 /// Logs a successful step with the planner's reason for it.
 pub(super) fn success(step: &Step, reason: &str) {
-    let (done, _, subject) = describe(step);
-    log_step!(info, step, subject, reason = reason, "{done}");
+    let (success_message, _, subject) = describe(step);
+    log_step!(info, step, subject, reason = reason, "{success_message}");
 }
 
-/// Logs a failed step as a warning, or at debug level if the error is `repeated`.
-pub(super) fn failure(step: &Step, error: &str, repeated: bool) {
+/// Logs a failed step as a warning, or at debug level if the error is repeated.
+pub(super) fn failure(step: &Step, error: &str, is_repeated: bool) {
     let (_, action, subject) = describe(step);
-    if repeated {
+    if is_repeated {
         log_step!(debug, step, subject, error = error, "failed to {action}");
     } else {
         log_step!(warn, step, subject, error = error, "failed to {action}");
@@ -80,7 +80,7 @@ type Description<'s> = (&'static str, &'static str, Subject<'s>);
 
 fn describe(step: &Step) -> Description<'_> {
     let mut subject = Subject::default();
-    let (done, action) = match step {
+    let (success_message, action) = match step {
         Step::Reserve { .. } => ("created member", "create member"),
         Step::Adopt { .. } => ("adopted existing volume", "adopt existing volume"),
         Step::Admit { .. } => ("set initial cluster of member", "set initial cluster of member"),
@@ -132,11 +132,13 @@ fn describe(step: &Step) -> Description<'_> {
             ("created CA", "create CA")
         }
         Step::UseAuthority { side, id } => {
-            (subject.usage, subject.ca) = (Some(*side), Some(id));
+            subject.usage = Some(*side);
+            subject.ca = Some(id);
             ("switched signing CA", "switch signing CA")
         }
         Step::DropAuthority { side, id } => {
-            (subject.usage, subject.ca) = (Some(*side), Some(id));
+            subject.usage = Some(*side);
+            subject.ca = Some(id);
             ("removed CA", "remove CA")
         }
         Step::Defragment { .. } => ("started defragmenting member", "start defragmenting member"),
@@ -152,11 +154,12 @@ fn describe(step: &Step) -> Description<'_> {
         Step::ReleaseClaim => ("released migration lock", "release migration lock"),
         Step::Auth(change) => return describe_auth(change),
     };
-    (done, action, subject)
+
+    (success_message, action, subject)
 }
 
 fn describe_auth(change: &AuthChange) -> Description<'_> {
-    let (done, action, user, role) = match change {
+    let (success_message, action, user, role) = match change {
         AuthChange::RoleAdd(role) => ("created etcd role", "create etcd role", None, Some(role)),
         AuthChange::RoleGrant(role, _) => {
             ("granted permission to etcd role", "grant permission to etcd role", None, Some(role))
@@ -177,8 +180,10 @@ fn describe_auth(change: &AuthChange) -> Description<'_> {
             ("disabled etcd authentication", "disable etcd authentication", None, None)
         }
     };
-    let (user, role) = (user.map(String::as_str), role.map(String::as_str));
-    (done, action, Subject { user, role, ..Subject::default() })
+
+    let user = user.map(String::as_str);
+    let role = role.map(String::as_str);
+    (success_message, action, Subject { user, role, ..Subject::default() })
 }
 
 /// Hides the password fingerprint in a role name, because it would let a reader test guesses offline.

@@ -93,7 +93,7 @@ impl Platform for EmptyPlatform {
     }
 
     async fn changed(&self) {
-        std::future::pending().await
+        std::future::pending::<()>().await;
     }
 }
 

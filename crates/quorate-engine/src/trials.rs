@@ -17,7 +17,7 @@ const TIMEOUT: Duration = Duration::from_secs(12);
 /// How long a result is reused. A waiting reconciler runs several passes a second.
 const VALIDITY: Duration = Duration::from_secs(5);
 /// After trials that took longer, the members' health is too old for the quorum check.
-const SLOW: Duration = Duration::from_secs(1);
+const MAX_OBSERVATION_AGE: Duration = Duration::from_secs(1);
 /// The delay before another attempt to switch to a new CA, whose certificates the platform tries first. It is enough to
 /// restart or defragment a member.
 const SWITCH_INTERVAL: Duration = Duration::from_secs(15);
@@ -25,7 +25,7 @@ const SWITCH_INTERVAL: Duration = Duration::from_secs(15);
 /// The recent results.
 #[derive(Default)]
 pub(super) struct Trials {
-    recent: Vec<Recent>,
+    recent: Vec<RecentTrial>,
     failed_switch: Sides<Option<FailedSwitch>>,
 }
 
@@ -39,7 +39,7 @@ struct FailedSwitch {
     rejections: u8,
 }
 
-struct Recent {
+struct RecentTrial {
     trial: Trial,
     /// A drained member is about to go down, so its trial is repeated.
     was_drained: bool,
@@ -63,16 +63,17 @@ impl Trials {
             let Some(failed) = self.failed_switch.get_mut(side) else {
                 continue;
             };
-            *world.failed_switch.get_mut(side) =
-                (failed.at.elapsed() < SWITCH_INTERVAL).then(|| failed.error.clone());
+
+            let is_backing_off = failed.at.elapsed() < SWITCH_INTERVAL;
+            *world.failed_switch.get_mut(side) = is_backing_off.then(|| failed.error.clone());
+
             let change = world.desired.ca_changes.get(side).as_ref();
             if change.is_none_or(|change| change.is_switched || change.issuer != failed.id) {
                 failed.rejections = 0;
             }
-            world
-                .desired
-                .rejected
-                .extend((failed.rejections > 1).then(|| failed.error.clone()));
+            if failed.rejections > 1 {
+                world.desired.rejected.push(failed.error.clone());
+            }
         }
     }
 
@@ -81,8 +82,8 @@ impl Trials {
         self.recent.retain(|recent| Instant::now() < recent.expires);
     }
 
-    /// Reviews the configurations and calls the planner until it has all the results that it needs. Returns its ruling with the time of the call, or
-    /// `None` if the observation has become outdated in the meantime.
+    /// Reviews the configurations and calls the planner until it has all the results that it needs. Returns its ruling
+    /// with the time of the call, or `None` if the observation has become outdated in the meantime.
     pub(super) async fn decide(
         &mut self,
         world: &mut World,
@@ -90,11 +91,12 @@ impl Trials {
     ) -> Option<(Timestamp, Ruling)> {
         self.report_switches(world);
         self.recent.retain(|recent| {
-            let member = find(world, &recent.trial.member);
+            let member = find_member(world, &recent.trial.member);
             member.is_some_and(|member| recent.was_drained || member.draining.is_none())
         });
+
         let start = Instant::now();
-        while start.elapsed() <= SLOW {
+        while start.elapsed() <= MAX_OBSERVATION_AGE {
             world.trials.finished = self.recent.iter().map(|recent| recent.trial.clone()).collect();
             let now = Timestamp::now();
 
@@ -111,7 +113,7 @@ impl Trials {
             };
 
             let requested = steps.iter().filter_map(|step| match step {
-                Step::Try { name, change } => Some(run(platform, find(world, name)?, change)),
+                Step::Try { name, change } => Some(run(platform, find_member(world, name)?, change)),
                 _ => None,
             });
             let finished = join_all(requested).await;
@@ -120,26 +122,29 @@ impl Trials {
             }
             self.recent.extend(finished);
         }
+
         None
     }
 }
 
-fn find<'w>(world: &'w World, name: &MemberName) -> Option<&'w Incarnation> {
+fn find_member<'w>(world: &'w World, name: &MemberName) -> Option<&'w Incarnation> {
     world.incarnations.iter().find(|member| member.name == *name)
 }
 
-async fn run(platform: &impl Platform, member: &Incarnation, change: &Change) -> Recent {
+async fn run(platform: &impl Platform, member: &Incarnation, change: &Change) -> RecentTrial {
     let start = Instant::now();
     let result = timeout(TIMEOUT, platform.prepare(member, change)).await.unwrap_or_else(|_| {
         Err(TrialError::Unknown(format!("the checks did not finish within {} s", TIMEOUT.as_secs())))
     });
+
     let validity = match result {
         // A command gives up on a rejection that lasts, so a rejection must not outlive its cause for long.
         Err(TrialError::Rejected(_) | TrialError::NoRoom(_)) => VALIDITY,
         // Slow trials leave most of the time to the other work of the reconciler.
         _ => VALIDITY.max(start.elapsed() * 4),
     };
-    Recent {
+
+    RecentTrial {
         trial: Trial { member: member.name.clone(), change: change.clone(), result },
         was_drained: member.draining.is_some(),
         expires: Instant::now() + validity,
