@@ -57,61 +57,74 @@ pub(super) fn reach(
     host: &Host,
 ) -> Result<ReachablePort, Ignored> {
     let is_labelled = label(container, rules).is_some();
+
     // A container that shares another container's network is reached through that container.
     let container = match (container.network_owner(), owner) {
         (None, _) => container,
         (Some(_), Owner::Known(owner)) => owner,
         (Some(name), _) => {
-            let (port, name) = (&port.number, short(name));
+            let port = &port.number;
+            let name = short(name);
             let reason = format!("port {port}: cannot inspect the container {name}, whose network it shares");
             return Err(Ignored::warning(reason));
         }
     };
-    let at = |location| Ok(ReachablePort { location, port: port.number.clone(), is_only_routed: false });
+
+    let unmapped = |location| ReachablePort { location, port: port.number.clone(), is_only_routed: false };
     if container.has_isolated_host_network() {
-        return at(Location::Rootless);
+        return Ok(unmapped(Location::Rootless));
     }
     if container.uses_host_network() {
-        return at(Location::Host(String::new()));
+        return Ok(unmapped(Location::Host(String::new())));
     }
     if rules.internal {
-        return at(Location::Container(internal_address(container, rules)));
+        return Ok(unmapped(Location::Container(internal_address(container, rules))));
     }
+
     let bindings = container.ports.get(port).map(Vec::as_slice).unwrap_or_default();
-    let mapped = mapped(bindings, is_labelled, rules, host);
+    let mapped = best_mapped_binding(bindings, is_labelled, rules, host);
     let routed = routed_address(container, bindings, rules, host);
+
     // A host port comes first if other hosts can use it, because it needs no route to the container.
-    let serves = |binding: &Binding| {
-        let address = host_address(&binding.ip, rules, host);
-        is_labelled || address.is_ok_and(|ip| rules.forced_ip().is_some() || !is_loopback(ip))
-    };
-    if let Some(binding) = mapped.filter(|binding| routed.is_none() || serves(binding)) {
+    if let Some(binding) = mapped
+        && (routed.is_none() || is_labelled || serves_other_hosts(binding, rules, host))
+    {
         let location = Location::Host(binding.ip.clone());
         return Ok(ReachablePort { location, port: binding.port.clone(), is_only_routed: false });
     }
+
     if let Some(ip) = routed {
         let location = Location::Container(ip.to_owned());
         return Ok(ReachablePort { location, port: port.number.clone(), is_only_routed: mapped.is_none() });
     }
+
     if bindings.iter().any(|binding| !binding.is_routed()) {
         let message = "is published only on a loopback address, so it is not reachable at the -ip address";
         return Err(Ignored::warning(format!("port {} {message}", port.number)));
     }
+
     if let Some(network) = lan_network(container, port) {
-        return at(Location::Container(
-            container_address(network, Family::V4, rules).unwrap_or_default().to_owned(),
-        ));
+        let ip = container_address(network, Family::V4, rules).unwrap_or_default();
+        return Ok(unmapped(Location::Container(ip.to_owned())));
     }
+
     if !bindings.is_empty() {
         let reason = "is routed, but the container's address is unknown or excluded by -ip-family; if a socket \
                    proxy is in use, allow /networks/ID";
         return Err(Ignored::warning(format!("port {} {reason}", port.number)));
     }
-    let hint = match container.networks.contains_key(SWARM_NETWORKS[0]) {
-        true => ": to register a Swarm service, publish its ports with mode=host",
-        false => "",
+
+    let hint = if container.networks.contains_key(SWARM_NETWORKS[0]) {
+        ": to register a Swarm service, publish its ports with mode=host"
+    } else {
+        ""
     };
     Err(Ignored::info(format!("port {} not published on host{hint}", port.number)))
+}
+
+fn serves_other_hosts(binding: &Binding, rules: &Rules, host: &Host) -> bool {
+    let address = host_address(&binding.ip, rules, host);
+    address.is_ok_and(|ip| rules.forced_ip().is_some() || !is_loopback(ip))
 }
 
 /// Returns the family that wins when a port is published on both.
@@ -121,30 +134,42 @@ fn preferred_family(rules: &Rules, host: &Host) -> Family {
 }
 
 /// Selects the best binding to a host port. Skips loopback bindings that `-ip` does not name.
-fn mapped<'a>(bindings: &'a [Binding], is_labelled: bool, rules: &Rules, host: &Host) -> Option<&'a Binding> {
+fn best_mapped_binding<'a>(
+    bindings: &'a [Binding],
+    is_labelled: bool,
+    rules: &Rules,
+    host: &Host,
+) -> Option<&'a Binding> {
     let preferred = preferred_family(rules, host);
-    let is_other_family = |binding: &Binding| Family::of(&binding.ip).unwrap_or(Family::V4) != preferred;
-    // Whether the binding is limited to addresses other than that of `-ip`.
-    let elsewhere = |binding: &Binding| {
-        let at_all = binding.ip.is_empty() || is_unspecified(&binding.ip) && !is_other_family(binding);
-        !at_all && rules.forced_ip().is_some_and(|ip| family::ip(ip) != family::ip(&binding.ip))
-    };
+    let usable = bindings.iter().filter(|binding| {
+        let is_unreachable = is_loopback(&binding.ip) && excludes_forced_ip(binding, preferred, rules);
+        !binding.is_routed() && !is_unreachable
+    });
+
     // Prefer a binding that works for other hosts, then one that `-ip` reaches without NAT, then one of the
     // right address family, because Docker may assign a different port to each. The first binding wins a tie.
-    let rank = |binding: &&Binding| {
-        let loopback = is_loopback(&binding.ip);
-        let fails = !is_labelled && host_address(&binding.ip, rules, host).is_err();
-        (
-            loopback && rules.forced_ip().is_none(),
-            fails,
-            elsewhere(binding),
-            loopback,
-            is_other_family(binding),
-        )
-    };
-    let usable =
-        |binding: &&Binding| !(binding.is_routed() || is_loopback(&binding.ip) && elsewhere(binding));
-    bindings.iter().filter(usable).min_by_key(rank)
+    usable.min_by_key(|binding| {
+        let is_on_loopback = is_loopback(&binding.ip);
+        let is_local_only = is_on_loopback && rules.forced_ip().is_none();
+        let lacks_address = !is_labelled && host_address(&binding.ip, rules, host).is_err();
+        let needs_nat = excludes_forced_ip(binding, preferred, rules);
+        let is_other_family = binding_family(binding) != preferred;
+        (is_local_only, lacks_address, needs_nat, is_on_loopback, is_other_family)
+    })
+}
+
+fn binding_family(binding: &Binding) -> Family {
+    Family::of(&binding.ip).unwrap_or(Family::V4)
+}
+
+/// Returns whether a binding is limited to addresses other than that of `-ip`.
+fn excludes_forced_ip(binding: &Binding, preferred: Family, rules: &Rules) -> bool {
+    let covers_family = is_unspecified(&binding.ip) && binding_family(binding) == preferred;
+    if binding.ip.is_empty() || covers_family {
+        return false;
+    }
+
+    rules.forced_ip().is_some_and(|ip| family::ip(ip) != family::ip(&binding.ip))
 }
 
 /// Returns the container's address at which a routed binding opens a port.
@@ -154,16 +179,31 @@ fn routed_address<'a>(
     rules: &Rules,
     host: &Host,
 ) -> Option<&'a str> {
-    let address = |binding: &Binding| {
-        let family = Family::of(&binding.ip).filter(|family| rules.allows(*family))?;
-        let all = container.networks.values().filter_map(|network| network.address(family));
-        let mut candidates = all.filter(|ip| is_unspecified(&binding.ip) || *ip == binding.ip);
+    let preferred = preferred_family(rules, host);
+    bindings
+        .iter()
+        .filter(|binding| binding.is_routed())
+        .filter_map(|binding| unambiguous_address(container, binding, rules))
+        .min_by_key(|ip| Family::of(ip) != Some(preferred))
+}
+
+/// Returns the container's address that matches a routed binding, if exactly one does.
+fn unambiguous_address<'a>(container: &'a Container, binding: &Binding, rules: &Rules) -> Option<&'a str> {
+    let family = Family::of(&binding.ip)?;
+    if !rules.allows(family) {
+        return None;
+    }
+
+    let mut candidates = container
+        .networks
+        .values()
+        .filter_map(|network| network.address(family))
+        .filter(|ip| is_unspecified(&binding.ip) || *ip == binding.ip);
+    match (candidates.next(), candidates.next()) {
+        (Some(ip), None) => Some(ip),
         // Of several networks, any could be the routed one, and the port is closed in the others.
-        candidates.next().filter(|_| candidates.next().is_none())
-    };
-    let preferred = Some(preferred_family(rules, host));
-    let all = bindings.iter().filter(|binding| binding.is_routed()).filter_map(address);
-    all.min_by_key(|ip| Family::of(ip) != preferred)
+        _ => None,
+    }
 }
 
 /// Returns the name and value of the `-useIpFromLabel` label, if the container sets it.
@@ -188,11 +228,12 @@ pub(super) fn at(
         // A value such as 10.50.0.7/24 is cut at its last slash.
         let location = value.rsplit_once('/').map_or(value.as_str(), |(location, _)| location);
         // Reject anything else, because clients could not parse or use the registered value.
-        return match is_ip_or_host_name(location) && !is_unspecified(location) {
-            true => Ok(location.to_owned()),
-            false => Err(format!("the label {label} is not an IP address or host name: {}", quoted(value))),
-        };
+        if !is_ip_or_host_name(location) || is_unspecified(location) {
+            return Err(format!("the label {label} is not an IP address or host name: {}", quoted(value)));
+        }
+        return Ok(location.to_owned());
     }
+
     match &reach.location {
         Location::Container(ip) if ip.is_empty() => Err(missing_address(rules)),
         Location::Container(ip) => Ok(ip.clone()),
@@ -210,14 +251,17 @@ pub(super) fn at(
 
 /// Explains why a container has no address of its own to register.
 fn missing_address(rules: &Rules) -> String {
-    let network = rules.network.as_ref().filter(|_| rules.internal);
-    let network = network.map(|name| format!(" in the network {name}")).unwrap_or_default();
-    match rules.family().filter(|_| rules.forced_ip().is_none()) {
-        Some(family) => format!(
+    let network = match &rules.network {
+        Some(name) if rules.internal => format!(" in the network {name}"),
+        _ => String::new(),
+    };
+
+    match rules.family() {
+        Some(family) if rules.forced_ip().is_none() => format!(
             "the container has no {family} address{network}, which -ip-family requires; attach it to a \
              network with {family}"
         ),
-        None => format!(
+        _ => format!(
             "the container has no IP address{network}, which -internal requires; set one with -useIpFromLabel"
         ),
     }
@@ -238,6 +282,7 @@ fn host_address<'a>(bound: &'a str, rules: &'a Rules, host: &'a Host) -> Result<
             "published on {family}, but {flag} selects {desired}; publish it on {desired} too"
         ));
     }
+
     let is_specific = !bound.is_empty() && !is_unspecified(bound);
     match rules.forced_ip() {
         // An -ip that is not the host's own may be translated to any of the host's addresses.
@@ -246,39 +291,72 @@ fn host_address<'a>(bound: &'a str, rules: &'a Rules, host: &'a Host) -> Result<
         )),
         Some(ip) => Ok(ip),
         None if is_specific => Ok(bound),
-        None => match family.or(rules.family()) {
-            Some(Family::V4) => host.ip4.as_deref(),
-            Some(Family::V6) => host.ip6.as_deref(),
-            None => host.address(),
-        }
-        .ok_or_else(|| {
-            let family = family.filter(|_| host.address().is_some()).map(|family| format!("{family} "));
-            format!("cannot determine the host's {}address; set it with -ip", family.unwrap_or_default())
-        }),
+        None => detected_host_address(family, rules, host),
     }
+}
+
+/// Returns the host's address for a port that is bound to all addresses of `family`, or of both families.
+fn detected_host_address<'a>(
+    family: Option<Family>,
+    rules: &Rules,
+    host: &'a Host,
+) -> Result<&'a str, String> {
+    let address = match family.or(rules.family()) {
+        Some(Family::V4) => host.ip4.as_deref(),
+        Some(Family::V6) => host.ip6.as_deref(),
+        None => host.address(),
+    };
+    if let Some(address) = address {
+        return Ok(address);
+    }
+
+    let qualifier = match family {
+        Some(family) if host.address().is_some() => format!("{family} "),
+        _ => String::new(),
+    };
+    Err(format!("cannot determine the host's {qualifier}address; set it with -ip"))
 }
 
 /// Returns the macvlan or ipvlan network in which the container has an address, if there is one.
 fn lan_network<'a>(container: &'a Container, port: &Port) -> Option<&'a Network> {
-    let is_in_lan = |(name, network): &(&String, &Network)| {
-        // If the network's driver is unknown, infer it: Docker lists unpublished ports only behind a bridge.
-        let behind_bridge = *name == "bridge" || container.ports.contains_key(port);
-        network
-            .in_lan
-            .unwrap_or(!behind_bridge && container.was_started_in(name, network))
-    };
-    let (_, network) = container.networks.iter().find(is_in_lan)?;
-    Some(network).filter(|network| !network.ip.is_empty() || !network.ip6.is_empty())
+    let (_, network) = container
+        .networks
+        .iter()
+        .find(|(name, network)| is_in_lan(container, port, name, network))?;
+    if network.ip.is_empty() && network.ip6.is_empty() {
+        return None;
+    }
+
+    Some(network)
+}
+
+fn is_in_lan(container: &Container, port: &Port, name: &str, network: &Network) -> bool {
+    if let Some(in_lan) = network.in_lan {
+        return in_lan;
+    }
+
+    // The network's driver is unknown, so infer it: Docker lists unpublished ports only behind a bridge.
+    let is_behind_bridge = name == "bridge" || container.ports.contains_key(port);
+    !is_behind_bridge && container.was_started_in(name, network)
 }
 
 /// Returns whether `text` is an IP address or a host name. A name whose last label is a number is rejected as
 /// a mistyped address.
 pub(super) fn is_ip_or_host_name(text: &str) -> bool {
-    let fits = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
-    let is_label = |label: &str| (1..=63).contains(&label.len()) && label.bytes().all(fits);
-    let last = text.rsplit('.').next().unwrap_or_default();
-    let is_name = text.len() <= 253 && text.split('.').all(is_label);
-    text.parse::<IpAddr>().is_ok() || is_name && !last.bytes().all(|byte| byte.is_ascii_digit())
+    if text.parse::<IpAddr>().is_ok() {
+        return true;
+    }
+
+    let last_label = text.rsplit('.').next().unwrap_or_default();
+    let ends_in_number = last_label.bytes().all(|byte| byte.is_ascii_digit());
+    text.len() <= 253 && text.split('.').all(is_host_name_label) && !ends_in_number
+}
+
+fn is_host_name_label(label: &str) -> bool {
+    (1..=63).contains(&label.len())
+        && label
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'))
 }
 
 /// Returns the container's address for `-internal`, or an empty string if it has none.
@@ -288,6 +366,7 @@ pub(super) fn is_ip_or_host_name(text: &str) -> bool {
 fn internal_address(container: &Container, rules: &Rules) -> String {
     let preferred = rules.family().unwrap_or(Family::V4);
     let address = |network| container_address(network, preferred, rules);
+
     let network = match &rules.network {
         Some(name) => container.networks.get(name),
         None => {
@@ -300,14 +379,15 @@ fn internal_address(container: &Container, rules: &Rules) -> String {
             first.map(|(_, network)| network)
         }
     };
+
     network.and_then(address).unwrap_or_default().to_owned()
 }
 
 /// Returns the container's address in a network: that of the preferred family, or else any that `-ip-family`
 /// allows.
 fn container_address<'a>(network: &'a Network, preferred: Family, rules: &Rules) -> Option<&'a str> {
-    let mut allowed = [preferred, Family::V4, Family::V6]
+    [preferred, Family::V4, Family::V6]
         .into_iter()
-        .filter(|family| rules.allows(*family));
-    allowed.find_map(|family| network.address(family))
+        .filter(|family| rules.allows(*family))
+        .find_map(|family| network.address(family))
 }

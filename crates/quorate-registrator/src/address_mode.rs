@@ -32,15 +32,8 @@ impl AddressMode {
         rules: &Rules,
         published_only: bool,
     ) -> Result<Self, Ignored> {
-        let label = |name| {
-            container
-                .labels
-                .get(name)
-                .map(|text| text.trim())
-                .filter(|text| !text.is_empty())
-        };
-        let network = label(NETWORK_LABEL);
-        let (internal, published_only) = match label(MODE_LABEL) {
+        let network = label(container, NETWORK_LABEL);
+        let (internal, published_only) = match label(container, MODE_LABEL) {
             None => (rules.internal || network.is_some(), published_only),
             Some("internal") => (true, false),
             Some("internal-published") => (true, true),
@@ -57,17 +50,30 @@ impl AddressMode {
                 )));
             }
         };
-        if let Some(name) = network.filter(|name| !attached.networks.contains_key(*name)) {
+
+        if let Some(name) = network
+            && !attached.networks.contains_key(name)
+        {
             return Err(Ignored::warning(format!(
                 "the label {NETWORK_LABEL} names the network {}, but the container is attached to {:?}",
                 quoted(name),
                 attached.networks.keys()
             )));
         }
+
         let network = network.map(str::to_owned).or_else(|| rules.network.clone());
         Ok(Self {
             rules: Rules { internal, network, ..rules.clone() },
             published_only: published_only && !attached.uses_host_network(),
         })
     }
+}
+
+/// Returns the trimmed value of a label. An empty label counts as unset.
+fn label<'a>(container: &'a Container, name: &str) -> Option<&'a str> {
+    container
+        .labels
+        .get(name)
+        .map(|text| text.trim())
+        .filter(|text| !text.is_empty())
 }

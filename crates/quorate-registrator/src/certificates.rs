@@ -28,13 +28,16 @@ pub(super) fn read(description: &'static str, path: &str) -> Result<String, File
 /// client certificate and its key.
 pub(super) fn tls(ca: &str, key_pair: Option<(&str, &str)>) -> Result<ClientConfig, FileError> {
     let ca_bundle = read("CA file", ca)?;
-    let texts = match key_pair {
-        Some((certificate, key)) => {
-            Some((read("certificate file", certificate)?, SecretKey::new(read("key file", key)?)))
+    let pem_pair = match key_pair {
+        Some((certificate_path, key_path)) => {
+            let certificate = read("certificate file", certificate_path)?;
+            let key = SecretKey::new(read("key file", key_path)?);
+            Some((certificate, key))
         }
         None => None,
     };
-    let client_identity = texts.as_ref().map(|(certificate, key)| (certificate.as_str(), key));
+
+    let client_identity = pem_pair.as_ref().map(|(certificate, key)| (certificate.as_str(), key));
     tls_config(&ca_bundle, client_identity).map_err(|source| {
         let (certificate, key) = key_pair.unwrap_or((ca, ca));
         let (description, path) = match source {

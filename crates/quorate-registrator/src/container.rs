@@ -128,7 +128,7 @@ impl Network {
             Family::V4 => &self.ip,
             Family::V6 => &self.ip6,
         };
-        Some(ip.as_str()).filter(|ip| !ip.is_empty())
+        if ip.is_empty() { None } else { Some(ip) }
     }
 }
 
@@ -210,9 +210,10 @@ pub fn short(id: &str) -> &str {
 pub(super) fn printable(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for character in text.chars() {
-        match character.is_control() {
-            true => escaped.extend(character.escape_default()),
-            false => escaped.push(character),
+        if character.is_control() {
+            escaped.extend(character.escape_default());
+        } else {
+            escaped.push(character);
         }
     }
     escaped
@@ -220,7 +221,7 @@ pub(super) fn printable(text: &str) -> String {
 
 /// Quotes untrusted text for a message. Escapes control characters and truncates to 60 characters.
 pub(super) fn quoted(text: &str) -> String {
-    let cut: String = text.chars().take(60).collect();
-    let more = if cut.len() < text.len() { "…" } else { "" };
-    format!("{cut:?}{more}")
+    let head: String = text.chars().take(60).collect();
+    let ellipsis = if head.len() < text.len() { "…" } else { "" };
+    format!("{head:?}{ellipsis}")
 }

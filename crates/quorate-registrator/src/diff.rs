@@ -7,6 +7,7 @@
 #![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
 
 use std::{
+    cell::LazyCell,
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
@@ -113,45 +114,85 @@ pub(crate) fn plan(
     may_take: impl Fn(&str) -> bool,
     is_rejected: impl Fn(&Change) -> bool,
 ) -> (Difference, BTreeSet<Change>) {
-    let (mut conflicts, mut puts) = (Vec::new(), Vec::new());
+    let (puts, conflicts) = plan_puts(desired, seen, may_take);
+    let (rejected_puts, puts): (Vec<_>, Vec<_>) =
+        puts.into_iter().partition(|put| is_rejected(&put.change()));
+    let deletes = plan_deletes(desired, seen, &puts, &rejected_puts);
+
+    let (postponed, operations): (Vec<_>, Vec<_>) =
+        [deletes.before_puts, puts, deletes.after_puts, rejected_puts]
+            .into_iter()
+            .flatten()
+            .partition(|operation| is_rejected(&operation.change()));
+
+    let difference = Difference { batches: batches(operations), conflicts };
+    (difference, postponed.iter().map(Operation::change).collect())
+}
+
+/// Returns the puts, with corrections before new keys, and the desired keys that stay with another writer.
+fn plan_puts(
+    desired: &Entries,
+    seen: &Mirror,
+    may_take: impl Fn(&str) -> bool,
+) -> (Vec<Operation>, Vec<Arc<str>>) {
+    let mut puts = Vec::new();
+    let mut conflicts = Vec::new();
+
     for (key, DesiredKey { value, .. }) in desired {
         let put = |expects| Operation { key: key.clone(), value: Some(value.clone()), expects };
-        match seen.get(key) {
-            None => puts.push(put(0)),
-            Some(current) if current.owner == Owner::Mine && current.value == *value => {}
+        let Some(current) = seen.get(key) else {
+            puts.push(put(0));
+            continue;
+        };
+
+        let is_correct = current.value == *value;
+        match current.owner {
+            Owner::Mine if is_correct => {}
             // Taking a key that already has the right value would only make its owner take it back.
-            Some(current)
-                if current.owner == Owner::Foreign && (!may_take(key) || current.value == *value) =>
-            {
-                conflicts.push(key.clone());
-            }
-            Some(current) => puts.push(put(current.revision)),
+            Owner::Foreign if !may_take(key) || is_correct => conflicts.push(key.clone()),
+            _ => puts.push(put(current.revision)),
         }
     }
+
     puts.sort_by_key(|put| put.expects == 0);
-    let (blocked, puts): (Vec<_>, Vec<_>) = puts.into_iter().partition(|put| is_rejected(&put.change()));
-    let uncorrectable: BTreeSet<_> = blocked.iter().map(|put| &put.key).collect();
-    let (mut first, mut last, mut replacements) = (Vec::new(), Vec::new(), None);
+    (puts, conflicts)
+}
+
+#[derive(Default)]
+struct Deletes {
+    before_puts: Vec<Operation>,
+    /// The old keys of renamed instances.
+    after_puts: Vec<Operation>,
+}
+
+/// Plans the deletion of this host's keys that are no longer desired or cannot be corrected.
+fn plan_deletes(
+    desired: &Entries,
+    seen: &Mirror,
+    puts: &[Operation],
+    rejected_puts: &[Operation],
+) -> Deletes {
+    let uncorrectable: BTreeSet<_> = rejected_puts.iter().map(|put| &put.key).collect();
+    let written_instances = LazyCell::new(|| instances(puts));
+    let rejected_instances = LazyCell::new(|| instances(rejected_puts));
+
+    let mut deletes = Deletes::default();
     for (key, current) in seen {
-        if current.owner == Owner::Foreign || (desired.contains_key(key) && !uncorrectable.contains(key)) {
+        let is_obsolete = !desired.contains_key(key) || uncorrectable.contains(key);
+        if current.owner == Owner::Foreign || !is_obsolete {
             continue;
         }
-        let (written, missing) = replacements.get_or_insert_with(|| (instances(&puts), instances(&blocked)));
+
         let instance = (service_in(key), target_in(&current.value));
         let delete = Operation { key: key.clone(), value: None, expects: current.revision };
-        if written.contains(&instance) {
-            last.push(delete);
-        } else if !missing.contains(&instance) {
-            first.push(delete);
+        if written_instances.contains(&instance) {
+            deletes.after_puts.push(delete);
+        } else if !rejected_instances.contains(&instance) {
+            deletes.before_puts.push(delete);
         }
     }
-    let all = [first, puts, last, blocked].into_iter().flatten();
-    let (postponed, operations): (Vec<_>, Vec<_>) =
-        all.partition(|operation| is_rejected(&operation.change()));
-    (
-        Difference { batches: batches(operations), conflicts },
-        postponed.iter().map(Operation::change).collect(),
-    )
+
+    deletes
 }
 
 /// Returns the service and the address that each put registers.
@@ -162,23 +203,27 @@ fn instances(puts: &[Operation]) -> BTreeSet<(&str, String)> {
 }
 
 fn batches(operations: Vec<Operation>) -> Vec<Vec<Operation>> {
-    let mut all = Vec::new();
+    let mut batches = Vec::new();
     let mut batch: Vec<Operation> = Vec::new();
     let mut bytes = 0;
+
     for operation in operations {
         // The key appears three times: in the guard, the operation, and the read that runs if a guard fails.
         let size = 3 * operation.key.len() + operation.value.as_ref().map_or(0, |value| value.len());
-        if batch.len() == MAX_OPERATIONS || (bytes + size > MAX_BATCH_BYTES && !batch.is_empty()) {
-            all.push(std::mem::take(&mut batch));
+        let would_be_too_large = bytes + size > MAX_BATCH_BYTES && !batch.is_empty();
+        if batch.len() == MAX_OPERATIONS || would_be_too_large {
+            batches.push(std::mem::take(&mut batch));
             bytes = 0;
         }
+
         bytes += size;
         batch.push(operation);
     }
+
     if !batch.is_empty() {
-        all.push(batch);
+        batches.push(batch);
     }
-    all
+    batches
 }
 
 /// Updates the observed keys after a transaction has been committed.

@@ -19,6 +19,7 @@ pub fn main() -> ExitCode {
         .skip(1)
         .map(|arg| arg.to_string_lossy().into_owned())
         .collect();
+
     match cli::parse(&arguments, &|name| std::env::var(name).ok()) {
         Ok(Invocation::Version) => {
             println!("quorate-registrator {}", env!("CARGO_PKG_VERSION"));
@@ -40,6 +41,7 @@ pub fn main() -> ExitCode {
 fn start(settings: Settings, options: Options) -> ExitCode {
     logs::init(settings.log_format, logs::LogWriter::default());
     tracing::info!("Starting registrator {} ...", env!("CARGO_PKG_VERSION"));
+
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
@@ -47,6 +49,7 @@ fn start(settings: Settings, options: Options) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
+
     let result = runtime.block_on(async {
         let mut signals = shutdown::StopSignals::listen()
             .map_err(|error| format!("cannot install signal handlers: {error}"))?;
@@ -54,6 +57,7 @@ fn start(settings: Settings, options: Options) -> ExitCode {
             .await
             .map_err(|error| error.to_string())
     });
+
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

@@ -34,8 +34,8 @@ impl FailedInspections {
     }
 
     /// Drops the containers that are no longer listed.
-    pub(super) fn keep_only(&mut self, listed: impl Fn(&str) -> bool) {
-        self.errors.retain(|id, _| listed(id));
+    pub(super) fn keep_only(&mut self, is_listed: impl Fn(&str) -> bool) {
+        self.errors.retain(|id, _| is_listed(id));
     }
 
     pub(super) fn contains(&self, id: &str) -> bool {
@@ -53,10 +53,13 @@ impl FailedInspections {
 
     /// Returns all containers in the set if their retry is due, and otherwise none.
     pub(super) fn take_due(&mut self, now: u64) -> Vec<String> {
-        match self.due.take_if(|due| *due <= now) {
-            Some(_) => self.errors.keys().cloned().collect(),
-            None => Vec::new(),
+        let is_due = self.due.is_some_and(|due| due <= now);
+        if !is_due {
+            return Vec::new();
         }
+
+        self.due = None;
+        self.errors.keys().cloned().collect()
     }
 
     /// Returns whether the initial sync may complete with `known` containers inspected. Call this before
@@ -65,7 +68,12 @@ impl FailedInspections {
     /// The sync never completes while every inspection fails, because that would delete all keys. After the
     /// first success, the failing containers are retried once more.
     pub(super) fn is_enough(&self, known: usize) -> bool {
-        self.errors.is_empty() || (self.due.is_none() && self.tries + 1 >= INITIAL_ATTEMPTS && known > 0)
+        if self.errors.is_empty() {
+            return true;
+        }
+
+        let is_retrying = self.due.is_none();
+        is_retrying && self.tries + 1 >= INITIAL_ATTEMPTS && known > 0
     }
 
     /// Schedules the next retry after a sync. The delay doubles up to 32 s, because an inspection that hangs

@@ -37,13 +37,12 @@ pub enum HostError {
 
 /// Returns the value of `-host-name`, or the system's host name as Go's `os.Hostname` reads it.
 pub(super) fn name(settings: &Settings) -> String {
-    let of_system = || {
-        fs::read_to_string("/proc/sys/kernel/hostname")
-            .unwrap_or_default()
-            .trim()
-            .to_owned()
-    };
-    settings.host_name.clone().unwrap_or_else(of_system)
+    if let Some(name) = &settings.host_name {
+        return name.clone();
+    }
+
+    let system_name = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    system_name.trim().to_owned()
 }
 
 /// Determines the host's addresses. An address of one of the `containers` is never accepted. With `-ip`, the
@@ -52,43 +51,71 @@ pub(super) fn name(settings: &Settings) -> String {
 /// # Errors
 /// Returns an error if published ports need a host address and none is found.
 pub(super) async fn find(settings: &Settings, containers: &[Listed]) -> Result<Host, HostError> {
-    let (name, rules) = (name(settings), &settings.rules);
+    let name = name(settings);
+    let rules = &settings.rules;
     if let Some(ip) = rules.forced_ip() {
-        return Ok(with_addresses(name, family::ip(ip).filter(is_assigned).as_slice()));
+        let assigned_ip = family::ip(ip).filter(is_assigned);
+        return Ok(with_addresses(name, assigned_ip.as_slice()));
     }
-    let mut found: Vec<IpAddr> = match tokio::net::lookup_host((name.as_str(), 0)).await {
-        Ok(all) => all.map(|address| address.ip()).collect(),
-        Err(_) => Vec::new(),
-    };
-    // Debian resolves the host's own name to 127.0.1.1. Fall back to the source address of the default route.
-    found.extend(REMOTE_ADDRESSES.into_iter().filter_map(source));
-    found.retain(|ip| usable(ip) && rules.allows(if ip.is_ipv4() { Family::V4 } else { Family::V6 }));
-    let mut taken = None;
+
+    let mut addresses = candidate_addresses(&name, rules).await;
+    let mut rejected_ip = None;
+
     // The clients of -internal are containers, which can reach rootless Docker's namespace.
     if !rules.internal && namespace::is_rootless() {
-        taken = found.iter().find(|ip| is_assigned(ip)).map(IpAddr::to_string);
-        found.retain(|ip| !is_assigned(ip));
+        rejected_ip = addresses.iter().find(|ip| is_assigned(ip)).map(IpAddr::to_string);
+        addresses.retain(|ip| !is_assigned(ip));
     }
-    let mut host = with_addresses(name, &found);
+
     // Without --net=host, both addresses belong to the registrator's own container.
-    let of_container = |ip: &&String| containers.iter().any(|container| container.addresses.contains(ip));
-    if let Some(ip) = host.ip4.iter().chain(&host.ip6).find(of_container).cloned() {
-        (taken, host.ip4, host.ip6) = (Some(ip), None, None);
+    let mut host = with_addresses(name, &addresses);
+    let container_ip = host
+        .ip4
+        .iter()
+        .chain(&host.ip6)
+        .find(|ip| containers.iter().any(|container| container.addresses.contains(ip)));
+    if let Some(ip) = container_ip {
+        rejected_ip = Some(ip.clone());
+        host.ip4 = None;
+        host.ip6 = None;
     }
+
     // With -internal or -useIpFromLabel, services can be registered without a host address.
     let is_needed = !rules.internal && rules.ip_label.is_none();
-    match taken {
-        _ if !is_needed || host.address().is_some() => Ok(host),
+    if !is_needed || host.address().is_some() {
+        return Ok(host);
+    }
+
+    match rejected_ip {
         Some(ip) => Err(HostError::OfContainer(ip)),
         None => Err(HostError::NoAddress(host.name)),
     }
 }
 
+/// Returns the addresses that the host may have, the most likely first.
+async fn candidate_addresses(name: &str, rules: &Rules) -> Vec<IpAddr> {
+    let mut addresses: Vec<IpAddr> = match tokio::net::lookup_host((name, 0)).await {
+        Ok(sockets) => sockets.map(|socket| socket.ip()).collect(),
+        Err(_) => Vec::new(),
+    };
+
+    // Debian resolves the host's own name to 127.0.1.1. Fall back to the source address of the default route.
+    addresses.extend(REMOTE_ADDRESSES.into_iter().filter_map(source));
+
+    addresses.retain(|ip| {
+        let family = if ip.is_ipv4() { Family::V4 } else { Family::V6 };
+        is_usable(ip) && rules.allows(family)
+    });
+    addresses
+}
+
 /// Returns a host with the first address of each family.
 fn with_addresses(name: String, addresses: &[IpAddr]) -> Host {
-    let first = |is_of_family: fn(&IpAddr) -> bool| addresses.iter().find(|ip| is_of_family(ip));
-    let text = |ip: Option<&IpAddr>| ip.map(IpAddr::to_string);
-    Host { name, ip4: text(first(IpAddr::is_ipv4)), ip6: text(first(IpAddr::is_ipv6)) }
+    Host {
+        name,
+        ip4: addresses.iter().find(|ip| ip.is_ipv4()).map(IpAddr::to_string),
+        ip6: addresses.iter().find(|ip| ip.is_ipv6()).map(IpAddr::to_string),
+    }
 }
 
 /// Returns whether all addresses of `host` are assigned to this machine.
@@ -100,15 +127,22 @@ pub(super) fn is_local(host: &Host) -> bool {
 pub(super) fn holds_address(host: &Host) -> bool {
     host.address()
         .and_then(family::ip)
-        .is_some_and(|ip| usable(&ip) && is_assigned(&ip))
+        .is_some_and(|ip| is_usable(&ip) && is_assigned(&ip))
 }
 
 /// Returns whether a value holds the IP address of another machine. Always returns `false` with `-internal`
 /// or `-useIpFromLabel`, because a container's address does not identify its host.
 pub(super) fn points_elsewhere(value: &str, rules: &Rules) -> bool {
-    let is_elsewhere =
-        |ip: String| rules.ip.as_ref() != Some(&ip) && ip.parse::<IpAddr>().is_ok() && !is_local_ip(&ip);
-    !rules.internal && rules.ip_label.is_none() && address_in(value).is_some_and(is_elsewhere)
+    if rules.internal || rules.ip_label.is_some() {
+        return false;
+    }
+    let Some(address) = address_in(value) else {
+        return false;
+    };
+
+    let is_configured = rules.ip.as_ref() == Some(&address);
+    let is_ip = address.parse::<IpAddr>().is_ok();
+    !is_configured && is_ip && !is_local_ip(&address)
 }
 
 fn is_local_ip(ip: &str) -> bool {
@@ -117,16 +151,18 @@ fn is_local_ip(ip: &str) -> bool {
 
 /// Returns whether an interface of this machine has the address.
 pub(super) fn is_assigned(ip: &IpAddr) -> bool {
-    let binds = |ip: &IpAddr| UdpSocket::bind((*ip, 0)).is_ok();
+    let can_bind = |ip: &IpAddr| UdpSocket::bind((*ip, 0)).is_ok();
+
     // Hosts with floating addresses set `ip_nonlocal_bind`, and can then bind to any address.
-    match REMOTE_ADDRESSES.iter().any(binds) {
-        true => source(*ip) == Some(*ip),
-        false => binds(ip),
+    if REMOTE_ADDRESSES.iter().any(can_bind) {
+        source(*ip) == Some(*ip)
+    } else {
+        can_bind(ip)
     }
 }
 
 /// A link-local IPv6 address is useless without the name of the client's interface.
-fn usable(ip: &IpAddr) -> bool {
+fn is_usable(ip: &IpAddr) -> bool {
     !ip.is_loopback() && !ip.is_unspecified() && !matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local())
 }
 

@@ -32,12 +32,14 @@ pub(super) async fn listen(
 ) -> EngineError {
     let mut pause = Duration::from_millis(100);
     let mut last_error = LastError::default();
+
     loop {
         let start = Instant::now();
         let mut events = engine.events();
         metrics.listening(true);
         // The receiver is only dropped together with this future, so a failed send needs no handling.
         let _ = sender.send(Event::Subscribed);
+
         let mut received_any = false;
         let reason = loop {
             match events.receive().await {
@@ -54,15 +56,20 @@ pub(super) async fn listen(
                 }
             }
         };
+
         metrics.listening(false);
         let _ = sender.send(Event::Disconnected);
+
         if start.elapsed() > Duration::from_secs(10) {
             pause = Duration::from_millis(100);
         }
+
         // During a long Docker outage, log each distinct error once instead of on every retry.
-        if last_error.is_new(&reason) || received_any {
+        let is_new_error = last_error.is_new(&reason);
+        if is_new_error || received_any {
             tracing::warn!(error = %reason, "lost the Docker event stream; reconnecting");
         }
+
         sleep(pause).await;
         pause = (pause * 2).min(Duration::from_secs(5));
     }

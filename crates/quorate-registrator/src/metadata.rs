@@ -27,6 +27,12 @@ struct Value {
     names_protocol: bool,
 }
 
+impl Value {
+    fn specificity(&self) -> (Scope, bool) {
+        (self.scope, self.names_protocol)
+    }
+}
+
 /// The ports that an entry applies to, from the least to the most specific.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Scope {
@@ -57,13 +63,15 @@ impl Metadata {
         let Some(rest) = key.strip_prefix("SERVICE_") else {
             return;
         };
+
         let rest = rest.to_lowercase();
-        let (first, behind) = rest.split_once('_').unwrap_or((&rest, ""));
-        let (scope, applies, key) = match range(first) {
+        let (first, tail) = rest.split_once('_').unwrap_or((&rest, ""));
+        let (scope, matches_number, key) = match range(first) {
             // Compare as strings, like gliderlabs/registrator: 080 does not match 80.
-            None if is_integer(first) && !behind.is_empty() => (Scope::One, first == port.number, behind),
-            Some(range) if !behind.is_empty() => {
-                (Scope::Range, port.number.parse().is_ok_and(|number| range.contains(&number)), behind)
+            None if is_integer(first) && !tail.is_empty() => (Scope::One, first == port.number, tail),
+            Some(range) if !tail.is_empty() => {
+                let is_in_range = port.number.parse().is_ok_and(|number| range.contains(&number));
+                (Scope::Range, is_in_range, tail)
             }
             _ => (Scope::All, true, rest.as_str()),
         };
@@ -73,16 +81,19 @@ impl Metadata {
             }
             _ => (None, key),
         };
-        if !applies || protocol.is_some_and(|protocol| protocol != port.protocol) {
+
+        let matches_protocol = protocol.is_none_or(|protocol| protocol == port.protocol);
+        if !matches_number || !matches_protocol {
             return;
         }
         // Ignore an empty port-specific name. It would hide `SERVICE_NAME` and suppress the port suffix.
         if key == "name" && text.is_empty() && scope > Scope::All {
             return;
         }
+
         let value = Value { text: text.to_owned(), scope, names_protocol: protocol.is_some() };
-        let rank = |value: &Value| (value.scope, value.names_protocol);
-        if self.values.get(key).is_none_or(|known| rank(known) <= rank(&value)) {
+        let current = self.values.get(key);
+        if current.is_none_or(|current| current.specificity() <= value.specificity()) {
             self.values.insert(key.to_owned(), value);
         }
     }
@@ -97,7 +108,6 @@ impl Metadata {
 
     /// Returns whether `SERVICE_IGNORE` excludes the port.
     pub(super) fn ignores(&self) -> bool {
-        let is_false = |text: &str| ["false", "no", "0"].iter().any(|no| text.eq_ignore_ascii_case(no));
         self.get("ignore").is_some_and(|text| !is_false(text))
     }
 
@@ -109,26 +119,40 @@ impl Metadata {
     /// Returns all entries that are not reserved. As in gliderlabs/registrator, this includes an `ignore`
     /// entry that does not exclude the port.
     pub(super) fn attributes(&self) -> BTreeMap<String, String> {
-        let owned = self.values.iter().filter(|(key, _)| !RESERVED.contains(&key.as_str()));
-        owned.map(|(key, value)| (key.clone(), value.text.clone())).collect()
+        self.values
+            .iter()
+            .filter(|(key, _)| !RESERVED.contains(&key.as_str()))
+            .map(|(key, value)| (key.clone(), value.text.clone()))
+            .collect()
     }
 }
 
 /// Returns the ports for which a container sets `SERVICE_<port>_NAME`, with or without a protocol.
 pub(super) fn named_ports(container: &Container) -> BTreeSet<Port> {
     let variables = container.env.iter().filter_map(|entry| Some(entry.split_once('=')?.0));
-    let port = |key: &str| {
-        let rest = key.strip_prefix("SERVICE_")?.to_lowercase();
-        let port = Port::parse(&rest.strip_suffix("_name")?.replacen('_', "/", 1));
-        let metadata = Metadata::of(container, &port);
-        let is_named = metadata.has_port_specific_name() && !metadata.ignores();
-        (is_named && port.number.parse::<u16>().is_ok() && PROTOCOLS.contains(&&*port.protocol))
-            .then_some(port)
-    };
+    let labels = container.labels.keys().map(String::as_str);
+
     variables
-        .chain(container.labels.keys().map(String::as_str))
-        .filter_map(port)
+        .chain(labels)
+        .filter_map(port_in_name_key)
+        .filter(|port| {
+            let metadata = Metadata::of(container, port);
+            metadata.has_port_specific_name() && !metadata.ignores()
+        })
         .collect()
+}
+
+/// Returns the port in a key such as `SERVICE_53_UDP_NAME`.
+fn port_in_name_key(key: &str) -> Option<Port> {
+    let rest = key.strip_prefix("SERVICE_")?.to_lowercase();
+    let port = Port::parse(&rest.strip_suffix("_name")?.replacen('_', "/", 1));
+
+    let is_valid = port.number.parse::<u16>().is_ok() && PROTOCOLS.contains(&port.protocol.as_str());
+    is_valid.then_some(port)
+}
+
+fn is_false(text: &str) -> bool {
+    ["false", "no", "0"].iter().any(|word| text.eq_ignore_ascii_case(word))
 }
 
 /// Returns whether `text` has the syntax that Go's `strconv.Atoi` accepts.

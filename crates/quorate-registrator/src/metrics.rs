@@ -123,8 +123,10 @@ impl Metrics {
         if let Some(start) = health.pass_began.take() {
             self.pass_times.observe(start.elapsed().as_secs_f64());
         }
+
         let kind = if full { "full" } else { "events" };
         self.passes.get_or_create(&[("kind", kind)]).inc();
+
         if full {
             health.full_pass = true;
             self.full_pass.set(Timestamp::now().as_second());
@@ -139,9 +141,9 @@ impl Metrics {
     }
 
     /// Records whether this host's keys in etcd are in sync.
-    pub fn writing(&self, works: bool) {
-        self.in_sync.set(i64::from(works));
-        self.health.lock().writing = works;
+    pub fn writing(&self, is_in_sync: bool) {
+        self.in_sync.set(i64::from(is_in_sync));
+        self.health.lock().writing = is_in_sync;
     }
 
     /// Counts a failed Docker API request.
@@ -167,8 +169,8 @@ impl Metrics {
     }
 
     /// Records whether another registrator is running for this host.
-    pub fn twin(&self, is_there: bool) {
-        self.duplicates.set(i64::from(is_there));
+    pub fn twin(&self, is_running: bool) {
+        self.duplicates.set(i64::from(is_running));
     }
 
     /// Encodes all metrics in the Prometheus text format.
@@ -176,13 +178,11 @@ impl Metrics {
     /// # Errors
     /// Returns an error if a metric cannot be encoded.
     pub fn render(&self) -> Result<String, fmt::Error> {
-        let left = self
-            .health
-            .lock()
-            .lease_until
-            .map(|until| until.saturating_duration_since(Instant::now()));
-        let left = left.map_or(0, |left| left.as_secs());
-        self.lease.set(i64::try_from(left).unwrap_or(i64::MAX));
+        let expiry = self.health.lock().lease_until;
+        let seconds_left =
+            expiry.map_or(0, |expiry| expiry.saturating_duration_since(Instant::now()).as_secs());
+        self.lease.set(i64::try_from(seconds_left).unwrap_or(i64::MAX));
+
         let mut text = String::new();
         encode(&mut text, &self.registry)?;
         Ok(text)
@@ -207,13 +207,20 @@ impl Monitored for Metrics {
 
     fn ready(&self) -> Result<(), String> {
         let health = self.health.lock();
-        match (health.full_pass, health.listening, health.writing) {
-            (false, ..) => Err("the initial container sync has not finished".into()),
-            (_, false, _) => Err("the Docker event stream is not connected".into()),
-            _ if health.is_uncertain => Err("Docker does not report the state of every container".into()),
-            (.., false) => Err("the keys in etcd are not in sync".into()),
-            _ => Ok(()),
+        if !health.full_pass {
+            return Err("the initial container sync has not finished".into());
         }
+        if !health.listening {
+            return Err("the Docker event stream is not connected".into());
+        }
+        if health.is_uncertain {
+            return Err("Docker does not report the state of every container".into());
+        }
+        if !health.writing {
+            return Err("the keys in etcd are not in sync".into());
+        }
+
+        Ok(())
     }
 }
 

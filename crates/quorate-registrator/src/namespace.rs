@@ -12,10 +12,13 @@ pub(super) fn container_id() -> Option<String> {
 /// Returns a digest of the kernel's boot ID and of the directory in which the engine keeps its containers. All
 /// containers of one engine get the same result until the machine reboots.
 pub(super) fn engine_run() -> Option<u64> {
-    let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id")
-        .ok()
-        .filter(|id| !id.is_empty())?;
-    container_directory().map(|(parent, _)| digest(&format!("{boot}{parent}")))
+    let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
+    if boot.is_empty() {
+        return None;
+    }
+
+    let (parent, _) = container_directory()?;
+    Some(digest(&format!("{boot}{parent}")))
 }
 
 /// Docker and Podman mount `/etc/hostname` from a directory that is named after the container. Returns the
@@ -25,9 +28,14 @@ fn container_directory() -> Option<(String, String)> {
     let (mount, _) = mounts.lines().find_map(|mount| mount.split_once(" /etc/hostname "))?;
     // The first two columns are mount IDs, which differ between containers.
     let source = mount.splitn(3, ' ').nth(2)?;
-    let is_id = |name: &&str| name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let id = source.rsplit('/').find(is_id)?;
-    Some((source.rsplit_once(id)?.0.to_owned(), id.to_owned()))
+
+    let id = source.rsplit('/').find(|name| is_container_id(name))?;
+    let (parent, _) = source.rsplit_once(id)?;
+    Some((parent.to_owned(), id.to_owned()))
+}
+
+fn is_container_id(name: &str) -> bool {
+    name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 /// Returns whether the default route leads into a user-mode network stack, such as slirp4netns. Other hosts

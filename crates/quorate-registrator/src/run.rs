@@ -87,13 +87,14 @@ pub async fn run(
     let engine = source.engine.clone();
     let containers = TrackedContainers::new(frame).with_options(options.clone(), source.container.clone());
     if settings.dry_run {
-        warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+        log_warnings(&warnings);
         return dry_run(&engine, containers).await;
     }
 
     let (desired, updates) = watch::channel(None);
     let (runs, run_updates) = watch::channel(Vec::new());
     let mut writer = Writer::for_engine(&settings, &options, source, run_updates, metrics.clone());
+
     let (event_sender, events) = mpsc::unbounded_channel();
     let listening = listen(engine.clone(), event_sender, metrics.clone());
     let sync_loop = SyncLoop::new(settings.clone(), engine, containers, metrics, desired, runs, events);
@@ -104,13 +105,14 @@ pub async fn run(
         }
     };
     tokio::pin!(following);
+
     tokio::select! {
         () = &mut stop => return Ok(()),
         error = &mut following => return Err(error),
         claimed = claim_host(&mut writer, &updates, &settings.etcd, has_own_network, &mut attempts) => claimed?,
     }
     // Any earlier, these would distract from the error of a failed startup.
-    warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    log_warnings(&warnings);
 
     let (shutdown, on_shutdown) = oneshot::channel();
     // After an error, dropping the set aborts the writer, which leaves the keys for the next registrator.
@@ -121,13 +123,21 @@ pub async fn run(
         error = &mut following => return Err(error),
         _ = writing.join_next() => return Err(RunError::WriterEnded),
     }
+
     if settings.on_stop && !settings.on_exit {
         let _ = timeout(LINGER_TIME, following).await;
     }
+
     // The writer stops within a second.
     let _ = shutdown.send(());
     writing.join_next().await;
     Ok(())
+}
+
+fn log_warnings(warnings: &[String]) {
+    for warning in warnings {
+        tracing::warn!("{warning}");
+    }
 }
 
 /// Claims the host name in etcd. The containers are synced first, because they identify a predecessor.
@@ -209,38 +219,54 @@ async fn begin(settings: &Settings, attempts: &mut Attempts<'_>) -> Result<(Sour
     {
         tracing::info!(address, "detected this host's address; set -ip if clients use another one");
     }
-    if is_short_id(&name) && settings.lease_ttl.is_none() {
+    if is_short_id(&name) {
+        log_unstable_host_name(&name, settings);
+    }
+
+    let frame = Frame {
+        rules: settings.rules.clone(),
+        host: source.host.clone(),
+        outputs: settings.outputs_of(&name),
+        corpses: failed_container_ttl(settings),
+    };
+    Ok((source, frame))
+}
+
+fn log_unstable_host_name(name: &str, settings: &Settings) {
+    if settings.lease_ttl.is_none() {
         tracing::warn!(
             "the host name {name:?} looks like a container ID and the keys have no lease, so they stay forever \
              if the container is recreated after a reboot; run with --net=host, or set -host-name"
         );
-    } else if is_short_id(&name) {
+    } else {
         tracing::info!(
             "the host name {name:?} looks like a container ID, so the keys will change when the container is \
              recreated; run with --net=host, or set -host-name"
         );
     }
-    let failed_container_ttl = settings.on_success.then(|| {
+}
+
+/// Returns how long to keep the keys of a failed container, in milliseconds.
+fn failed_container_ttl(settings: &Settings) -> Option<u64> {
+    if !settings.on_success {
+        return None;
+    }
+
+    match settings.lease_ttl {
+        Some(ttl) => Some(ttl.unsigned_abs().saturating_mul(1000)),
         // Without a lease, keep the keys of failed containers forever, as gliderlabs/registrator does.
-        settings
-            .lease_ttl
-            .map_or(u64::MAX, |ttl| ttl.unsigned_abs().saturating_mul(1000))
-    });
-    let frame = Frame {
-        rules: settings.rules.clone(),
-        host: source.host.clone(),
-        outputs: settings.outputs_of(&name),
-        corpses: failed_container_ttl,
-    };
-    Ok((source, frame))
+        None => Some(u64::MAX),
+    }
 }
 
 async fn connect(settings: &Settings) -> Result<Source, RunError> {
     let engine = Engine::new(&settings.docker, settings.tags.clone(), settings.rules.ip_label.clone())?;
     let (kind, version) = engine.version().await?;
+
     // Check that listing works too, because a socket proxy may allow only some requests.
     let containers = engine.list().await?;
     let host = host::find(settings, &containers).await?;
+
     let container = match namespace::container_id() {
         Some(id) if engine.is_running(&id).await == Ok(true) => Some(id),
         _ => None,
@@ -255,21 +281,22 @@ async fn connect(settings: &Settings) -> Result<Source, RunError> {
 }
 
 /// Prints the keys and values that would be written.
-async fn dry_run(engine: &Engine, mut known: TrackedContainers) -> Result<(), RunError> {
+async fn dry_run(engine: &Engine, mut containers: TrackedContainers) -> Result<(), RunError> {
     let ids = engine.list().await?.into_iter().map(|container| container.id);
-    for (_, found) in inspect(engine, ids).await {
-        match found {
+    for (_, result) in inspect(engine, ids).await {
+        match result {
             Ok(None) => {}
             Ok(Some(container)) => {
                 let id = container.id.clone();
-                let update = known.put(container, 0);
-                log_problems(&known, &id, &update);
+                let update = containers.put(container, 0);
+                log_problems(&containers, &id, &update);
             }
             // The container's keys are missing from the output, as they would be from etcd.
             Err(error) => tracing::warn!("{error}"),
         }
     }
-    for (key, desired) in known.desired_keys().entries {
+
+    for (key, desired) in containers.desired_keys().entries {
         println!("{key} = {}", desired.value);
     }
     Ok(())

@@ -53,6 +53,12 @@ pub struct Services {
     pub ignored: Vec<Ignored>,
 }
 
+impl Services {
+    fn skipped(reason: Ignored) -> Self {
+        Self { services: Vec::new(), ignored: vec![reason] }
+    }
+}
+
 /// The limit for the names, IDs, tags and attributes of all services of one container. Each port repeats them,
 /// so a few labels and a port range could otherwise exhaust the registrator's memory.
 const METADATA_LIMIT: usize = 2 * 1024 * 1024;
@@ -83,67 +89,76 @@ pub(crate) fn services(
     published_only: bool,
     host: &Host,
 ) -> Result<Services, TooLarge> {
-    let mut found = Services::default();
-    let reason = match &container.state {
-        // An exited container serves nothing, whatever ports its image declares.
-        state if !state.running => Some("container is not running"),
-        state if rules.unless_paused && state.paused => Some("container is paused"),
-        state if rules.healthy_only && state.health == Some(Health::Starting) => {
-            Some("container has not passed its first health check yet")
-        }
-        state if rules.healthy_only && state.health == Some(Health::Unhealthy) => {
-            Some("container is not healthy")
-        }
-        _ if container.is_pod_infra() => Some("infra container of a pod"),
-        _ => None,
-    };
-    if let Some(reason) = reason {
-        found.ignored.push(Ignored::info(reason));
-        return Ok(found);
+    if let Some(reason) = reason_to_skip(container, rules) {
+        return Ok(Services::skipped(Ignored::info(reason)));
     }
+
     let attached = match owner {
         Owner::Known(owner) => owner,
         Owner::None | Owner::Missing => container,
     };
     let mode = match AddressMode::of(container, attached, rules, published_only) {
         Ok(mode) => mode,
-        Err(reason) => return Ok(Services { ignored: vec![reason], ..found }),
+        Err(reason) => return Ok(Services::skipped(reason)),
     };
     let rules = &mode.rules;
+
     let ports: BTreeSet<&Port> = container.exposed.iter().chain(container.ports.keys()).collect();
-    found.ignored = missing_ports(container, attached.uses_host_network(), &ports, rules);
-    let mut reached = Vec::new();
+    let mut ignored = missing_ports(container, attached.uses_host_network(), &ports, rules);
+    let mut reachable_ports = Vec::new();
     for port in ports {
+        let is_unpublished = attached.ports.get(port).is_none_or(Vec::is_empty);
         match address::reach(container, port, owner, rules, host) {
-            Ok(_) if mode.published_only && attached.ports.get(port).is_none_or(Vec::is_empty) => {
-                found
-                    .ignored
-                    .push(Ignored::info(format!("port {} not published on host", port.number)));
+            Ok(_) if mode.published_only && is_unpublished => {
+                ignored.push(Ignored::info(format!("port {} not published on host", port.number)));
             }
-            Ok(reach) => reached.push((port, reach)),
-            Err(error) => found.ignored.push(error),
+            Ok(reach) => reachable_ports.push((port, reach)),
+            Err(reason) => ignored.push(reason),
         }
     }
+
     // With several ports, names need a suffix. gliderlabs/registrator does not see a port that is only
     // routed, so such a port must not change the names of the others.
-    let others = reached.iter().filter(|(_, reach)| !reach.is_only_routed).count();
-    let mut room = METADATA_LIMIT;
-    for (port, reach) in &reached {
-        let group = if reach.is_only_routed {
-            reached.len() > 1
+    let unrouted_count = reachable_ports.iter().filter(|(_, reach)| !reach.is_only_routed).count();
+
+    let mut services = Vec::new();
+    let mut remaining_bytes = METADATA_LIMIT;
+    for (port, reach) in &reachable_ports {
+        let needs_suffix = if reach.is_only_routed {
+            reachable_ports.len() > 1
         } else {
-            others > 1
+            unrouted_count > 1
         };
-        match service(container, port, reach, group, rules, host) {
+        match service(container, port, reach, needs_suffix, rules, host) {
             Ok(service) => {
-                room = room.checked_sub(metadata_size(&service)).ok_or(TooLarge)?;
-                found.services.push(service);
+                remaining_bytes = remaining_bytes.checked_sub(metadata_size(&service)).ok_or(TooLarge)?;
+                services.push(service);
             }
-            Err(error) => found.ignored.push(error),
+            Err(reason) => ignored.push(reason),
         }
     }
-    deduplicate_ids(&mut found);
-    Ok(found)
+
+    deduplicate_ids(&mut services, &mut ignored);
+    Ok(Services { services, ignored })
+}
+
+/// Returns why none of a container's ports is registered.
+fn reason_to_skip(container: &Container, rules: &Rules) -> Option<&'static str> {
+    let state = &container.state;
+    if !state.running {
+        // An exited container serves nothing, whatever ports its image declares.
+        Some("container is not running")
+    } else if rules.unless_paused && state.paused {
+        Some("container is paused")
+    } else if rules.healthy_only && state.health == Some(Health::Starting) {
+        Some("container has not passed its first health check yet")
+    } else if rules.healthy_only && state.health == Some(Health::Unhealthy) {
+        Some("container is not healthy")
+    } else if container.is_pod_infra() {
+        Some("infra container of a pod")
+    } else {
+        None
+    }
 }
 
 /// Returns a port of a container on the host network whose service name has a port suffix.
@@ -151,12 +166,13 @@ pub(super) fn suffixed_host_port<'a>(container: &'a Container, rules: &Rules) ->
     if !container.uses_host_network() || container.exposed.len() < 2 {
         return None;
     }
-    let is_suffixed = |port: &&Port| {
+
+    let port = container.exposed.iter().find(|port| {
         let metadata = Metadata::of(container, port);
         let is_registered = !metadata.ignores() && (!rules.explicit || metadata.get("name").is_some());
         is_registered && !metadata.has_port_specific_name()
-    };
-    container.exposed.iter().find(is_suffixed).map(|port| port.number.as_str())
+    })?;
+    Some(&port.number)
 }
 
 /// Explains that a container has no ports, or lacks a port that its metadata names.
@@ -167,11 +183,13 @@ fn missing_ports(
     rules: &Rules,
 ) -> Vec<Ignored> {
     let mut reasons = Vec::new();
+
     // In these modes a port works without being declared, so nothing else reveals the omission.
     if on_host || rules.internal {
-        let mut named = metadata::named_ports(container);
-        named.retain(|port| !ports.iter().any(|known| known.number == port.number));
-        for Port { number, protocol } in named {
+        let mut undeclared_ports = metadata::named_ports(container);
+        undeclared_ports.retain(|port| !ports.iter().any(|known| known.number == port.number));
+
+        for Port { number, protocol } in undeclared_ports {
             let port = if protocol == "tcp" {
                 number
             } else {
@@ -183,10 +201,12 @@ fn missing_ports(
             )));
         }
     }
+
     if ports.is_empty() && reasons.is_empty() {
         let hint = ": with host networking, declare each port with --expose, or with \"expose\" in Compose";
         reasons.push(Ignored::info(format!("no published ports{}", if on_host { hint } else { "" })));
     }
+
     reasons
 }
 
@@ -194,7 +214,7 @@ fn service(
     container: &Container,
     port: &Port,
     reach: &ReachablePort,
-    group: bool,
+    needs_suffix: bool,
     rules: &Rules,
     host: &Host,
 ) -> Result<Service, Ignored> {
@@ -202,54 +222,70 @@ fn service(
     if metadata.ignores() {
         return Err(Ignored::info(format!("service on port {}", port.number)));
     }
-    let specified = metadata.get("name");
-    if specified.is_none() && rules.explicit {
+
+    let explicit_name = metadata.get("name");
+    if explicit_name.is_none() && rules.explicit {
         return Err(Ignored::info(format!("service on port {}: -explicit requires a name", port.number)));
     }
-    let mut name = specified.map_or_else(|| default_name(container), str::to_owned);
-    if group && !metadata.has_port_specific_name() {
+    let mut name = explicit_name.map_or_else(|| default_name(container), str::to_owned);
+    if needs_suffix && !metadata.has_port_specific_name() {
         name = format!("{name}-{}", port.number);
     }
+
     let ip = address::at(container, reach, rules, host)
         .map_err(|error| Ignored::warning(format!("port {}: {error}", port.number)))?;
-    let number = |text: &str| text.parse().ok().filter(|number| *number > 0_u16);
-    let (Some(exposed_port), Some(public)) = (number(&port.number), number(&reach.port)) else {
+    let (Some(exposed_port), Some(public_port)) = (port_number(&port.number), port_number(&reach.port))
+    else {
         return Err(Ignored::warning(format!("port {}: invalid port number {:?}", port.number, reach.port)));
     };
-    let udp = port.protocol == "udp";
-    let id = metadata.get("id").map_or_else(
-        || {
-            let host_name = if host.name.is_empty() { "0.0.0.0" } else { &host.name };
-            format!("{host_name}:{}:{}{}", container.name, port.number, if udp { ":udp" } else { "" })
-        },
-        str::to_owned,
-    );
-    let mut all = tags::split(metadata.get("tags").unwrap_or_default());
-    all.extend(tags::split(&container.extra_tags));
-    all.extend(udp.then(|| "udp".to_owned()));
+
+    let id = match metadata.get("id") {
+        Some(id) => id.to_owned(),
+        None => default_id(container, port, host),
+    };
+
+    let mut tags = tags::split(metadata.get("tags").unwrap_or_default());
+    tags.extend(tags::split(&container.extra_tags));
+    if port.protocol == "udp" {
+        tags.push("udp".to_owned());
+    }
+
     Ok(Service {
         name,
         id,
         ip,
-        port: public,
+        port: public_port,
         exposed_port,
         protocol: port.protocol.clone(),
-        tags: all,
+        tags,
         attributes: metadata.attributes(),
         container_id: container.id.clone(),
         container_name: container.name.clone(),
     })
 }
 
+fn port_number(text: &str) -> Option<u16> {
+    text.parse().ok().filter(|number| *number > 0)
+}
+
+fn default_id(container: &Container, port: &Port, host: &Host) -> String {
+    let host_name = if host.name.is_empty() { "0.0.0.0" } else { &host.name };
+    let suffix = if port.protocol == "udp" { ":udp" } else { "" };
+    format!("{host_name}:{}:{}{suffix}", container.name, port.number)
+}
+
 /// Returns the default service name, which is the name of the container's image.
 fn default_name(container: &Container) -> String {
-    let (image, name) = (&container.image, container.image_name());
+    let image = &container.image;
+    let name = container.image_name();
+
     // An image that is referenced by ID has no name. gliderlabs/registrator calls all such services "sha256".
     let is_id = image.len() >= 12 && image.bytes().all(|byte| byte.is_ascii_hexdigit());
     if is_id || name.is_empty() || image.starts_with("sha256:") {
         let compose = container.labels.get("com.docker.compose.service");
         return compose.unwrap_or(&container.name).clone();
     }
+
     name.to_owned()
 }
 
@@ -258,21 +294,23 @@ fn default_name(container: &Container) -> String {
 /// Two protocols may use the same port number, and `SERVICE_ID` replaces the part of the ID that
 /// distinguishes them. gliderlabs/registrator writes both to one key, and map iteration order decides which
 /// one is kept.
-fn deduplicate_ids(found: &mut Services) {
-    found
-        .services
-        .sort_by_key(|service| (service.protocol != "tcp", service.exposed_port));
+fn deduplicate_ids(services: &mut Vec<Service>, ignored: &mut Vec<Ignored>) {
+    services.sort_by_key(|service| (service.protocol != "tcp", service.exposed_port));
+
     let mut taken = BTreeSet::new();
-    for mut service in std::mem::take(&mut found.services) {
+    for mut service in std::mem::take(services) {
         if taken.contains(&(service.name.clone(), service.id.clone())) {
             service.id = format!("{}:{}", service.id, service.protocol);
         }
-        match taken.insert((service.name.clone(), service.id.clone())) {
-            true => found.services.push(service),
-            false => found.ignored.push(Ignored::warning(format!(
+
+        let is_unique = taken.insert((service.name.clone(), service.id.clone()));
+        if is_unique {
+            services.push(service);
+        } else {
+            ignored.push(Ignored::warning(format!(
                 "port {}: another port of this container has the same ID {:?}; set a unique SERVICE_{}_ID",
                 service.exposed_port, service.id, service.exposed_port
-            ))),
+            )));
         }
     }
 }

@@ -9,6 +9,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow,
     sync::Arc,
     time::Duration,
 };
@@ -54,6 +55,7 @@ pub(super) struct SyncLoop {
     desired: watch::Sender<Option<Arc<Entries>>>,
     runs: watch::Sender<Vec<u64>>,
     started: Instant,
+    next_full_sync: Instant,
     events: mpsc::UnboundedReceiver<Event>,
     /// The events that were received for the next sync.
     backlog: Vec<Event>,
@@ -67,6 +69,7 @@ pub(super) struct SyncLoop {
     signaled: BTreeMap<String, u64>,
     /// Whether the last list request succeeded, and the event stream has not broken since.
     is_listed: bool,
+    has_ever_listed: bool,
     failed_inspections: FailedInspections,
     /// Whether the initial sync is complete. No desired keys are sent before that, because the writer would
     /// delete the keys of containers that have not been inspected yet.
@@ -101,6 +104,7 @@ impl SyncLoop {
             desired,
             runs,
             started: Instant::now(),
+            next_full_sync: Instant::now(),
             events,
             backlog: Vec::new(),
             stops_due: None,
@@ -108,6 +112,7 @@ impl SyncLoop {
             exits: BTreeMap::new(),
             signaled: BTreeMap::new(),
             is_listed: false,
+            has_ever_listed: false,
             failed_inspections: FailedInspections::default(),
             complete: false,
             fingerprints: BTreeMap::new(),
@@ -120,65 +125,90 @@ impl SyncLoop {
     /// Runs until the event channel is closed.
     pub(super) async fn run(mut self) {
         tracing::info!("Listening for Docker events ...");
-        let mut full = Instant::now();
-        let mut first = true;
+        self.next_full_sync = Instant::now();
+
         loop {
-            let at = |millis| self.started + Duration::from_millis(millis);
-            let planned = [self.containers.next_expiry().map(at), self.failed_inspections.due().map(at)];
-            let next = planned.into_iter().flatten().fold(full, Instant::min);
-            if self.backlog.is_empty() {
-                self.stops_due = None;
-                tokio::select! {
-                    event = self.events.recv() => match event {
-                        None => return,
-                        Some(event) => self.receive(event),
-                    },
-                    () = sleep_until(next) => {}
-                }
+            if self.receive_events().await.is_break() {
+                return;
             }
-            while let Ok(event) = self.events.try_recv() {
-                self.receive(event);
-            }
-            let mut subscribed = false;
+
+            let mut has_subscribed = false;
             for event in std::mem::take(&mut self.backlog) {
-                subscribed |= self.handle_event(event);
+                has_subscribed |= self.handle_event(event);
             }
-            if subscribed {
-                full = Instant::now();
+
+            self.sync(has_subscribed).await;
+        }
+    }
+
+    /// Waits until an event arrives or a sync is due, and moves all pending events to the backlog. Breaks if the
+    /// event channel is closed.
+    async fn receive_events(&mut self) -> ControlFlow<()> {
+        let next_sync = self.next_sync();
+        if self.backlog.is_empty() {
+            self.stops_due = None;
+            tokio::select! {
+                event = self.events.recv() => match event {
+                    None => return ControlFlow::Break(()),
+                    Some(event) => self.receive(event),
+                },
+                () = sleep_until(next_sync) => {}
             }
-            self.marked.extend(self.failed_inspections.take_due(self.now()));
-            self.metrics.pass_begins();
-            let list = Instant::now() >= full;
-            let mut list_ok = true;
-            if list {
-                full = Instant::now()
-                    + if subscribed {
-                        SECOND_LIST_DELAY
-                    } else {
-                        self.settings.resync
-                    };
-                list_ok = self.list(first).await;
-                first &= !list_ok;
-                self.is_listed = list_ok;
-            }
-            let mut changed = self.containers.expire(self.now());
-            if list_ok {
-                changed |= self.inspect_marked().await;
-                changed |= !first && self.complete_initial_sync();
-                self.failed_inspections.plan(self.now());
+        }
+
+        while let Ok(event) = self.events.try_recv() {
+            self.receive(event);
+        }
+        ControlFlow::Continue(())
+    }
+
+    /// Returns when a sync is due even without an event.
+    fn next_sync(&self) -> Instant {
+        [self.containers.next_expiry(), self.failed_inspections.due()]
+            .into_iter()
+            .flatten()
+            .map(|millis| self.started + Duration::from_millis(millis))
+            .fold(self.next_full_sync, Instant::min)
+    }
+
+    async fn sync(&mut self, has_subscribed: bool) {
+        self.marked.extend(self.failed_inspections.take_due(self.now()));
+        self.metrics.pass_begins();
+
+        let is_full = has_subscribed || Instant::now() >= self.next_full_sync;
+        let mut is_responding = true;
+        if is_full {
+            let interval = if has_subscribed {
+                SECOND_LIST_DELAY
             } else {
-                // If listing fails, inspections would fail too, so skip them and list again soon.
-                full = Instant::now() + Duration::from_secs(1);
+                self.settings.resync
+            };
+            self.next_full_sync = Instant::now() + interval;
+
+            is_responding = self.list().await;
+            self.is_listed = is_responding;
+        }
+
+        let mut changed = self.containers.expire(self.now());
+        if is_responding {
+            changed |= self.inspect_marked().await;
+            if self.has_ever_listed {
+                changed |= self.complete_initial_sync();
             }
-            changed |= self.apply_unconfirmed_exits(list_ok);
-            self.metrics.uncertain(!self.is_listed || self.failed_inspections.len() > 0);
-            let runs = self.containers.runs();
-            self.runs.send_if_modified(|last| std::mem::replace(last, runs) != *last);
-            let listed = list && list_ok;
-            self.metrics.passed(listed);
-            if changed || listed || self.stops_due.is_some() {
-                self.publish();
-            }
+            self.failed_inspections.plan(self.now());
+        } else {
+            // If listing fails, inspections would fail too, so skip them and list again soon.
+            self.next_full_sync = Instant::now() + Duration::from_secs(1);
+        }
+        changed |= self.apply_unconfirmed_exits(is_responding);
+
+        let has_new_list = is_full && is_responding;
+        self.metrics.uncertain(!self.is_listed || self.failed_inspections.len() > 0);
+        self.publish_runs();
+        self.metrics.passed(has_new_list);
+
+        if changed || has_new_list || self.stops_due.is_some() {
+            self.publish();
         }
     }
 
@@ -197,18 +227,21 @@ impl SyncLoop {
             tokio::select! {
                 reply = &mut request => return reply,
                 Some(event) = self.events.recv() => self.receive(event),
-                () = sleep_until(due.unwrap_or(self.started)), if due.is_some() => {
-                    let now = self.now();
-                    for event in &self.backlog {
-                        if let Event::Container(ContainerEvent::Signal(id, signal)) = event {
-                            self.containers.asked_to_stop(id, *signal, now);
-                        }
-                    }
-                    self.stops_due = None;
-                    self.publish();
-                }
+                () = sleep_until(due.unwrap_or(self.started)), if due.is_some() => self.apply_pending_stops(),
             }
         }
+    }
+
+    fn apply_pending_stops(&mut self) {
+        let now = self.now();
+        for event in &self.backlog {
+            if let Event::Container(ContainerEvent::Signal(id, signal)) = event {
+                self.containers.asked_to_stop(id, *signal, now);
+            }
+        }
+
+        self.stops_due = None;
+        self.publish();
     }
 
     /// Applies the exits that no inspection has confirmed or disproved. Returns whether keys may have changed.
@@ -216,12 +249,14 @@ impl SyncLoop {
         let now = self.now();
         self.signaled
             .retain(|id, deadline| *deadline > now && self.containers.container(id).is_some());
+
         if !is_responding {
             // A daemon that shuts down may exit before it has sent the last `die` events.
             for id in std::mem::take(&mut self.signaled).into_keys() {
                 self.exits.entry(id).or_insert(0);
             }
         }
+
         let mut changed = false;
         for (id, code) in std::mem::take(&mut self.exits) {
             changed |= self.containers.exited(&id, code, now);
@@ -232,9 +267,14 @@ impl SyncLoop {
     /// Completes the initial sync once enough containers have been inspected. Returns whether this call
     /// completed it.
     fn complete_initial_sync(&mut self) -> bool {
-        if self.complete || !self.failed_inspections.is_enough(self.containers.counts().0) {
+        if self.complete {
             return false;
         }
+        let (container_count, _) = self.containers.counts();
+        if !self.failed_inspections.is_enough(container_count) {
+            return false;
+        }
+
         self.complete = true;
         let count = self.failed_inspections.len();
         if count > 0 {
@@ -271,28 +311,39 @@ impl SyncLoop {
                 self.signaled.remove(&id);
                 self.marked.insert(id);
             }
-            Event::Container(ContainerEvent::Signal(id, signal)) => {
-                if let Some(deadline) = self.containers.stop_deadline(&id, signal, self.now()) {
-                    self.signaled.insert(id.clone(), deadline.saturating_add(SHUTDOWN_MARGIN_MS));
-                }
-                if self.settings.on_stop && self.containers.asked_to_stop(&id, signal, self.now()) {
-                    // The drain time has begun, so the removal waits only for a possible replacement.
-                    if self.marked.iter().all(|id| self.signaled.contains_key(id)) {
-                        self.publish();
-                    }
-                    self.marked.insert(id);
-                }
-            }
+            Event::Container(ContainerEvent::Signal(id, signal)) => self.handle_signal(id, signal),
         }
+
         false
+    }
+
+    fn handle_signal(&mut self, id: String, signal: i64) {
+        if let Some(deadline) = self.containers.stop_deadline(&id, signal, self.now()) {
+            self.signaled.insert(id.clone(), deadline.saturating_add(SHUTDOWN_MARGIN_MS));
+        }
+
+        if !self.settings.on_stop {
+            return;
+        }
+        let is_stop_signal = self.containers.asked_to_stop(&id, signal, self.now());
+        if !is_stop_signal {
+            return;
+        }
+
+        // The drain time has begun, so the removal waits only for a possible replacement.
+        let may_have_replacement = self.marked.iter().any(|id| !self.signaled.contains_key(id));
+        if !may_have_replacement {
+            self.publish();
+        }
+        self.marked.insert(id);
     }
 
     /// Lists the containers and marks the new and changed ones for inspection. Returns whether listing
     /// succeeded.
-    async fn list(&mut self, first: bool) -> bool {
+    async fn list(&mut self) -> bool {
         let engine = self.engine.clone();
-        let all = match self.await_reply(Box::pin(engine.list())).await {
-            Ok(all) => all,
+        let containers = match self.await_reply(Box::pin(engine.list())).await {
+            Ok(containers) => containers,
             Err(error) => {
                 self.metrics.docker_error();
                 let message = error.to_string();
@@ -302,15 +353,29 @@ impl SyncLoop {
                 return false;
             }
         };
-        if self.last_error.settle().is_some() {
+
+        let was_failing = self.last_error.settle().is_some();
+        if was_failing {
             tracing::info!("Docker is responding again");
         }
-        if first {
-            tracing::info!("Syncing services on {} containers", all.len());
+        if !self.has_ever_listed {
+            tracing::info!("Syncing services on {} containers", containers.len());
+            self.has_ever_listed = true;
         }
-        self.find_host(&all).await;
-        let listed: BTreeMap<String, u64> =
-            all.into_iter().map(|container| (container.id, container.fingerprint)).collect();
+
+        self.find_host(&containers).await;
+
+        let fingerprints = containers
+            .into_iter()
+            .map(|container| (container.id, container.fingerprint))
+            .collect();
+        self.remove_unlisted(&fingerprints);
+        self.mark_changed(&fingerprints);
+        self.fingerprints = fingerprints;
+        true
+    }
+
+    fn remove_unlisted(&mut self, listed: &BTreeMap<String, u64>) {
         if self.settings.on_success {
             // The list may be ahead of a `die` event, and only an inspection reveals the exit code.
             let exited = self
@@ -319,21 +384,26 @@ impl SyncLoop {
                 .filter(|id| !listed.contains_key(*id) && !self.failed_inspections.contains(id));
             self.marked.extend(exited.map(str::to_owned));
         }
-        let is_pending = |id: &str| {
-            self.settings.on_success && self.marked.contains(id) && !self.failed_inspections.contains(id)
-        };
-        if self.containers.keep_only(|id| listed.contains_key(id) || is_pending(id)) {
+
+        let changed = self.containers.keep_only(|id| {
+            let awaits_exit_code =
+                self.settings.on_success && self.marked.contains(id) && !self.failed_inspections.contains(id);
+            listed.contains_key(id) || awaits_exit_code
+        });
+        if changed {
             self.publish();
         }
+
         self.failed_inspections.keep_only(|id| listed.contains_key(id));
-        for (id, fingerprint) in &listed {
-            let seen = self.containers.container(id).is_some() || self.failed_inspections.contains(id);
-            if !seen || self.fingerprints.get(id) != Some(fingerprint) {
+    }
+
+    fn mark_changed(&mut self, fingerprints: &BTreeMap<String, u64>) {
+        for (id, fingerprint) in fingerprints {
+            let is_known = self.containers.container(id).is_some() || self.failed_inspections.contains(id);
+            if !is_known || self.fingerprints.get(id) != Some(fingerprint) {
                 self.marked.insert(id.clone());
             }
         }
-        self.fingerprints = listed;
-        true
     }
 
     /// Determines the host's address again if the registered address is no longer assigned to this machine.
@@ -341,6 +411,7 @@ impl SyncLoop {
         if !self.is_local || host::is_local(self.containers.host()) {
             return;
         }
+
         // If no address is found, the link may be down temporarily, so keep the keys unchanged.
         if let Ok(host) = host::find(&self.settings, containers).await
             && host != *self.containers.host()
@@ -354,51 +425,66 @@ impl SyncLoop {
     async fn inspect_marked(&mut self) -> bool {
         let mut changed = false;
         let mut ids = std::mem::take(&mut self.marked);
+
         // The second round inspects the network owners that the first round revealed.
         for _ in 0..2 {
             if ids.is_empty() {
                 break;
             }
+
             let engine = self.engine.clone();
-            for (id, found) in self.await_reply(Box::pin(inspect(&engine, ids))).await {
-                changed |= self.record_inspection(id, found);
+            for (id, result) in self.await_reply(Box::pin(inspect(&engine, ids))).await {
+                changed |= self.record_inspection(id, result);
             }
+
             ids = self.containers.missing_owners();
             ids.retain(|id| !self.failed_inspections.contains(id));
         }
+
         // A start that cancels a pending stop changes the desired keys without changing the container.
         changed || self.settings.on_stop
     }
 
     /// Records the result of an inspection. Returns whether keys may have changed.
-    fn record_inspection(&mut self, id: String, found: Result<Option<Container>, EngineError>) -> bool {
-        let found = match found {
-            Ok(found) => found,
+    fn record_inspection(&mut self, id: String, result: Result<Option<Container>, EngineError>) -> bool {
+        let container = match result {
+            Ok(container) => container,
             Err(error) => {
                 self.metrics.docker_error();
-                if self.failed_inspections.insert(id, error.to_string()) {
+                let is_new_error = self.failed_inspections.insert(id, error.to_string());
+                if is_new_error {
                     tracing::warn!("{error}");
                 }
                 return false;
             }
         };
+
         self.failed_inspections.remove(&id);
         self.exits.remove(&id);
-        let Some(container) = found else {
+        let Some(container) = container else {
             return self.containers.remove(&id);
         };
-        let before = self
-            .containers
-            .container(&container.id)
-            .map(|container| &container.state.started_at);
-        let again = before == Some(&container.state.started_at);
-        let running = container.state.running;
+
         let id = container.id.clone();
+        let previous = self.containers.container(&id);
+        let is_new_run =
+            previous.is_none_or(|previous| previous.state.started_at != container.state.started_at);
+        let is_running = container.state.running;
+
         let update = self.containers.put(container, self.now());
-        if running && (update.changed || !again) {
+        if is_running && (update.changed || is_new_run) {
             log_problems(&self.containers, &id, &update);
         }
         update.changed
+    }
+
+    fn publish_runs(&self) {
+        let runs = self.containers.runs();
+        self.runs.send_if_modified(|last| {
+            let has_changed = *last != runs;
+            *last = runs;
+            has_changed
+        });
     }
 
     /// Sends the desired keys to the writer, once the initial sync is complete.
@@ -406,19 +492,19 @@ impl SyncLoop {
         if !self.complete {
             return;
         }
+
         let desired = self.containers.desired_keys();
-        for duplicate in desired
-            .duplicates
-            .iter()
-            .filter(|duplicate| !self.duplicates.contains(duplicate))
-        {
+        let new_duplicates = desired.duplicates.iter().filter(|key| !self.duplicates.contains(key));
+        for duplicate in new_duplicates {
             tracing::warn!(
                 "two services on this host have the same key, and only the first is registered: {duplicate}"
             );
         }
+
         let (containers, refused) = self.containers.counts();
         self.metrics.decided(containers, desired.duplicates.len(), refused);
         self.duplicates = desired.duplicates;
+
         let entries = Arc::new(desired.entries);
         self.desired.send_if_modified(|last| {
             let differs = last.as_deref() != Some(&*entries);
@@ -436,30 +522,34 @@ pub(super) async fn inspect(
     engine: &Engine,
     ids: impl IntoIterator<Item = String>,
 ) -> Vec<(String, Result<Option<Container>, EngineError>)> {
-    let inspect_one = |id: String| async move {
-        let found = engine.inspect(&id).await;
-        (id, found)
-    };
-    let mut all: Vec<_> = stream::iter(ids)
-        .map(inspect_one)
+    let mut results: Vec<_> = stream::iter(ids)
+        .map(|id| async move {
+            let result = engine.inspect(&id).await;
+            (id, result)
+        })
         .buffer_unordered(MAX_CONCURRENT_INSPECTIONS)
         .collect()
         .await;
-    all.sort_by_key(|(_, found)| matches!(found, Ok(Some(container)) if container.network_owner().is_some()));
-    all
+
+    results.sort_by_key(|(_, result)| match result {
+        Ok(Some(container)) => container.network_owner().is_some(),
+        _ => false,
+    });
+    results
 }
 
 /// Logs the ports and services of a container that are not registered, in gliderlabs/registrator's format,
 /// and the services whose address or name may be unexpected.
-pub(super) fn log_problems(known: &TrackedContainers, id: &str, update: &ContainerUpdate) {
-    for service in known.on_loopback(id) {
+pub(super) fn log_problems(containers: &TrackedContainers, id: &str, update: &ContainerUpdate) {
+    for service in containers.on_loopback(id) {
         tracing::warn!(
             service,
             "registered a loopback address, which only clients on this host can use; set -ip to skip such \
              ports"
         );
     }
-    if let Some(port) = known.suffixed_host_port(id) {
+
+    if let Some(port) = containers.suffixed_host_port(id) {
         tracing::info!(
             container = short(id),
             "the service names end in port numbers, because --net=host makes every exposed port a service, \
@@ -467,11 +557,13 @@ pub(super) fn log_problems(known: &TrackedContainers, id: &str, update: &Contain
              SERVICE_{port}_IGNORE=1 to skip the port"
         );
     }
+
     let id = short(id);
     for ignored in &update.ignored {
-        match ignored.warn {
-            true => tracing::warn!("ignored: {id} {}", printable(&ignored.what)),
-            false => tracing::info!("ignored: {id} {}", printable(&ignored.what)),
+        if ignored.warn {
+            tracing::warn!("ignored: {id} {}", printable(&ignored.what));
+        } else {
+            tracing::info!("ignored: {id} {}", printable(&ignored.what));
         }
     }
     for refused in &update.refused {

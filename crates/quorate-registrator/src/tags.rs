@@ -21,6 +21,7 @@ pub fn split(text: &str) -> Vec<String> {
         }
     }
     parts.push(part);
+
     parts.retain(|part| !part.is_empty());
     parts.reverse();
     parts

@@ -18,7 +18,7 @@ use super::{
     ignored::Ignored,
     layout::{Output, address_in, key::digest},
     rules::{Host, Rules},
-    service::{self, Services},
+    service::{self, Service, Services, TooLarge},
 };
 
 /// The configuration that determines how containers map to keys.
@@ -55,7 +55,13 @@ struct Tracked {
     /// The number of entries that were rejected for an invalid key or value.
     refused: usize,
     /// If the container has failed, the time until which its keys are kept.
-    until: Option<u64>,
+    kept_until: Option<u64>,
+}
+
+impl Tracked {
+    fn is_running(&self) -> bool {
+        self.kept_until.is_none()
+    }
 }
 
 /// The result of updating a container.
@@ -96,6 +102,7 @@ impl TrackedContainers {
             let changed = self.exited(&id, container.state.exit_code, now);
             return ContainerUpdate { changed, ..ContainerUpdate::default() };
         }
+
         let mut update = self.track(container);
         update.changed |= self.track_dependents(&id);
         update
@@ -105,74 +112,109 @@ impl TrackedContainers {
     pub(super) fn exited(&mut self, id: &str, code: i64, now: u64) -> bool {
         // As in gliderlabs/registrator, an exit code with bit 7 set means a signal and thus a deliberate stop.
         // That includes -1 and 255.
-        let failed = code != 0 && code & 128 == 0;
-        match (self.frame.corpses.filter(|_| failed), self.tracked.get_mut(id)) {
-            (Some(time), Some(tracked)) => {
-                tracked.until.get_or_insert(now.saturating_add(time));
-                // A running container may be waiting for one of the keys.
-                true
-            }
-            (None, _) | (_, None) => self.remove(id),
+        let has_failed = code != 0 && code & 128 == 0;
+        if has_failed
+            && let Some(retention) = self.frame.corpses
+            && let Some(tracked) = self.tracked.get_mut(id)
+        {
+            tracked.kept_until.get_or_insert(now.saturating_add(retention));
+            // A running container may be waiting for one of the keys.
+            return true;
         }
+
+        self.remove(id)
     }
 
     fn track(&mut self, container: Container) -> ContainerUpdate {
+        let mut refused = Vec::new();
+        let Services { services, mut ignored } = match self.services(&container) {
+            Ok(services) => services,
+            Err(error) => {
+                refused.push(error.to_string());
+                Services::default()
+            }
+        };
+
+        // A registrator is not expected to have ports.
+        if self.is_registrator(&container) {
+            ignored.retain(|reason| reason.warn);
+        }
+
+        let entries = self.entries(&container, &services, &mut refused);
+        let changed = match self.tracked.get(&container.id) {
+            Some(previous) => !previous.is_running() || previous.entries != entries,
+            None => !entries.is_empty(),
+        };
+
+        let run = digest(&format!("{} {}", container.id, container.state.started_at));
+        let tracked = Tracked { container, run, entries, refused: refused.len(), kept_until: None };
+        self.tracked.insert(tracked.container.id.clone(), tracked);
+
+        ContainerUpdate { changed, ignored, refused }
+    }
+
+    fn services(&self, container: &Container) -> Result<Services, TooLarge> {
+        // A container outside the project is still tracked, because it may own a network and it identifies the
+        // engine.
+        if let Some(project) = &self.options.compose_project
+            && !container.serves_project(project)
+        {
+            return Ok(Services::default());
+        }
+
         let owner = match container.network_owner() {
             None => Owner::None,
             Some(owner) => self.find(owner).map_or(Owner::Missing, Owner::Known),
         };
-        let mut update = ContainerUpdate::default();
         let Frame { rules, host, .. } = &self.frame;
-        let found = match &self.options.compose_project {
-            // Such a container is still tracked, because it may own a network and it identifies the engine.
-            Some(project) if !container.serves_project(project) => Ok(Services::default()),
-            _ => service::services(&container, owner, rules, self.options.published_only, host),
-        };
-        let found = found
-            .inspect_err(|error| update.refused.push(error.to_string()))
-            .unwrap_or_default();
-        update.ignored = found.ignored;
-        // A registrator is not expected to have ports.
-        if self.own.as_ref() == Some(&container.id) || container.image_name() == "quorate-registrator" {
-            update.ignored.retain(|ignored| ignored.warn);
-        }
+        service::services(container, owner, rules, self.options.published_only, host)
+    }
+
+    fn is_registrator(&self, container: &Container) -> bool {
+        self.own.as_ref() == Some(&container.id) || container.image_name() == "quorate-registrator"
+    }
+
+    /// Returns the keys of services in all outputs. Adds a message to `refused` for each invalid key or value.
+    fn entries(
+        &self,
+        container: &Container,
+        services: &[Service],
+        refused: &mut Vec<String>,
+    ) -> Vec<(Arc<str>, DesiredKey)> {
         let mut entries = Vec::new();
-        for service in &found.services {
+        for service in services {
             let label: Arc<str> = format!("{} {}", container.short_id(), printable(&service.id)).into();
             for output in &self.frame.outputs {
                 match output.entries(service) {
-                    Ok(found) => entries.extend(found.into_iter().map(|(key, value)| {
+                    Ok(pairs) => entries.extend(pairs.into_iter().map(|(key, value)| {
                         (key.into(), DesiredKey { value: value.into(), service: label.clone() })
                     })),
-                    Err(error) => update.refused.push(error.to_string()),
+                    Err(error) => refused.push(error.to_string()),
                 }
             }
         }
-        update.changed = match self.tracked.get(&container.id) {
-            Some(before) => before.until.is_some() || before.entries != entries,
-            None => !entries.is_empty(),
-        };
-        let refused = update.refused.len();
-        let run = digest(&format!("{} {}", container.id, container.state.started_at));
-        self.tracked
-            .insert(container.id.clone(), Tracked { container, run, entries, refused, until: None });
-        update
+        entries
     }
 
     /// Removes a container. Returns whether keys may have changed.
     pub fn remove(&mut self, id: &str) -> bool {
         self.stopping.remove(id);
-        let tracked = self.tracked.remove(id);
-        tracked.is_some_and(|tracked| self.track_dependents(id) || !tracked.entries.is_empty())
+        let Some(tracked) = self.tracked.remove(id) else {
+            return false;
+        };
+
+        let have_dependents_changed = self.track_dependents(id);
+        have_dependents_changed || !tracked.entries.is_empty()
     }
 
     /// Removes the containers that are no longer listed, except failed containers whose keys are being kept.
     /// Returns whether keys may have changed.
-    pub fn keep_only(&mut self, listed: impl Fn(&str) -> bool) -> bool {
-        let is_gone = |(id, tracked): &(&String, &Tracked)| tracked.until.is_none() && !listed(id);
-        let gone: Vec<String> = self.tracked.iter().filter(is_gone).map(|(id, _)| id.clone()).collect();
+    pub fn keep_only(&mut self, is_listed: impl Fn(&str) -> bool) -> bool {
+        let unlisted_ids: Vec<String> =
+            self.running().filter(|id| !is_listed(id)).map(str::to_owned).collect();
+
         let mut changed = false;
-        for id in gone {
+        for id in unlisted_ids {
             changed |= self.remove(&id);
         }
         changed
@@ -186,8 +228,9 @@ impl TrackedContainers {
     /// Updates the host's addresses, and recomputes the keys of the running containers.
     pub fn move_to(&mut self, host: Host) {
         self.frame.host = host;
-        let running = self.tracked.values().filter(|tracked| tracked.until.is_none());
-        for container in running.map(|tracked| tracked.container.clone()).collect::<Vec<_>>() {
+
+        let containers: Vec<Container> = self.running_containers().cloned().collect();
+        for container in containers {
             self.track(container);
         }
     }
@@ -195,17 +238,24 @@ impl TrackedContainers {
     /// Withdraws a container's keys for its stop timeout if `signal` is its stop signal. Returns whether it
     /// is.
     pub fn asked_to_stop(&mut self, id: &str, signal: i64, now: u64) -> bool {
-        let deadline = self.stop_deadline(id, signal, now);
-        self.stopping.extend(deadline.map(|deadline| (id.to_owned(), deadline)));
-        deadline.is_some()
+        let Some(deadline) = self.stop_deadline(id, signal, now) else {
+            return false;
+        };
+
+        self.stopping.insert(id.to_owned(), deadline);
+        true
     }
 
     /// Returns the time by which a container should have exited, if `signal` is its stop signal.
     pub(super) fn stop_deadline(&self, id: &str, signal: i64, now: u64) -> Option<u64> {
         let state = &self.tracked.get(id)?.container.state;
+        if state.stop_signal != signal {
+            return None;
+        }
+
         // With a negative stop timeout, Docker waits forever.
         let seconds = u64::try_from(state.stop_timeout).unwrap_or(u64::MAX).saturating_add(1);
-        (state.stop_signal == signal).then(|| now.saturating_add(seconds.saturating_mul(1000)))
+        Some(now.saturating_add(seconds.saturating_mul(1000)))
     }
 
     /// Records that a container has started, which cancels a pending stop.
@@ -216,20 +266,20 @@ impl TrackedContainers {
     /// Drops failed containers and pending stops whose time is up. Returns whether keys may have changed.
     pub fn expire(&mut self, now: u64) -> bool {
         let before = self.tracked.len() + self.stopping.len();
-        self.tracked.retain(|_, tracked| tracked.until.is_none_or(|until| until > now));
+        self.tracked
+            .retain(|_, tracked| tracked.kept_until.is_none_or(|until| until > now));
         self.stopping.retain(|_, until| *until > now);
+
         before != self.tracked.len() + self.stopping.len()
     }
 
     /// Returns the next time at which [`Self::expire`] has something to drop.
     pub fn next_expiry(&self) -> Option<u64> {
-        let all = self
-            .tracked
-            .values()
-            .filter_map(|tracked| tracked.until)
-            .chain(self.stopping.values().copied());
+        let failure_deadlines = self.tracked.values().filter_map(|tracked| tracked.kept_until);
+        let stop_deadlines = self.stopping.values().copied();
+
         // `u64::MAX` means never.
-        all.filter(|until| *until < u64::MAX).min()
+        failure_deadlines.chain(stop_deadlines).filter(|until| *until < u64::MAX).min()
     }
 
     /// Returns the untracked containers whose network a tracked container shares.
@@ -242,7 +292,7 @@ impl TrackedContainers {
     pub fn container(&self, id: &str) -> Option<&Container> {
         self.tracked
             .get(id)
-            .filter(|tracked| tracked.until.is_none())
+            .filter(|tracked| tracked.is_running())
             .map(|tracked| &tracked.container)
     }
 
@@ -250,15 +300,22 @@ impl TrackedContainers {
     pub(super) fn running(&self) -> impl Iterator<Item = &str> {
         self.tracked
             .iter()
-            .filter(|(_, tracked)| tracked.until.is_none())
+            .filter(|(_, tracked)| tracked.is_running())
             .map(|(id, _)| id.as_str())
+    }
+
+    fn running_containers(&self) -> impl Iterator<Item = &Container> {
+        self.tracked
+            .values()
+            .filter(|tracked| tracked.is_running())
+            .map(|tracked| &tracked.container)
     }
 
     /// Returns a digest of the ID and the start time of each running container.
     pub(super) fn runs(&self) -> Vec<u64> {
         self.tracked
             .values()
-            .filter(|tracked| tracked.until.is_none())
+            .filter(|tracked| tracked.is_running())
             .map(|tracked| tracked.run)
             .collect()
     }
@@ -272,13 +329,19 @@ impl TrackedContainers {
     /// Returns the services of a container that are registered at a loopback address although `-ip` did not
     /// ask for that.
     pub(super) fn on_loopback(&self, id: &str) -> BTreeSet<&str> {
-        let tracked = self.tracked.get(id).filter(|_| self.frame.rules.forced_ip().is_none());
-        let all = tracked
-            .into_iter()
-            .flat_map(|tracked| &tracked.entries)
-            .map(|(_, desired)| desired);
-        let local = all.filter(|desired| address_in(&desired.value).is_some_and(|ip| is_loopback(&ip)));
-        local.map(|desired| &*desired.service).collect()
+        if self.frame.rules.forced_ip().is_some() {
+            return BTreeSet::new();
+        }
+        let Some(tracked) = self.tracked.get(id) else {
+            return BTreeSet::new();
+        };
+
+        tracked
+            .entries
+            .iter()
+            .filter(|(_, desired)| address_in(&desired.value).is_some_and(|ip| is_loopback(&ip)))
+            .map(|(_, desired)| &*desired.service)
+            .collect()
     }
 
     /// Returns the number of tracked containers and the number of rejected entries.
@@ -289,44 +352,53 @@ impl TrackedContainers {
     /// Returns the desired keys. If two containers map to the same key, a running container wins over a
     /// failed one, and then the container that started first.
     pub fn desired_keys(&self) -> DesiredKeys {
+        let mut serving: Vec<&Tracked> = self
+            .tracked
+            .values()
+            .filter(|tracked| !self.stopping.contains_key(&tracked.container.id))
+            .collect();
+        serving.sort_by_key(|tracked| (!tracked.is_running(), &tracked.container.state.started_at));
+
         let mut desired = DesiredKeys::default();
-        let serves = |tracked: &&Tracked| !self.stopping.contains_key(&tracked.container.id);
-        let mut order: Vec<&Tracked> = self.tracked.values().filter(serves).collect();
-        order.sort_by_key(|tracked| (tracked.until.is_some(), &tracked.container.state.started_at));
-        for (key, target) in order.into_iter().flat_map(|tracked| &tracked.entries) {
+        for (key, target) in serving.into_iter().flat_map(|tracked| &tracked.entries) {
             match desired.entries.entry(key.clone()) {
-                Entry::Vacant(free) => _ = free.insert(target.clone()),
-                Entry::Occupied(taken) => {
-                    let first = &taken.get().service;
+                Entry::Vacant(entry) => {
+                    entry.insert(target.clone());
+                }
+                Entry::Occupied(entry) => {
+                    let first = &entry.get().service;
                     desired.duplicates.push(format!("{key}: {first} and {}", target.service));
                 }
             }
         }
+
         desired
     }
 
     /// Finds a container by ID or name.
     fn find(&self, owner: &str) -> Option<&Container> {
-        let by_name = || self.tracked.values().find(|tracked| tracked.container.name == owner);
-        self.tracked.get(owner).or_else(by_name).map(|tracked| &tracked.container)
+        self.tracked
+            .get(owner)
+            .or_else(|| self.tracked.values().find(|tracked| tracked.container.name == owner))
+            .map(|tracked| &tracked.container)
     }
 
     /// Recomputes the keys of the running containers that share the network of container `id`. Returns
     /// whether keys may have changed.
     fn track_dependents(&mut self, id: &str) -> bool {
         let name = self.tracked.get(id).map(|tracked| tracked.container.name.as_str());
-        let depends = |tracked: &&Tracked| {
-            let owner = tracked.container.network_owner();
-            tracked.until.is_none() && owner.is_some_and(|owner| owner == id || Some(owner) == name)
-        };
-        let all: Vec<Container> = self
-            .tracked
-            .values()
-            .filter(depends)
-            .map(|tracked| tracked.container.clone())
+        let dependents: Vec<Container> = self
+            .running_containers()
+            .filter(|container| {
+                container
+                    .network_owner()
+                    .is_some_and(|owner| owner == id || Some(owner) == name)
+            })
+            .cloned()
             .collect();
+
         let mut changed = false;
-        for container in all {
+        for container in dependents {
             changed |= self.track(container).changed;
         }
         changed

@@ -53,9 +53,9 @@ pub enum FlagError {
 /// # Errors
 /// Returns an error if a flag is unknown, its value is missing or invalid, or help was requested.
 pub fn parse(known: &[Flag], arguments: &[String]) -> Result<ParsedArgs, FlagError> {
-    let wrong = |message: String| Err(FlagError::Wrong(message));
     let mut args = ParsedArgs::default();
     let mut rest = arguments.iter();
+
     while let Some(argument) = rest.next() {
         let is_flag = argument.len() > 1 && argument.starts_with('-');
         if !is_flag {
@@ -65,46 +65,58 @@ pub fn parse(known: &[Flag], arguments: &[String]) -> Result<ParsedArgs, FlagErr
         if argument == "--" {
             break;
         }
-        let word = argument
-            .strip_prefix("--")
-            .or_else(|| argument.strip_prefix('-'))
-            .unwrap_or_default();
-        if word.is_empty() || word.starts_with(['-', '=']) {
-            return wrong(format!("bad flag syntax: {argument}"));
-        }
-        let (name, value) = match word.split_once('=') {
-            Some((name, value)) => (name, Some(value.to_owned())),
-            None => (word, None),
+
+        let (flag, inline_value) = parse_flag(known, argument)?;
+        let name = flag.name;
+        let value = match inline_value {
+            Some(value) => value,
+            None if flag.kind == Kind::Switch => "true",
+            None => rest
+                .next()
+                .ok_or_else(|| FlagError::Wrong(format!("flag needs an argument: -{name}")))?,
         };
-        let Some(flag) = known.iter().find(|flag| flag.name == name) else {
-            return match name {
-                "h" | "help" => Err(FlagError::Help),
-                _ => wrong(format!("flag provided but not defined: -{name}")),
-            };
-        };
-        let value = match (value, flag.kind) {
-            (Some(value), _) => value,
-            (None, Kind::Switch) => "true".to_owned(),
-            (None, _) => match rest.next() {
-                Some(value) => value.clone(),
-                None => return wrong(format!("flag needs an argument: -{name}")),
-            },
-        };
-        let readable = match flag.kind {
-            Kind::Text => true,
-            Kind::Integer => integer(&value).is_some(),
-            Kind::Switch => boolean(&value).is_some(),
-        };
-        match (readable, flag.kind) {
-            (true, _) => args.values.entry(flag.name).or_default().push(value),
-            (false, Kind::Switch) => {
-                return wrong(format!("invalid boolean value {value:?} for -{name}: parse error"));
-            }
-            (false, _) => return wrong(format!("invalid value {value:?} for flag -{name}: parse error")),
-        }
+
+        check_value(flag, value)?;
+        args.values.entry(name).or_default().push(value.to_owned());
     }
+
     args.arguments.extend(rest.cloned());
     Ok(args)
+}
+
+/// Returns the flag that an argument names, and the value if the argument has the form `-x=v`.
+fn parse_flag<'a>(known: &'a [Flag], argument: &'a str) -> Result<(&'a Flag, Option<&'a str>), FlagError> {
+    let word = argument
+        .strip_prefix("--")
+        .or_else(|| argument.strip_prefix('-'))
+        .unwrap_or_default();
+    if word.is_empty() || word.starts_with(['-', '=']) {
+        return Err(FlagError::Wrong(format!("bad flag syntax: {argument}")));
+    }
+
+    let (name, value) = match word.split_once('=') {
+        Some((name, value)) => (name, Some(value)),
+        None => (word, None),
+    };
+
+    match known.iter().find(|flag| flag.name == name) {
+        Some(flag) => Ok((flag, value)),
+        None if matches!(name, "h" | "help") => Err(FlagError::Help),
+        None => Err(FlagError::Wrong(format!("flag provided but not defined: -{name}"))),
+    }
+}
+
+fn check_value(flag: &Flag, value: &str) -> Result<(), FlagError> {
+    let name = flag.name;
+    match flag.kind {
+        Kind::Switch if boolean(value).is_none() => {
+            Err(FlagError::Wrong(format!("invalid boolean value {value:?} for -{name}: parse error")))
+        }
+        Kind::Integer if integer(value).is_none() => {
+            Err(FlagError::Wrong(format!("invalid value {value:?} for flag -{name}: parse error")))
+        }
+        Kind::Switch | Kind::Integer | Kind::Text => Ok(()),
+    }
 }
 
 impl ParsedArgs {
@@ -154,6 +166,7 @@ fn integer(text: &str) -> Option<i64> {
         Some(digits) => ("-", digits),
         None => ("", text.strip_prefix('+').unwrap_or(text)),
     };
+
     let lower = digits.to_ascii_lowercase();
     let prefixed = [("0x", 16), ("0o", 8), ("0b", 2)]
         .into_iter()
@@ -163,21 +176,26 @@ fn integer(text: &str) -> Option<i64> {
         None if lower.len() > 1 && lower.starts_with('0') => (lower.get(1..)?, 8),
         None => (lower.as_str(), 10),
     };
-    if digits.ends_with('_') || digits.contains("__") || (base == 10 && digits.starts_with('_')) {
+
+    let has_misplaced_underscore =
+        digits.ends_with('_') || digits.contains("__") || (base == 10 && digits.starts_with('_'));
+    if has_misplaced_underscore {
         return None;
     }
+
     let digits = digits.replace('_', "");
-    match digits.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
-        true => i64::from_str_radix(&format!("{sign}{digits}"), base).ok(),
-        false => None,
+    if !digits.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
+        return None;
     }
+
+    i64::from_str_radix(&format!("{sign}{digits}"), base).ok()
 }
 
 /// Formats a list of flags like Go's `flag.PrintDefaults`.
 pub fn describe(known: &[Flag]) -> String {
     let mut text = String::new();
     for flag in known {
-        let takes = match flag.kind {
+        let value_type = match flag.kind {
             Kind::Text => " string",
             Kind::Integer => " int",
             Kind::Switch => "",
@@ -187,8 +205,9 @@ pub fn describe(known: &[Flag]) -> String {
             value if flag.kind == Kind::Text => format!(" (default {value:?})"),
             value => format!(" (default {value})"),
         };
+
         // Writing to a `String` cannot fail.
-        let _ = writeln!(text, "  -{}{takes}\n    \t{}{default}", flag.name, flag.help);
+        let _ = writeln!(text, "  -{}{value_type}\n    \t{}{default}", flag.name, flag.help);
     }
     text
 }

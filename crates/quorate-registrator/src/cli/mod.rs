@@ -170,6 +170,7 @@ pub fn parse(
     if matches!(arguments, [only] if only == "--version") {
         return Ok(Invocation::Version);
     }
+
     let args = flags::parse(&table::flags(), arguments).map_err(|error| match error {
         FlagError::Help => Refusal::help(),
         FlagError::Wrong(message) => Refusal::usage(&message),
@@ -177,18 +178,19 @@ pub fn parse(
     let uri = registry_uri(&args)?;
 
     // An empty variable counts as unset. An env file written on Windows leaves a trailing carriage return.
-    let set = |name: &str| {
+    let env = |name: &str| {
         environment(name)
             .map(|value| value.trim_end_matches('\r').to_owned())
             .filter(|value| !value.is_empty())
     };
-    let settings = settings(&args, uri, &set)?;
+    let settings = settings(&args, uri, &env)?;
     let options = Options {
-        discover_endpoints: args.text("discover-endpoints").is_none() || args.switch("discover-endpoints"),
+        discover_endpoints: is_on_unless_disabled(&args, "discover-endpoints"),
         published_only: args.switch("published-only"),
         compose_project: args.filled("compose-project"),
         cleanup: args.switch("cleanup"),
     };
+
     // An unset variable must not turn a sidecar into the registrator of the whole host.
     if args.text("compose-project").is_some() && options.compose_project.is_none() {
         return Err(Refusal::value("-compose-project must not be empty"));
@@ -196,6 +198,7 @@ pub fn parse(
     if options.published_only && !settings.rules.internal {
         return Err(Refusal::value("-published-only requires -internal"));
     }
+
     Ok(Invocation::Run(Box::new(settings), options))
 }
 
@@ -227,25 +230,26 @@ fn registry_uri(args: &ParsedArgs) -> Result<&str, Refusal> {
     Err(Refusal::usage(&format!("Extra unparsed arguments:\n  {extra}\n{remedy}")))
 }
 
-fn settings(args: &ParsedArgs, uri: &str, set: &dyn Fn(&str) -> Option<String>) -> Result<Settings, Refusal> {
-    // Returns whether a flag has the second of its two allowed values. The first value is the default.
-    let choice = |name: &str, [first, second]: [&str; 2]| match args.text(name).unwrap_or(first) {
-        value if value == first => Ok(false),
-        value if value == second => Ok(true),
-        _ => Err(Refusal::value(format!("-{name} must be {first:?} or {second:?}"))),
-    };
+fn settings(args: &ParsedArgs, uri: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Settings, Refusal> {
     let (lease_ttl, refresh) = lease(args)?;
-    let on_success = choice("deregister", ["always", "on-success"])?;
+    let on_success = choice(args, "deregister", ("always", false), ("on-success", true))?;
     let retry_interval = args.integer("retry-interval").unwrap_or(2000);
     if retry_interval <= 0 {
         return Err(Refusal::value("-retry-interval must be greater than 0"));
     }
+
     let ip = ip(args)?;
     let registry = uri::parse(uri).map_err(Refusal::value)?;
     let outputs = outputs(args, &registry)?;
-    let etcd = access(registry, set)?;
-    let tags = Template::parse(args.text("tags").unwrap_or_default(), args.switch("allow-http-get"));
-    let listen = args.filled("listen").map(|address| address_of(&address)).transpose()?;
+    let etcd = etcd_access(registry, env)?;
+    let listen = args.filled("listen").map(|address| listen_address(&address)).transpose()?;
+
+    let unless_paused = choice(args, "pause", ("keep", false), ("remove", true))?;
+    let tags = Template::parse(args.text("tags").unwrap_or_default(), args.switch("allow-http-get"))
+        .map_err(Refusal::value)?;
+    let on_conflict = choice(args, "on-conflict", ("keep", OnConflict::Keep), ("take", OnConflict::Take))?;
+    let log_format = choice(args, "log-format", ("text", LogFormat::Text), ("json", LogFormat::Json))?;
+
     Ok(Settings {
         uri: uri::without_password(uri),
         rules: Rules {
@@ -255,9 +259,9 @@ fn settings(args: &ParsedArgs, uri: &str, set: &dyn Fn(&str) -> Option<String>) 
             ip_label: args.filled("useIpFromLabel"),
             network: args.filled("network"),
             healthy_only: args.switch("health"),
-            unless_paused: choice("pause", ["keep", "remove"])?,
+            unless_paused,
         },
-        tags: tags.map_err(Refusal::value)?,
+        tags,
         outputs,
         etcd,
         lease_ttl,
@@ -268,29 +272,45 @@ fn settings(args: &ParsedArgs, uri: &str, set: &dyn Fn(&str) -> Option<String>) 
         },
         on_success,
         on_stop: args.switch("deregister-on-stop"),
-        on_exit: args.text("deregister-on-exit").is_none() || args.switch("deregister-on-exit"),
-        on_conflict: match choice("on-conflict", ["keep", "take"])? {
-            true => OnConflict::Take,
-            false => OnConflict::Keep,
-        },
+        on_exit: is_on_unless_disabled(args, "deregister-on-exit"),
+        on_conflict,
         retry_attempts: u64::try_from(args.integer("retry-attempts").unwrap_or(0)).ok(),
         retry_interval: Duration::from_millis(retry_interval.unsigned_abs()),
         listen,
-        log_format: if choice("log-format", ["text", "json"])? {
-            LogFormat::Json
-        } else {
-            LogFormat::Text
-        },
+        log_format,
         host_name: args.filled("host-name"),
         dry_run: args.switch("dry-run"),
-        docker: DockerAccess {
-            host: set("DOCKER_HOST"),
-            tls: set("DOCKER_TLS_VERIFY").is_some(),
-            certificates: set("DOCKER_CERT_PATH")
-                .unwrap_or_else(|| format!("{}/.docker", set("HOME").unwrap_or_default())),
-            runtime_dir: set("XDG_RUNTIME_DIR"),
-        },
+        docker: docker_access(env),
     })
+}
+
+/// Parses a flag that has two allowed values, each given with its meaning. The first value is the default.
+fn choice<T>(
+    args: &ParsedArgs,
+    name: &str,
+    (first, default): (&str, T),
+    (second, alternative): (&str, T),
+) -> Result<T, Refusal> {
+    match args.text(name).unwrap_or(first) {
+        value if value == first => Ok(default),
+        value if value == second => Ok(alternative),
+        _ => Err(Refusal::value(format!("-{name} must be {first:?} or {second:?}"))),
+    }
+}
+
+/// Returns the value of a boolean flag that defaults to true.
+fn is_on_unless_disabled(args: &ParsedArgs, name: &str) -> bool {
+    args.text(name).is_none() || args.switch(name)
+}
+
+fn docker_access(env: &dyn Fn(&str) -> Option<String>) -> DockerAccess {
+    DockerAccess {
+        host: env("DOCKER_HOST"),
+        tls: env("DOCKER_TLS_VERIFY").is_some(),
+        certificates: env("DOCKER_CERT_PATH")
+            .unwrap_or_else(|| format!("{}/.docker", env("HOME").unwrap_or_default())),
+        runtime_dir: env("XDG_RUNTIME_DIR"),
+    }
 }
 
 /// Returns the value of [`Rules::ip`], from `-ip` or `-ip-family`.
@@ -320,12 +340,16 @@ fn lease(args: &ParsedArgs) -> Result<(Option<i64>, Duration), Refusal> {
     if ttl > 0 && ttl <= refresh {
         return Err(Refusal::value("-ttl must be greater than -ttl-refresh"));
     }
+
     // Keys without a lease outlive a dead host, so only an explicit 0 disables the lease.
-    let lease_ttl = args.integer("lease-ttl").or(args.integer("ttl")).unwrap_or(LEASE_TTL);
-    let lease_ttl = Some(lease_ttl).filter(|ttl| *ttl != 0);
+    let lease_ttl = match args.integer("lease-ttl").or(args.integer("ttl")).unwrap_or(LEASE_TTL) {
+        0 => None,
+        seconds => Some(seconds),
+    };
     if lease_ttl.is_some_and(|ttl| !(2..=9_000_000_000).contains(&ttl)) {
         return Err(Refusal::value("-ttl and -lease-ttl must be 0 or between 2 and 9000000000 seconds"));
     }
+
     let third = lease_ttl.unwrap_or(LEASE_TTL) * 1000 / 3;
     let millis = if refresh > 0 { third.min(refresh * 1000) } else { third };
     Ok((lease_ttl, Duration::from_millis(millis.unsigned_abs())))
@@ -337,6 +361,7 @@ fn outputs(args: &ParsedArgs, registry: &uri::Registry) -> Result<Vec<(Format, P
         None => registry.format,
     };
     let mut outputs = vec![output(format, &registry.path)];
+
     for text in args.all("output") {
         let Some((format, prefix)) = text.split_once('=') else {
             let message = "-output must be FORMAT=PREFIX, such as skydns=/skydns/local/cluster";
@@ -345,12 +370,19 @@ fn outputs(args: &ParsedArgs, registry: &uri::Registry) -> Result<Vec<(Format, P
         let format = format.parse().map_err(|error| Refusal::value(format!("-output: {error}")))?;
         outputs.push(output(format, prefix));
     }
-    // Prefixes must not overlap. One value in another format makes CoreDNS fail the whole response, and makes
-    // Traefik reject the whole update.
+
+    check_no_overlap(&outputs)?;
+    Ok(outputs)
+}
+
+/// Rejects overlapping prefixes. One value in another format makes CoreDNS fail the whole response, and makes
+/// Traefik reject the whole update.
+fn check_no_overlap(outputs: &[(Format, Prefix)]) -> Result<(), Refusal> {
     for (index, (format, prefix)) in outputs.iter().enumerate() {
-        for (other, elsewhere) in outputs.iter().skip(index + 1) {
-            let (a, b) = (prefix.as_str(), elsewhere.as_str());
-            if a.starts_with(b) || b.starts_with(a) {
+        for (other, other_prefix) in outputs.iter().skip(index + 1) {
+            let is_inside_other = prefix.as_str().starts_with(other_prefix.as_str());
+            let contains_other = other_prefix.as_str().starts_with(prefix.as_str());
+            if is_inside_other || contains_other {
                 return Err(Refusal::value(format!(
                     "the outputs {format} and {other} overlap at the prefix {prefix}; use a separate prefix \
                      for each"
@@ -358,7 +390,8 @@ fn outputs(args: &ParsedArgs, registry: &uri::Registry) -> Result<Vec<(Format, P
             }
         }
     }
-    Ok(outputs)
+
+    Ok(())
 }
 
 /// Normalizes the prefix of an output. Keys start with a slash, except for gRPC and Traefik, which expect
@@ -371,55 +404,64 @@ impl Settings {
     /// Returns the outputs for the host named `host`.
     pub fn outputs_of(&self, host: &str) -> Vec<Output> {
         let ttl = self.lease_ttl.unwrap_or(LEASE_TTL);
-        let output = |(format, prefix): &(Format, Prefix)| Output {
-            format: *format,
-            prefix: prefix.clone(),
-            host: host.to_owned(),
-            ttl,
-        };
-        self.outputs.iter().map(output).collect()
+        self.outputs
+            .iter()
+            .map(|(format, prefix)| Output {
+                format: *format,
+                prefix: prefix.clone(),
+                host: host.to_owned(),
+                ttl,
+            })
+            .collect()
     }
 }
 
-fn access(registry: uri::Registry, set: &dyn Fn(&str) -> Option<String>) -> Result<Access, Refusal> {
-    let ca_file = set("ETCD_CA_CERT_FILE");
-    let (cert_file, key_file) = (set("ETCD_CERT_FILE"), set("ETCD_KEY_FILE"));
+fn etcd_access(registry: uri::Registry, env: &dyn Fn(&str) -> Option<String>) -> Result<Access, Refusal> {
+    let ca_file = env("ETCD_CA_CERT_FILE");
+    let cert_file = env("ETCD_CERT_FILE");
+    let key_file = env("ETCD_KEY_FILE");
     if cert_file.is_some() != key_file.is_some() {
         return Err(Refusal::value("ETCD_CERT_FILE and ETCD_KEY_FILE must be set together or not at all"));
     }
-    let scheme = if registry.tls || ca_file.is_some() || cert_file.is_some() {
-        "https"
-    } else {
-        "http"
-    };
-    let url = |host: &str| match host.contains("://") {
-        true => host.trim_end_matches('/').to_owned(),
-        false => format!("{scheme}://{}", uri::with_port(host, 2379)),
-    };
-    let endpoints = match set("ETCD_ENDPOINTS") {
+
+    let uses_tls = registry.tls || ca_file.is_some() || cert_file.is_some();
+    let scheme = if uses_tls { "https" } else { "http" };
+    let endpoints = match env("ETCD_ENDPOINTS") {
         Some(list) => list
             .split(',')
             .map(str::trim)
             .filter(|endpoint| !endpoint.is_empty())
-            .map(url)
+            .map(|endpoint| endpoint_url(endpoint, scheme))
             .collect(),
-        None => registry.hosts.iter().map(|host| url(host)).collect(),
+        None => registry.hosts.iter().map(|host| endpoint_url(host, scheme)).collect(),
     };
-    let password_file = set("ETCD_PASSWORD_FILE");
-    let credentials = match set("ETCD_USERNAME") {
-        Some(user) => Some((user, set("ETCD_PASSWORD").unwrap_or_default())),
+
+    let password_file = env("ETCD_PASSWORD_FILE");
+    let credentials = match env("ETCD_USERNAME") {
+        Some(user) => Some((user, env("ETCD_PASSWORD").unwrap_or_default())),
         None => registry.credentials,
     };
+
     Ok(Access { endpoints, credentials, ca_file, cert_file, key_file, password_file })
 }
 
+/// Adds `scheme` and the default port to an endpoint that is not a URL yet.
+fn endpoint_url(endpoint: &str, scheme: &str) -> String {
+    if endpoint.contains("://") {
+        endpoint.trim_end_matches('/').to_owned()
+    } else {
+        format!("{scheme}://{}", uri::with_port(endpoint, 2379))
+    }
+}
+
 /// Parses the value of `-listen`. As in Go, `:8479` means all addresses.
-fn address_of(text: &str) -> Result<SocketAddr, Refusal> {
+fn listen_address(text: &str) -> Result<SocketAddr, Refusal> {
     let address = if text.starts_with(':') {
         format!("[::]{text}")
     } else {
         text.to_owned()
     };
+
     address
         .parse()
         .map_err(|_| Refusal::value(format!("-listen must be IP:PORT or :PORT, such as :8479, got {text:?}")))

@@ -55,9 +55,6 @@ pub enum UriError {
 pub fn parse(uri: &str) -> Result<Registry, UriError> {
     let unknown = |alternative| UriError::Unknown(without_password(uri), alternative);
     let (scheme, rest) = uri.split_once("://").ok_or_else(|| unknown(EXPECTED_FORM))?;
-    let late_at = rest.split_once(['/', '?', '#']).is_some_and(|(_, behind)| behind.contains('@'));
-    let rest = rest.split(['?', '#']).next().unwrap_or(rest);
-    let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
     let (format, tls) = match scheme {
         "etcd" => (Format::Plain, false),
         "etcds" => (Format::Plain, true),
@@ -68,18 +65,36 @@ pub fn parse(uri: &str) -> Result<Registry, UriError> {
         "coredns" => return Err(unknown("; use skydns2://, as in skydns2://127.0.0.1:2379/cluster.local")),
         _ => return Err(unsupported_backend(scheme).unwrap_or_else(|| unknown(EXPECTED_FORM))),
     };
-    if late_at {
+
+    let has_late_at = rest.split_once(['/', '?', '#']).is_some_and(|(_, tail)| tail.contains('@'));
+    if has_late_at {
         return Err(UriError::LateAt);
     }
-    let (user, hosts) = match authority.rsplit_once('@') {
-        Some((user, hosts)) => (Some(user), hosts),
+
+    let rest = rest.split(['?', '#']).next().unwrap_or(rest);
+    let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
+    let (credentials, hosts) = match authority.rsplit_once('@') {
+        Some((user_info, hosts)) => (Some(parse_credentials(user_info)), hosts),
         None => (None, authority),
     };
-    let credentials = user.map(|user| match user.split_once(':') {
+
+    let mut path = unescape(path);
+    if format == Format::Skydns {
+        path = skydns_path(&path)?;
+    }
+
+    Ok(Registry { hosts: parse_hosts(hosts), tls, credentials, path, format })
+}
+
+fn parse_credentials(user_info: &str) -> (String, String) {
+    match user_info.split_once(':') {
         Some((user, password)) => (unescape(user), unescape(password)),
-        None => (unescape(user), String::new()),
-    });
-    let mut hosts: Vec<String> = hosts
+        None => (unescape(user_info), String::new()),
+    }
+}
+
+fn parse_hosts(list: &str) -> Vec<String> {
+    let mut hosts: Vec<String> = list
         .split(',')
         .map(str::trim)
         .filter(|host| !host.is_empty())
@@ -88,16 +103,19 @@ pub fn parse(uri: &str) -> Result<Registry, UriError> {
     if hosts.is_empty() {
         hosts.push("127.0.0.1".to_owned());
     }
-    let mut path = unescape(path);
-    if format == Format::Skydns {
-        let domain = path.trim_matches('/');
-        if domain.is_empty() {
-            return Err(UriError::DomainRequired);
-        }
-        let labels: Vec<&str> = domain.split('.').rev().collect();
-        path = format!("skydns/{}", labels.join("/"));
+
+    hosts
+}
+
+/// Converts a domain such as `cluster.local` into the path `skydns/local/cluster`.
+fn skydns_path(domain: &str) -> Result<String, UriError> {
+    let domain = domain.trim_matches('/');
+    if domain.is_empty() {
+        return Err(UriError::DomainRequired);
     }
-    Ok(Registry { hosts, tls, credentials, path, format })
+
+    let labels: Vec<&str> = domain.split('.').rev().collect();
+    Ok(format!("skydns/{}", labels.join("/")))
 }
 
 /// Returns the error for a gliderlabs/registrator backend other than etcd, with a suggested alternative.
@@ -133,6 +151,7 @@ pub fn without_password(uri: &str) -> String {
     let Some((before, rest)) = uri.rsplit_once('@') else {
         return uri.to_owned();
     };
+
     let (scheme, account) = before.split_at(before.find("://").map_or(0, |at| at + 3));
     let user = account.split(':').next().unwrap_or_default();
     format!("{scheme}{user}:…@{rest}")

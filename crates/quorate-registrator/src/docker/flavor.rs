@@ -27,17 +27,14 @@ impl Flavor {
         let components = reply.get("Components").and_then(Value::as_array);
         let component = |name: &str| components?.iter().find(|component| text(component, "/Name") == name);
         let rootlesskit = component("rootlesskit");
+
         // Without a port driver, pasta forwards every port that is open in the namespace.
         let forwards_all = rootlesskit.is_some_and(|kit| {
             text(kit, "/Details/NetworkDriver") == "pasta" && text(kit, "/Details/PortDriver").is_empty()
         });
-        let mut numbers = text(reply, "/Version")
-            .split('.')
-            .map_while(|number| number.parse::<u32>().ok());
-        let is_old = numbers
-            .next()
-            .zip(numbers.next())
-            .is_some_and(|of| of < REAL_HOST_NETWORK_SINCE);
+        let is_old =
+            major_and_minor(text(reply, "/Version")).is_some_and(|version| version < REAL_HOST_NETWORK_SINCE);
+
         Self {
             is_podman: component("Podman Engine").is_some(),
             has_rootlesskit: rootlesskit.is_some(),
@@ -56,14 +53,17 @@ impl Flavor {
     pub(super) fn correct(self, container: &mut Container, inspected: &Value) {
         if self.is_podman {
             // Podman 5 reports a binding on all addresses of both families as 0.0.0.0.
-            let bindings = container.ports.values_mut().flatten();
-            bindings
-                .filter(|binding| binding.ip == "0.0.0.0")
-                .for_each(|binding| binding.ip.clear());
+            for binding in container.ports.values_mut().flatten() {
+                if binding.ip == "0.0.0.0" {
+                    binding.ip.clear();
+                }
+            }
         }
+
         if !self.is_rootless_docker(inspected) {
             return;
         }
+
         // No route leads into RootlessKit's namespace, so only ports mapped to the host are reachable.
         for bindings in container.ports.values_mut() {
             bindings.retain(|binding| !binding.is_routed());
@@ -72,6 +72,13 @@ impl Flavor {
             container.networks.entry("host".to_owned()).or_default().in_lan = Some(false);
         }
     }
+}
+
+fn major_and_minor(version: &str) -> Option<(u32, u32)> {
+    let mut numbers = version.split('.');
+    let major = numbers.next()?.parse().ok()?;
+    let minor = numbers.next()?.parse().ok()?;
+    Some((major, minor))
 }
 
 fn text<'a>(value: &'a Value, path: &str) -> &'a str {

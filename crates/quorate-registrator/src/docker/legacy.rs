@@ -12,23 +12,17 @@ pub(super) fn restore(container: &mut Value) {
     if container.pointer("/NetworkSettings/IPAddress").is_some() {
         return;
     }
-    let of_network = |network: &str, field: &str| {
-        container
-            .pointer("/NetworkSettings/Networks")?
-            .get(network)?
-            .get(field)
-            .cloned()
-    };
+
     // These fields described the default bridge, and were empty for a container that is not attached to it.
-    let of_bridge = |field: &str, empty: Value| of_network("bridge", field).unwrap_or(empty);
-    let text = |field: &str| of_bridge(field, json!(""));
+    let text = |field| network_field(container, "bridge", field).unwrap_or(json!(""));
+    let number = |field| network_field(container, "bridge", field).unwrap_or(json!(0));
     let settings = [
         ("EndpointID", text("EndpointID")),
         ("Gateway", text("Gateway")),
         ("GlobalIPv6Address", text("GlobalIPv6Address")),
-        ("GlobalIPv6PrefixLen", of_bridge("GlobalIPv6PrefixLen", json!(0))),
+        ("GlobalIPv6PrefixLen", number("GlobalIPv6PrefixLen")),
         ("IPAddress", text("IPAddress")),
-        ("IPPrefixLen", of_bridge("IPPrefixLen", json!(0))),
+        ("IPPrefixLen", number("IPPrefixLen")),
         ("IPv6Gateway", text("IPv6Gateway")),
         ("MacAddress", text("MacAddress")),
         // These fields had the same value for every container.
@@ -39,11 +33,24 @@ pub(super) fn restore(container: &mut Value) {
         ("SecondaryIPAddresses", json!([])),
         ("SecondaryIPv6Addresses", json!([])),
     ];
+
     // `--mac-address` applies to the network that the container was started in.
-    let mode = container.pointer("/HostConfig/NetworkMode").and_then(Value::as_str);
-    let mac = of_network(mode.filter(|mode| *mode != "default").unwrap_or("bridge"), "MacAddress");
+    let network = match container.pointer("/HostConfig/NetworkMode").and_then(Value::as_str) {
+        None | Some("default") => "bridge",
+        Some(mode) => mode,
+    };
+    let mac = network_field(container, network, "MacAddress");
+
     add(container, "NetworkSettings", settings);
     add(container, "Config", mac.map(|mac| ("MacAddress", mac)));
+}
+
+fn network_field(container: &Value, network: &str, field: &str) -> Option<Value> {
+    container
+        .pointer("/NetworkSettings/Networks")?
+        .get(network)?
+        .get(field)
+        .cloned()
 }
 
 fn add(container: &mut Value, section: &str, fields: impl IntoIterator<Item = (&'static str, Value)>) {

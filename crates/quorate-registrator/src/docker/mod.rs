@@ -129,17 +129,22 @@ impl Engine {
     /// Returns an error if the request fails.
     pub async fn version(&self) -> Result<(String, String), EngineError> {
         let action = "get the version";
-        let (flavor, is_inside) = (Arc::clone(&self.flavor), namespace::is_rootless());
+        let flavor = Arc::clone(&self.flavor);
+        let is_inside = namespace::is_rootless();
         let client = self.connection.client(move |reply| {
             *flavor.lock() = Flavor::of(&serde_json::from_slice(reply)?, is_inside);
             normalize::version(reply)
         });
+
         let version = self.call(action, REQUEST_TIMEOUT, async { client?.version().await }).await?;
         let version = version.ok_or_else(|| self.failed(action, NO_ENGINE.into()))?;
+
         // Podman reports its own name as the first component.
-        let kind = version.components.into_iter().flatten().next().map(|component| component.name);
-        let kind = kind.filter(|name| !["", "Engine"].contains(&name.as_str()));
-        Ok((kind.unwrap_or_else(|| "Docker Engine".to_owned()), version.version.unwrap_or_default()))
+        let product = match version.components.into_iter().flatten().next() {
+            Some(component) if !matches!(component.name.as_str(), "" | "Engine") => component.name,
+            _ => "Docker Engine".to_owned(),
+        };
+        Ok((product, version.version.unwrap_or_default()))
     }
 
     /// Lists the running and paused containers. Podman omits paused containers unless the filter names them.
@@ -151,9 +156,13 @@ impl Engine {
         let filters = HashMap::from([("status", vec!["running", "paused"])]);
         let options = ListContainersOptionsBuilder::new().filters(&filters).build();
         let client = self.connection.client(normalize::list);
-        let all = self.call(action, REQUEST_TIMEOUT, async { client?.list_containers(Some(options)).await });
-        let all = all.await?.ok_or_else(|| self.failed(action, NO_ENGINE.into()))?;
-        Ok(all.into_iter().map(Listed::from).collect())
+
+        let list = async { client?.list_containers(Some(options)).await };
+        let Some(summaries) = self.call(action, REQUEST_TIMEOUT, list).await? else {
+            return Err(self.failed(action, NO_ENGINE.into()));
+        };
+
+        Ok(summaries.into_iter().map(Listed::from).collect())
     }
 
     /// Inspects a container. Returns `None` if it does not exist.
@@ -163,32 +172,40 @@ impl Engine {
     pub async fn inspect(&self, id: &str) -> Result<Option<Container>, EngineError> {
         // Templates may name any field of the reply, including those that bollard's model lacks.
         let document = Arc::new(OnceLock::new());
-        let (slot, ip_label) = (Arc::clone(&document), self.ip_label.clone());
+        let slot = Arc::clone(&document);
+        let ip_label = self.ip_label.clone();
         let client = self.connection.client(move |reply| {
             let mut reply = normalize::without_environment(reply)?;
             legacy::restore(&mut reply);
-            let is_read = |label: &str| read::is_service_label(label) || ip_label.as_deref() == Some(label);
-            Ok(normalize::container(slot.get_or_init(|| reply), is_read))
+            let reply = slot.get_or_init(|| reply);
+            Ok(normalize::container(reply, |label| {
+                read::is_service_label(label) || ip_label.as_deref() == Some(label)
+            }))
         });
+
         let action = format!("inspect the container {}", short(id));
-        let found =
-            self.call(&action, INSPECTION_TIMEOUT, async { client?.inspect_container(id, None).await });
-        let (Some(found), Some(document)) = (found.await?, document.get()) else {
+        let inspect = async { client?.inspect_container(id, None).await };
+        let response = self.call(&action, INSPECTION_TIMEOUT, inspect).await?;
+        let (Some(response), Some(document)) = (response, document.get()) else {
             return Ok(None);
         };
-        let mut container = read::container(found);
+
+        let mut container = read::container(response);
         container.extra_tags = self.tags.of(&container.id, document).await;
+
         if container.uses_host_network() && self.flavor().is_rootless_docker(document) {
             // A Docker upgrade may have changed the host network. On failure, the last reply still applies.
             let _ = timeout(INSPECTION_TIMEOUT, self.version()).await;
         }
         self.flavor().correct(&mut container, document);
+
         if container.has_unpublished_ports() && !container.uses_host_network() {
             for network in container.networks.values_mut() {
                 network.in_lan = self.network(&network.id).await.map(|kind| kind.in_lan);
             }
         }
         self.resolve_routed_bindings(&mut container).await;
+
         Ok(Some(container))
     }
 
@@ -197,11 +214,13 @@ impl Engine {
         let client = self
             .connection
             .client(|reply| Ok(normalize::container(&normalize::without_environment(reply)?, |_| false)));
+
         let inspect = async { client?.inspect_container(id, None).await };
-        let found = self
+        let response = self
             .call("inspect a registrator's container", INSPECTION_TIMEOUT, inspect)
             .await?;
-        Ok(found.and_then(|container| container.state?.running) == Some(true))
+
+        Ok(response.and_then(|container| container.state?.running) == Some(true))
     }
 
     fn flavor(&self) -> Flavor {
@@ -211,16 +230,22 @@ impl Engine {
     /// Sets each routed binding to the container's address in a routed network. Docker reports only the
     /// family.
     async fn resolve_routed_bindings(&self, container: &mut Container) {
-        let bindings = container.ports.values_mut().flatten();
-        let mut bindings: Vec<_> = bindings.filter(|binding| binding.is_routed()).collect();
+        let mut bindings: Vec<_> = container
+            .ports
+            .values_mut()
+            .flatten()
+            .filter(|binding| binding.is_routed())
+            .collect();
         if bindings.is_empty() {
             return;
         }
+
         let mut addresses = Vec::new();
         for network in container.networks.values() {
             let routed = self.network(&network.id).await.map(|kind| kind.routed).unwrap_or_default();
             addresses.extend(routed.into_iter().filter_map(|family| network.address(family)));
         }
+
         for binding in &mut bindings {
             if let Some(ip) = addresses.iter().find(|ip| Family::of(ip) == Family::of(&binding.ip)) {
                 binding.ip = (*ip).to_owned();
@@ -233,19 +258,16 @@ impl Engine {
         if let Some(known) = self.networks.lock().get(id) {
             return Some(known.clone());
         }
+
         let client = self.connection.client(normalize::network);
         let inspect = async { client?.inspect_network(id, None).await };
         let network = self.call("inspect a network", INSPECTION_TIMEOUT, inspect).await.ok()??;
-        let options = network.options.unwrap_or_default();
-        let routed = [(Family::V4, "ipv4"), (Family::V6, "ipv6")].into_iter().filter(|(_, name)| {
-            options
-                .get(&format!("{}{name}", normalize::GATEWAY_MODE))
-                .is_some_and(|mode| mode == "routed")
-        });
+
         let kind = NetworkKind {
             in_lan: matches!(network.driver.as_deref(), Some("macvlan" | "ipvlan")),
-            routed: routed.map(|(family, _)| family).collect(),
+            routed: routed_families(&network.options.unwrap_or_default()),
         };
+
         self.networks.lock().insert(id.to_owned(), kind.clone());
         Some(kind)
     }
@@ -277,8 +299,21 @@ impl Engine {
         {
             return EngineError::OldSocket(socket.display().to_string());
         }
+
         EngineError::Failed { question: action.to_owned(), engine: self.connection.host.clone(), why: reason }
     }
+}
+
+/// Returns the families whose gateway mode is `routed` in the options of a network.
+fn routed_families(options: &HashMap<String, String>) -> Vec<Family> {
+    let mut families = Vec::new();
+    for (family, name) in [(Family::V4, "ipv4"), (Family::V6, "ipv6")] {
+        let mode = options.get(&format!("{}{name}", normalize::GATEWAY_MODE));
+        if mode.is_some_and(|mode| mode == "routed") {
+            families.push(family);
+        }
+    }
+    families
 }
 
 /// The container engine's event stream.
@@ -310,6 +345,7 @@ impl Events {
             Some(stream) => stream,
             unset => unset.insert(subscribe(&self.engine.connection.streaming_client()?)),
         };
+
         while let Some(event) = stream.next().await {
             if let Some(container_event) = read::container_event(event?) {
                 return Ok(Some(container_event));

@@ -14,28 +14,28 @@ pub(super) const GATEWAY_MODE: &str = "com.docker.network.bridge.gateway_mode_";
 /// Normalizes the reply to `/version`.
 pub(super) fn version(reply: &[u8]) -> serde_json::Result<Value> {
     let reply: Value = serde_json::from_slice(reply)?;
-    let component = |name: &Value| json!([{"Name": name, "Version": ""}]);
-    let components = reply.pointer("/Components/0/Name").map(component);
+    let components = reply
+        .pointer("/Components/0/Name")
+        .map(|name| json!([{"Name": name, "Version": ""}]));
     Ok(json!({"Version": reply.get("Version"), "Components": components}))
 }
 
 /// Normalizes the reply to `/containers/json`. The list may be long, so only one entry is parsed at a time.
 pub(super) fn list(reply: &[u8]) -> serde_json::Result<Value> {
-    let entry = |entry: &RawValue| {
-        let entry: Value = serde_json::from_str(entry.get())?;
-        Ok(json!({
-            "Id": entry.get("Id"),
-            "Names": entry.get("Names"),
-            "State": if_valid::<ContainerSummaryStateEnum>(entry.get("State")),
-            "Status": entry.get("Status"),
-            "Ports": entry.get("Ports"),
-            "NetworkSettings": {"Networks": networks(&entry)},
-        }))
-    };
-    serde_json::from_slice::<Vec<&RawValue>>(reply)?
-        .into_iter()
-        .map(entry)
-        .collect()
+    let entries: Vec<&RawValue> = serde_json::from_slice(reply)?;
+    entries.into_iter().map(list_entry).collect()
+}
+
+fn list_entry(entry: &RawValue) -> serde_json::Result<Value> {
+    let entry: Value = serde_json::from_str(entry.get())?;
+    Ok(json!({
+        "Id": entry.get("Id"),
+        "Names": entry.get("Names"),
+        "State": if_valid::<ContainerSummaryStateEnum>(entry.get("State")),
+        "Status": entry.get("Status"),
+        "Ports": entry.get("Ports"),
+        "NetworkSettings": {"Networks": networks(&entry)},
+    }))
 }
 
 /// Parses the whole reply to `/containers/ID/json`, and removes all environment variables except `SERVICE_*`.
@@ -50,9 +50,12 @@ pub(super) fn without_environment(reply: &[u8]) -> serde_json::Result<Value> {
 /// Normalizes the reply to `/containers/ID/json`, keeping the labels that `keep_label` accepts.
 pub(super) fn container(reply: &Value, keep_label: impl Fn(&str) -> bool) -> Value {
     let at = |path: &str| reply.pointer(path);
-    let labels = entries(at("/Config/Labels")).filter(|(name, _)| keep_label(name));
-    let labels: Value = labels.map(|(name, value)| (name, value.as_str().unwrap_or_default())).collect();
+    let labels: Value = entries(at("/Config/Labels"))
+        .filter(|(name, _)| keep_label(name))
+        .map(|(name, value)| (name, value.as_str().unwrap_or_default()))
+        .collect();
     let exposed: Value = entries(at("/Config/ExposedPorts")).map(|(port, _)| (port, json!({}))).collect();
+
     json!({
         "Id": at("/Id"),
         "Name": at("/Name"),
@@ -81,21 +84,24 @@ pub(super) fn container(reply: &Value, keep_label: impl Fn(&str) -> bool) -> Val
 /// Normalizes the reply to `/networks/ID`.
 pub(super) fn network(reply: &[u8]) -> serde_json::Result<Value> {
     let reply: Value = serde_json::from_slice(reply)?;
-    let modes = entries(reply.get("Options")).filter(|(name, _)| name.starts_with(GATEWAY_MODE));
-    let modes: Value = modes.map(|(name, value)| (name, value.as_str().unwrap_or_default())).collect();
+    let modes: Value = entries(reply.get("Options"))
+        .filter(|(name, _)| name.starts_with(GATEWAY_MODE))
+        .map(|(name, value)| (name, value.as_str().unwrap_or_default()))
+        .collect();
     Ok(json!({"Driver": reply.get("Driver"), "Options": modes}))
 }
 
 fn networks(container: &Value) -> Value {
-    let addresses = |network: &Value| -> Value {
-        let fields = ["NetworkID", "IPAddress", "GlobalIPv6Address", "GwPriority"];
-        fields
-            .into_iter()
-            .filter_map(|field| Some((field, network.get(field)?.clone())))
-            .collect()
-    };
-    let all = entries(container.pointer("/NetworkSettings/Networks"));
-    all.map(|(name, network)| (name, addresses(network))).collect()
+    entries(container.pointer("/NetworkSettings/Networks"))
+        .map(|(name, network)| (name, network_addresses(network)))
+        .collect()
+}
+
+fn network_addresses(network: &Value) -> Value {
+    ["NetworkID", "IPAddress", "GlobalIPv6Address", "GwPriority"]
+        .into_iter()
+        .filter_map(|field| Some((field, network.get(field)?.clone())))
+        .collect()
 }
 
 fn entries(object: Option<&Value>) -> impl Iterator<Item = (&String, &Value)> {

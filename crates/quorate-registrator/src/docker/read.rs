@@ -38,6 +38,7 @@ impl From<ContainerSummary> for Listed {
         names.sort();
         let mut ports: Vec<String> = summary.ports.iter().flatten().map(|port| format!("{port:?}")).collect();
         ports.sort();
+
         // In "Up 3 minutes (healthy)", only the part in parentheses is a change worth an inspection.
         let health = summary
             .status
@@ -45,6 +46,7 @@ impl From<ContainerSummary> for Listed {
             .and_then(|status| status.split_once('('))
             .map(|(_, rest)| rest);
         let networks = networks(summary.network_settings.and_then(|settings| settings.networks));
+
         Self {
             id: summary.id.unwrap_or_default(),
             fingerprint: digest(&format!("{names:?} {:?} {health:?} {ports:?} {networks:?}", summary.state)),
@@ -83,10 +85,14 @@ pub(super) fn container_event(event: EventMessage) -> Option<ContainerEvent> {
             .filter(|id| !id.is_empty())
             .map(ContainerEvent::Container);
     }
+
     let id = actor.id.filter(|id| !id.is_empty())?;
     match event.action.as_deref() {
         Some("start") => Some(ContainerEvent::Began(id)),
-        Some("kill") => Some(ContainerEvent::Signal(id, signal_number(attributes.get("signal")?)?)),
+        Some("kill") => {
+            let signal = signal_number(attributes.get("signal")?)?;
+            Some(ContainerEvent::Signal(id, signal))
+        }
         Some("die" | "died") => {
             let code = attributes.get("exitCode").or(attributes.get("containerExitCode"));
             Some(ContainerEvent::Exited(id, code.and_then(|code| code.parse().ok()).unwrap_or(0)))
@@ -103,13 +109,18 @@ pub(super) fn is_service_label(label: &str) -> bool {
 }
 
 /// Converts an inspected container. The caller fills in the tags of `-tags`.
-pub(super) fn container(found: ContainerInspectResponse) -> Container {
-    let (state, config) = (found.state.unwrap_or_default(), found.config.unwrap_or_default());
-    let settings = found.network_settings.unwrap_or_default();
-    let ports = settings.ports.into_iter().flatten();
+pub(super) fn container(response: ContainerInspectResponse) -> Container {
+    let state = response.state.unwrap_or_default();
+    let config = response.config.unwrap_or_default();
+    let settings = response.network_settings.unwrap_or_default();
+    let ports = settings.ports.into_iter().flatten().map(|(port, bindings)| {
+        let bindings = bindings.into_iter().flatten().map(binding).collect();
+        (Port::parse(&port), bindings)
+    });
+
     Container {
-        id: found.id.unwrap_or_default(),
-        name: found.name.unwrap_or_default().trim_start_matches('/').to_owned(),
+        id: response.id.unwrap_or_default(),
+        name: response.name.unwrap_or_default().trim_start_matches('/').to_owned(),
         image: config.image.unwrap_or_default(),
         state: State {
             running: state.running == Some(true)
@@ -130,10 +141,8 @@ pub(super) fn container(found: ContainerInspectResponse) -> Container {
         env: config.env.unwrap_or_default(),
         labels: config.labels.into_iter().flatten().collect(),
         exposed: exposed(config.exposed_ports.unwrap_or_default()),
-        ports: ports
-            .map(|(port, all)| (Port::parse(&port), all.into_iter().flatten().map(binding).collect()))
-            .collect(),
-        network_mode: found.host_config.and_then(|host| host.network_mode).unwrap_or_default(),
+        ports: ports.collect(),
+        network_mode: response.host_config.and_then(|host| host.network_mode).unwrap_or_default(),
         networks: networks(settings.networks),
         extra_tags: String::new(),
     }
@@ -150,18 +159,22 @@ fn binding(binding: PortBinding) -> Binding {
     Binding { ip: binding.host_ip.unwrap_or_default(), port: binding.host_port.unwrap_or_default() }
 }
 
-fn networks(all: Option<HashMap<String, EndpointSettings>>) -> BTreeMap<String, Network> {
-    let network = |endpoint: EndpointSettings| Network {
+fn networks(endpoints: Option<HashMap<String, EndpointSettings>>) -> BTreeMap<String, Network> {
+    endpoints
+        .into_iter()
+        .flatten()
+        .map(|(name, endpoint)| (name, network(endpoint)))
+        .collect()
+}
+
+fn network(endpoint: EndpointSettings) -> Network {
+    Network {
         id: endpoint.network_id.unwrap_or_default(),
         in_lan: None,
         ip: endpoint.ip_address.unwrap_or_default(),
         ip6: endpoint.global_ipv6_address.unwrap_or_default(),
         gateway_priority: endpoint.gw_priority.unwrap_or(0),
-    };
-    all.into_iter()
-        .flatten()
-        .map(|(name, endpoint)| (name, network(endpoint)))
-        .collect()
+    }
 }
 
 /// Parses a signal number or name.
@@ -169,6 +182,7 @@ fn signal_number(text: &str) -> Option<i64> {
     if let Ok(number) = text.parse() {
         return Some(number);
     }
+
     let name = text.to_ascii_uppercase();
     Some(match name.strip_prefix("SIG").unwrap_or(&name) {
         "HUP" => 1,

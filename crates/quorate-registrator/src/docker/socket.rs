@@ -51,38 +51,40 @@ pub(super) struct Connection {
 /// Returns the sockets to try, in order: the defaults of gliderlabs/registrator and Docker, the rootless
 /// sockets, and Podman's system socket.
 fn candidates(access: &DockerAccess) -> Vec<String> {
-    let mut all = vec!["/tmp/docker.sock".to_owned(), "/var/run/docker.sock".to_owned()];
+    let mut paths = vec!["/tmp/docker.sock".to_owned(), "/var/run/docker.sock".to_owned()];
     if let Some(dir) = &access.runtime_dir {
-        all.push(format!("{dir}/docker.sock"));
-        all.push(format!("{dir}/podman/podman.sock"));
+        paths.push(format!("{dir}/docker.sock"));
+        paths.push(format!("{dir}/podman/podman.sock"));
     }
-    all.push("/run/podman/podman.sock".to_owned());
-    all
+    paths.push("/run/podman/podman.sock".to_owned());
+    paths
+}
+
+/// Returns the address of the first default socket that exists.
+fn default_host(access: &DockerAccess) -> Result<String, EngineError> {
+    let paths = candidates(access);
+    match paths.iter().find(|path| Path::new(path).exists()) {
+        Some(path) => Ok(format!("unix://{path}")),
+        None => Err(EngineError::NoSocket(paths.join(", "))),
+    }
 }
 
 /// Locates the container engine without connecting to it.
 pub(super) fn find(access: &DockerAccess) -> Result<Connection, EngineError> {
     let host = match &access.host {
         Some(host) => host.clone(),
-        None => {
-            let all = candidates(access);
-            let found = all.iter().find(|path| Path::new(path).exists());
-            format!("unix://{}", found.ok_or_else(|| EngineError::NoSocket(all.join(", ")))?)
-        }
+        None => default_host(access)?,
     };
+
     // Like the docker CLI, treat an address without a scheme as TCP.
     let (scheme, address) = host.split_once("://").unwrap_or(("tcp", &host));
     let address = address.trim_end_matches('/');
     let is_secure = access.tls || scheme == "https";
+
     let (http, base, socket) = match scheme {
         "unix" => {
             let path = PathBuf::from(address);
-            let socket = path.clone();
-            let connector = service_fn(move |_: Uri| {
-                let path = path.clone();
-                Box::pin(async move { UnixStream::connect(path).await.map(TokioIo::new) })
-            });
-            (client(connector), "http://engine".to_owned(), Some(socket))
+            (unix_client(path.clone()), "http://engine".to_owned(), Some(path))
         }
         "tcp" | "http" | "https" if is_secure => {
             let mut tcp = tcp();
@@ -93,6 +95,7 @@ pub(super) fn find(access: &DockerAccess) -> Result<Connection, EngineError> {
         "tcp" | "http" => (client(tcp()), format!("http://{}", with_port(address, 2375)), None),
         _ => return Err(EngineError::Host(host)),
     };
+
     Ok(Connection { http, base, host, socket })
 }
 
@@ -101,6 +104,13 @@ pub(super) fn find(access: &DockerAccess) -> Result<Connection, EngineError> {
 fn client<C: Connect + Clone + Send + Sync + 'static>(connector: C) -> HttpClient {
     let unpooled = Client::builder(TokioExecutor::new()).pool_max_idle_per_host(0).build(connector);
     BoxCloneSyncService::new(unpooled)
+}
+
+fn unix_client(path: PathBuf) -> HttpClient {
+    client(service_fn(move |_: Uri| {
+        let path = path.clone();
+        Box::pin(async move { UnixStream::connect(path).await.map(TokioIo::new) })
+    }))
 }
 
 fn tcp() -> HttpConnector {

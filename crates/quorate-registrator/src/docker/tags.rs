@@ -28,17 +28,17 @@ impl Tags {
 
     /// Renders the tags from the output of `docker inspect`. If the template fails, logs a warning and
     /// returns an empty string, so that the container is still registered.
-    pub(super) async fn of(&self, id: &str, found: &Value) -> String {
-        self.rendered(found).await.unwrap_or_else(|error| {
+    pub(super) async fn of(&self, id: &str, document: &Value) -> String {
+        self.try_render(document).await.unwrap_or_else(|error| {
             tracing::warn!(container = short(id), error, "ignoring -tags for this container");
             String::new()
         })
     }
 
-    async fn rendered(&self, found: &Value) -> Result<String, String> {
+    async fn try_render(&self, document: &Value) -> Result<String, String> {
         let mut responses = HttpResponses::new();
         loop {
-            match self.template.render(found, &responses) {
+            match self.template.render(document, &responses) {
                 Ok(tags) => return Ok(tags),
                 Err(TemplateError::Needs(url)) if responses.len() < MAX_HTTP_GETS => {
                     let response =

@@ -25,11 +25,14 @@ impl Connection {
         &self,
         normalize: impl Fn(&[u8]) -> serde_json::Result<Value> + Send + Sync + 'static,
     ) -> Result<Docker, Error> {
-        let (connection, normalize) = (self.clone(), Arc::new(normalize));
+        let connection = self.clone();
+        let normalize = Arc::new(normalize);
         let transport = move |request: BollardRequest| {
-            let (reply, normalize) = (connection.clone().send(request), Arc::clone(&normalize));
+            let reply = connection.clone().send(request);
+            let normalize = Arc::clone(&normalize);
             async move { rewrite(reply.await?, &*normalize).await }
         };
+
         Docker::connect_with_custom_transport(transport, Some(&self.base), NO_TIMEOUT, API_DEFAULT_VERSION)
     }
 
@@ -82,6 +85,7 @@ async fn rewrite(
     } else {
         body
     };
+
     Ok(replay(status, body).await?)
 }
 
@@ -90,10 +94,12 @@ async fn rewrite(
 /// The connection is in memory. Both of its tasks finish when the response has been read or dropped.
 async fn replay(status: StatusCode, body: Bytes) -> hyper::Result<Response<Incoming>> {
     let (client, server) = tokio::io::duplex(16 * 1024);
+
     let mut response = Response::new(Full::new(body));
     *response.status_mut() = status;
     let service = service_fn(move |_| ready(Ok::<_, Infallible>(response.clone())));
     tokio::spawn(hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(server), service));
+
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(client)).await?;
     tokio::spawn(connection);
     sender.send_request(Request::new(Empty::<Bytes>::new())).await

@@ -58,13 +58,13 @@ pub(super) fn load_tls(access: &Access) -> Result<ClientConfig, FileError> {
 async fn open(access: &Access, endpoint: &Endpoint) -> Result<Connection, ConnectError> {
     let target = tonic::transport::Endpoint::from_shared(endpoint.url.clone()).map_err(Error::from)?;
     // etcd-client's balanced channel is not used, because it hides which endpoint is down.
-    let channel = match endpoint.url.starts_with("https://") {
-        false => target.connect_with_connector_lazy(dialer(connector(), endpoint)),
-        true => {
-            let tls = load_tls(access)?;
-            target.connect_with_connector_lazy(dialer(secured(speaking_h2(&tls), None), endpoint))
-        }
+    let channel = if endpoint.url.starts_with("https://") {
+        let tls = load_tls(access)?;
+        target.connect_with_connector_lazy(dialer(secured(speaking_h2(&tls), None), endpoint))
+    } else {
+        target.connect_with_connector_lazy(dialer(connector(), endpoint))
     };
+
     let connection = log_in(access, channel).await?;
     if endpoint.discovered_in.is_some() {
         let members = connection.client.cluster_client().member_list().await?;
@@ -72,6 +72,7 @@ async fn open(access: &Access, endpoint: &Endpoint) -> Result<Connection, Connec
             return Err(ConnectError::OtherCluster);
         }
     }
+
     Ok(connection)
 }
 
@@ -84,7 +85,9 @@ fn dialer<C>(
 where
     C: Service<Uri, Error: Into<BoxError>, Future: Send> + Clone + Send,
 {
-    let (mut connector, is_discovered) = (Some(connector), endpoint.discovered_in.is_some());
+    let mut connector = Some(connector);
+    let is_discovered = endpoint.discovered_in.is_some();
+
     service_fn(move |uri| {
         let connector = if is_discovered {
             connector.take()
@@ -104,6 +107,7 @@ where
 async fn log_in(access: &Access, channel: tonic::transport::Channel) -> Result<Connection, ConnectError> {
     let channel = Channel::Custom(BoxCloneSyncService::new(channel.map_err(BoxError::from)));
     let options = ConnectOptions::new().with_require_leader(true);
+
     if let Some((user, password)) = &access.credentials {
         let password = match &access.password_file {
             Some(path) => certificates::read("password file", path)?
@@ -111,12 +115,14 @@ async fn log_in(access: &Access, channel: tonic::transport::Channel) -> Result<C
                 .to_owned(),
             None => password.clone(),
         };
+
         let options = options.clone().with_user(user, password).with_auto_token_refresh(true);
         match Client::from_channel(channel.clone(), Some(options)).await {
             Err(Error::GRpcStatus(status)) if status.message().contains(AUTHENTICATION_OFF) => {}
             client => return Ok(Connection { client: client?, skipped_login: false }),
         }
     }
+
     let client = Client::from_channel(channel, Some(options)).await?;
     Ok(Connection { client, skipped_login: access.credentials.is_some() })
 }

@@ -136,10 +136,12 @@ async fn check_tls(access: &Access, uri: Uri) -> Result<(), Diagnosis> {
 
     // In TLS 1.3, the server rejects a client certificate only after the client has finished its handshake.
     let mut stream = TokioIo::new(stream);
-    match timeout(STEP_TIMEOUT, stream.read_u8()).await {
-        Ok(Err(error)) => certificate_problem(&error).map_or(Ok(()), Err),
-        _ => Ok(()),
+    if let Ok(Err(error)) = timeout(STEP_TIMEOUT, stream.read_u8()).await
+        && let Some(diagnosis) = certificate_problem(&error)
+    {
+        return Err(diagnosis);
     }
+    Ok(())
 }
 
 /// Returns whether the server at an `http` URL presents a certificate in a TLS handshake.

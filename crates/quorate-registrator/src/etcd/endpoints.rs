@@ -18,15 +18,18 @@ pub(super) struct Endpoint {
 
 /// Returns the configured endpoints, starting after the one that was used last.
 pub(super) fn configured(urls: &[String], last: &str) -> Vec<Endpoint> {
-    let mut all: Vec<_> = urls
+    let mut endpoints: Vec<_> = urls
         .iter()
         .map(|url| Endpoint { url: url.clone(), discovered_in: None })
         .collect();
-    all.rotate_left(urls.iter().position(|url| url == last).map_or(0, |index| index + 1));
-    all
+
+    if let Some(index) = urls.iter().position(|url| url == last) {
+        endpoints.rotate_left(index + 1);
+    }
+    endpoints
 }
 
-/// Returns the advertised client URLs that may stand in for the configured ones.
+/// Returns the advertised client URLs that may be used instead of the configured ones.
 pub(super) fn discovered<'a>(
     configured: &[String],
     cluster_id: u64,
@@ -35,6 +38,7 @@ pub(super) fn discovered<'a>(
     let needs_tls = configured.iter().any(|url| url.starts_with("https://"));
     // An etcd with default settings advertises localhost, and all such clusters have the same ID.
     let is_on_this_host = configured.iter().any(|url| is_local(url));
+
     advertised
         .filter(|url| url.starts_with("https://") || (url.starts_with("http://") && !needs_tls))
         .filter(|url| !configured.contains(url) && (is_on_this_host || !is_local(url)))

@@ -81,7 +81,7 @@ impl Kind {
     }
 
     /// Classifies an etcd error by its message, and then by its gRPC code.
-    fn of(code: tonic::Code, message: &str) -> Self {
+    fn classify(code: tonic::Code, message: &str) -> Self {
         let contains = |text: &str| message.contains(text);
         if contains("requested lease not found") {
             Kind::LeaseGone
@@ -89,13 +89,7 @@ impl Kind {
             Kind::LeaseExists
         } else if contains("database space exceeded") {
             Kind::NoSpace
-        } else if contains("invalid auth token")
-            || contains("revision of auth store is old")
-            || contains("user name is empty")
-            || contains("invalid user ID or password")
-            || contains(AUTHENTICATION_OFF)
-            || code == tonic::Code::Unauthenticated
-        {
+        } else if is_login_failure(code, message) {
             Kind::Login
         } else if contains("permission denied") || code == tonic::Code::PermissionDenied {
             Kind::Denied
@@ -115,23 +109,32 @@ impl Kind {
     }
 }
 
+fn is_login_failure(code: tonic::Code, message: &str) -> bool {
+    let known_messages = [
+        "invalid auth token",
+        "revision of auth store is old",
+        "user name is empty",
+        "invalid user ID or password",
+        AUTHENTICATION_OFF,
+    ];
+    known_messages.iter().any(|text| message.contains(text)) || code == tonic::Code::Unauthenticated
+}
+
 impl CallError {
     pub(super) fn of(description: &'static str, endpoint: &str, error: &etcd_client::Error) -> Self {
-        let endpoint = endpoint.to_owned();
-        match error {
-            etcd_client::Error::GRpcStatus(status) => {
-                let message = status.message();
-                let bare = message.strip_prefix("etcdserver: ").unwrap_or(message);
-                let kind = Kind::of(status.code(), bare);
-                let source = std::error::Error::source(status).map(root_cause);
-                let message = match source {
-                    Some(cause) if kind == Kind::Away => cause,
-                    _ => bare.to_owned(),
-                };
-                Self { what: description, endpoint, message, kind }
-            }
-            error => Self { what: description, endpoint, message: error.to_string(), kind: Kind::Away },
-        }
+        let etcd_client::Error::GRpcStatus(status) = error else {
+            return Self::away(description, endpoint, error.to_string());
+        };
+
+        let message = status.message();
+        let message = message.strip_prefix("etcdserver: ").unwrap_or(message);
+        let kind = Kind::classify(status.code(), message);
+
+        let message = match std::error::Error::source(status) {
+            Some(source) if kind == Kind::Away => root_cause(source),
+            _ => message.to_owned(),
+        };
+        Self { what: description, endpoint: endpoint.to_owned(), message, kind }
     }
 
     /// Returns whether etcd itself gave up waiting, which shows that it is reachable but slow.

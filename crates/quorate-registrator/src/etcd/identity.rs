@@ -71,13 +71,20 @@ impl Identity {
     /// share a run, or if the writer has vacated the place that `own` now has: it has shut down, saw no containers,
     /// or ran in the container that is now starting on the machine to which the address is assigned.
     pub(super) fn is_on_engine_of(&self, own: &Self, runs: &[u64]) -> bool {
+        if self.shares_run(runs) {
+            return true;
+        }
+
         // The oldest markers hold only the name.
         let is_same_place = self.name() == own.name()
             && own.place.starts_with(&self.place)
             && (own.address().is_some() || runs.is_empty());
+
         // A clone has the same container and may have the same -ip, but that address is not assigned to it.
         let is_rebooted = own.starts_at_address && own.container.is_some() && self.container == own.container;
-        self.shares_run(runs) || (is_same_place && (self.runs.is_empty() || self.has_exited || is_rebooted))
+        let has_vacated = self.runs.is_empty() || self.has_exited || is_rebooted;
+
+        is_same_place && has_vacated
     }
 
     /// Returns whether the marker is from a release that kept no ledger.
@@ -92,6 +99,7 @@ impl Identity {
         let kept = before.iter().filter(|run| runs.contains(run));
         let new = runs.iter().filter(|run| !before.contains(run));
         self.runs = kept.chain(new).take(SAMPLE_SIZE).copied().collect();
+
         self.runs != before
     }
 }

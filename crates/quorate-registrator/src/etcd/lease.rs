@@ -23,30 +23,35 @@ pub(super) struct Scope(String);
 impl Scope {
     pub(super) fn new(settings: &Settings, project: Option<&str>) -> Self {
         let prefix = settings.outputs.first().map(|(_, prefix)| prefix.as_str()).unwrap_or_default();
-        Self(project.map_or_else(|| prefix.to_owned(), |project| format!("{prefix}\n{project}")))
+        match project {
+            Some(project) => Self(format!("{prefix}\n{project}")),
+            None => Self(prefix.to_owned()),
+        }
     }
 
     /// Returns the lease ID of a host, which is positive and stable across restarts.
     pub(super) fn lease_id(&self, host: &str) -> i64 {
-        let mixed = digest(&format!("quorate registrator\n{}\n{host}", self.0));
+        let hash = digest(&format!("quorate registrator\n{}\n{host}", self.0));
         // Keep 63 bits, and avoid 0, which means no lease.
-        i64::try_from(mixed >> 1).unwrap_or(1).max(1)
+        i64::try_from(hash >> 1).unwrap_or(1).max(1)
     }
 }
 
 impl Store {
     /// Grants the lease unless it exists, and returns the TTL that it was granted with. Does not renew it.
     pub(super) async fn ensure_lease(&mut self, id: i64, ttl: i64) -> Result<i64, CallError> {
-        if let Some(granted) = self.granted_ttl(id).await? {
-            return Ok(granted);
+        if let Some(granted_ttl) = self.granted_ttl(id).await? {
+            return Ok(granted_ttl);
         }
+
         let options = LeaseGrantOptions::new().with_id(id);
-        let granted = self
+        let result = self
             .call("grant the lease", move |client| async move {
                 client.lease_client().grant(ttl, Some(options)).await
             })
             .await;
-        match granted {
+
+        match result {
             Ok(_) => Ok(ttl),
             // An earlier attempt succeeded, but its response was lost.
             Err(error) if error.kind == Kind::LeaseExists => Ok(ttl),
@@ -57,8 +62,9 @@ impl Store {
     /// Returns the TTL that the lease was granted with, or `None` if the lease does not exist.
     pub(super) async fn granted_ttl(&mut self, id: i64) -> Result<Option<i64>, CallError> {
         match self.read_lease(id, LeaseTimeToLiveOptions::new()).await {
+            Ok(lease) => Ok(Some(lease.granted_ttl())),
             Err(error) if error.kind == Kind::LeaseGone => Ok(None),
-            lease => Ok(Some(lease?.granted_ttl())),
+            Err(error) => Err(error),
         }
     }
 
@@ -66,15 +72,18 @@ impl Store {
     pub(super) async fn recreate_lease(&mut self, id: i64, ttl: i64) -> Result<bool, CallError> {
         match self.lease_keys(id).await {
             Ok(keys) if keys.is_empty() => self.revoke(id).await?,
+            Ok(_) => return Ok(false),
             Err(error) if error.kind == Kind::LeaseGone => {}
-            keys => return keys.map(|_| false),
+            Err(error) => return Err(error),
         }
-        self.ensure_lease(id, ttl).await.map(|_| true)
+
+        self.ensure_lease(id, ttl).await?;
+        Ok(true)
     }
 
     /// Renews the lease, which was granted with `ttl`.
     pub(super) async fn keep_alive(&mut self, id: i64, ttl: Duration) -> Result<(), CallError> {
-        let alive = self
+        let is_alive = self
             .call("renew the lease", move |client| async move {
                 // Open a new stream for each renewal. A long-lived stream does not refresh its auth token,
                 // and does not reconnect when its member stops. etcd-client waits for the first response, and
@@ -91,9 +100,11 @@ impl Store {
                 }
             })
             .await?;
-        if !alive {
+
+        if !is_alive {
             return Err(self.lease_gone("renew the lease"));
         }
+
         self.metrics.lease_ttl(ttl.as_secs().cast_signed());
         Ok(())
     }
@@ -114,6 +125,7 @@ impl Store {
                 client.lease_client().time_to_live(id, Some(options)).await
             })
             .await?;
+
         if lease.granted_ttl() > 0 {
             Ok(lease)
         } else {
@@ -130,10 +142,11 @@ impl Store {
 
     /// Revokes the lease, which deletes all its keys atomically.
     pub(super) async fn revoke(&mut self, id: i64) -> Result<(), CallError> {
-        let revoked = self
+        let result = self
             .call("revoke the lease", move |client| async move { client.lease_client().revoke(id).await })
             .await;
-        match revoked {
+
+        match result {
             Err(error) if error.kind != Kind::LeaseGone => Err(error),
             _ => Ok(()),
         }

@@ -12,7 +12,13 @@ use std::{
 use etcd_client::TxnOp;
 use tokio::time::Instant;
 
-use super::{error::CallError, marker::PREFIX, read::KeyStates, store::Store, write::MAX_WRITE_DELAY};
+use super::{
+    error::CallError,
+    marker::PREFIX,
+    read::{KeyState, KeyStates},
+    store::Store,
+    write::MAX_WRITE_DELAY,
+};
 use crate::layout::key::digest;
 
 /// The records of one host.
@@ -59,35 +65,48 @@ impl Ledger {
             }
         });
         scan.await?;
-        let mut found = store.get(digests.keys().cloned().collect()).await?;
-        let new = digests.values().flatten().filter(|digest| !self.stored.contains(digest));
-        self.awaited.extend(new.map(|digest| (*digest, Instant::now())));
+        let mut states = store.get(digests.keys().cloned().collect()).await?;
+
+        for digest in digests.values().flatten() {
+            if !self.stored.contains(digest) {
+                self.awaited.insert(*digest, Instant::now());
+            }
+        }
+
         // The record of a key that cannot be read must not be deleted.
-        let stored: BTreeSet<u64> =
-            found.iter().filter_map(|(key, _)| digests.remove(key)).flatten().collect();
-        found.retain(|(key, state)| {
-            state
-                .as_ref()
-                .is_some_and(|state| state.lease == 0 && stored.contains(&record_digest(key, &state.value)))
-        });
-        self.stored = stored;
-        Ok(found)
+        self.stored = states.iter().filter_map(|(key, _)| digests.remove(key)).flatten().collect();
+
+        states.retain(|(key, state)| state.as_ref().is_some_and(|state| self.is_recorded(key, state)));
+        Ok(states)
+    }
+
+    fn is_recorded(&self, key: &str, state: &KeyState) -> bool {
+        state.lease == 0 && self.stored.contains(&record_digest(key, &state.value))
     }
 
     /// Writes the records that are missing.
     pub(super) async fn add(&mut self, store: &mut Store, records: &Records<'_>) -> Result<(), CallError> {
         let missing = records.iter().filter(|(digest, _)| !self.stored.contains(digest));
         let puts = missing.map(|(digest, key)| TxnOp::put(self.key(*digest), *key, None)).collect();
-        apply(store, puts).await.map(|()| self.stored.extend(records.keys()))
+        apply(store, puts).await?;
+
+        self.stored.extend(records.keys());
+        Ok(())
     }
 
     /// Deletes all other records.
     pub(super) async fn retain(&mut self, store: &mut Store, records: &Records<'_>) -> Result<(), CallError> {
         self.awaited.retain(|_, since| since.elapsed() < MAX_WRITE_DELAY);
-        let is_surplus = |digest: &u64| !records.contains_key(digest) && !self.awaited.contains_key(digest);
-        let surplus: Vec<_> = self.stored.iter().copied().filter(is_surplus).collect();
+
+        let surplus: Vec<_> = self
+            .stored
+            .iter()
+            .copied()
+            .filter(|digest| !records.contains_key(digest) && !self.awaited.contains_key(digest))
+            .collect();
         let deletes = surplus.iter().map(|digest| TxnOp::delete(self.key(*digest), None)).collect();
         let result = apply(store, deletes).await;
+
         // After a failure, the records may be gone too. The next load finds those that are not.
         self.stored.retain(|digest| surplus.binary_search(digest).is_err());
         result
@@ -110,9 +129,8 @@ impl Ledger {
 }
 
 async fn apply(store: &mut Store, operations: Vec<TxnOp>) -> Result<(), CallError> {
-    store
-        .apply_each("record the keys", &operations)
-        .await?
-        .into_iter()
-        .try_for_each(|result| result.map(drop))
+    for result in store.apply_each("record the keys", &operations).await? {
+        result?;
+    }
+    Ok(())
 }

@@ -113,8 +113,12 @@ impl Marker {
             None => self.acquire(store, lease).await.map(|()| Finding::Nothing),
             Some(_) => self.restore(store, lease).await,
         };
+
         // From now on, only a clone can write a marker with this process's container ID.
-        self.own.starts_at_address &= self.revision.is_none();
+        if self.revision.is_some() {
+            self.own.starts_at_address = false;
+        }
+
         self.tolerate(result).map(drop)
     }
 
@@ -128,48 +132,41 @@ impl Marker {
             let expects = last.as_ref().map_or(0, |last| last.revision);
             let is_unleased = last.as_ref().is_some_and(|last| last.lease == 0);
             let other = last.map(|last| Identity::parse(&last.value));
-            self.follows_unrecorded |= is_unleased && other.as_ref().is_some_and(Identity::predates_ledger);
+            if is_unleased && other.as_ref().is_some_and(Identity::predates_ledger) {
+                self.follows_unrecorded = true;
+            }
+
             // This process's write counts even if its response was lost.
-            if let Some(own) = other.as_ref().filter(|other| other.instance == self.own.instance) {
+            if let Some(own) = &other
+                && own.instance == self.own.instance
+            {
                 if !own.is_waiting {
                     self.revision = Some(expects);
                     return Ok(());
                 }
                 wait = wait.or(own.response_time);
             }
+
             // The holder may be silent because it is being upgraded. Its marker lasts as long as its lease.
-            if let Some(holder) =
-                other.as_ref().filter(|other| self.is_refused && !other.shares_run(&self.runs))
+            if let Some(holder) = &other
+                && self.is_refused
+                && !holder.shares_run(&self.runs)
             {
                 return Err(self.refusal(store, holder));
             }
+
             // A waiting registrator has overwritten the holder's marker, so its own runs prove nothing.
-            match (other.filter(|other| other.is_waiting || self.is_foreign(other)), wait) {
-                (Some(other), None) => {
-                    let time = self.response_time(&other);
-                    tracing::info!(
-                        other = other.place,
-                        seconds = time.as_secs(),
-                        "waiting to see whether this host name is still in use, because its marker may be from \
-                         before a reboot or from another machine"
-                    );
-                    let own = Identity { is_waiting: true, response_time: Some(time), ..self.own.clone() };
-                    let written = store.swap(&self.key, expects, Some(&own.encode()), lease).await;
-                    wait = match written {
-                        // A full database would still let this process delete the other registrator's keys.
-                        Err(error) if error.kind == Kind::NoSpace => {
-                            return Err(CallError { kind: Kind::Refused, ..error });
-                        }
-                        written => written?.map(|_| time),
-                    };
-                }
+            let contender = other.filter(|other| other.is_waiting || self.is_foreign(other));
+            match (contender, wait) {
+                (Some(other), None) => wait = self.start_waiting(store, &other, expects, lease).await?,
                 (Some(other), Some(_)) if !other.is_waiting => {
                     self.is_refused = true;
                     return Err(self.refusal(store, &other));
                 }
-                (Some(_), Some(left)) if !left.is_zero() => {
+                (Some(_), Some(remaining)) if !remaining.is_zero() => {
                     sleep(POLL_INTERVAL).await;
-                    wait = Some(left.saturating_sub(POLL_INTERVAL));
+                    wait = Some(remaining.saturating_sub(POLL_INTERVAL));
+
                     if lease != 0 {
                         store.ensure_lease(lease, self.time.as_secs().cast_signed()).await?;
                         store.keep_alive(lease, self.time).await?;
@@ -182,6 +179,33 @@ impl Marker {
                     }
                 }
             }
+        }
+    }
+
+    /// Overwrites the marker of `other` to see whether it is restored. Returns how long to wait for that, or
+    /// `None` if the marker no longer has the revision `expects`.
+    async fn start_waiting(
+        &self,
+        store: &mut Store,
+        other: &Identity,
+        expects: i64,
+        lease: i64,
+    ) -> Result<Option<Duration>, CallError> {
+        let time = self.response_time(other);
+        tracing::info!(
+            other = other.place,
+            seconds = time.as_secs(),
+            "waiting to see whether this host name is still in use, because its marker may be from \
+             before a reboot or from another machine"
+        );
+
+        let own = Identity { is_waiting: true, response_time: Some(time), ..self.own.clone() };
+        match store.swap(&self.key, expects, Some(&own.encode()), lease).await {
+            Ok(Some(_)) => Ok(Some(time)),
+            Ok(None) => Ok(None),
+            // A full database would still let this process delete the other registrator's keys.
+            Err(error) if error.kind == Kind::NoSpace => Err(CallError { kind: Kind::Refused, ..error }),
+            Err(error) => Err(error),
         }
     }
 
@@ -199,29 +223,47 @@ impl Marker {
         if self.denied {
             return Ok(Finding::Nothing);
         }
+
         let result = self.restore(store, lease).await;
-        if std::mem::replace(&mut self.disruptions, store.disruptions) != store.disruptions {
-            // A rival cannot show that it is running while etcd is disrupted.
-            self.rival = self.rival.map(|(_, time)| (Instant::now(), time));
-        }
-        self.rival.take_if(|(seen, time)| seen.elapsed() >= *time);
+        self.expire_rival(store.disruptions);
         self.tolerate(result)
+    }
+
+    /// Forgets a rival that has been silent for long enough.
+    fn expire_rival(&mut self, disruptions: u64) {
+        let was_disrupted = self.disruptions != disruptions;
+        self.disruptions = disruptions;
+
+        let Some((seen_at, lifetime)) = &mut self.rival else {
+            return;
+        };
+
+        // A rival cannot show that it is running while etcd is disrupted.
+        if was_disrupted {
+            *seen_at = Instant::now();
+        }
+        if seen_at.elapsed() >= *lifetime {
+            self.rival = None;
+        }
     }
 
     async fn restore(&mut self, store: &mut Store, lease: i64) -> Result<Finding, CallError> {
         let text = self.own.encode();
         let mut finding = Finding::Nothing;
+
         for is_retry in [false, true, true] {
             let last = store.get_one(&self.key).await?;
             let expects = last.as_ref().map_or(0, |last| last.revision);
+
             let is_rolled_back = self.revision.is_some_and(|written| expects < written);
             if is_rolled_back {
                 finding = Finding::RolledBack;
             }
-            let other = last.as_ref().map(|last| Identity::parse(&last.value));
-            let other = other.filter(|other| {
-                self.revision.is_some() && other.instance != self.own.instance && !other.has_exited
-            });
+
+            let other = last
+                .as_ref()
+                .map(|last| Identity::parse(&last.value))
+                .filter(|other| self.is_concurrent(other));
             store.metrics.twin(other.is_some() && !is_rolled_back);
             if let Some(other) = other {
                 if self.is_foreign(&other) && !other.is_waiting {
@@ -231,24 +273,33 @@ impl Marker {
                     self.report_duplicate(&other, lease);
                 }
             }
+
             // The same value at a new revision is a possible successor's test of whether this process runs. After
             // a write, it may also be that write without its response, so the next check decides.
             let is_current = last.is_some_and(|last| *last.value == text && last.lease == lease);
             if is_current && (is_retry || self.revision == Some(expects)) {
                 break;
             }
+
             if let Some(revision) = store.swap(&self.key, expects, Some(&text), lease).await? {
                 self.revision = Some(revision);
                 break;
             }
         }
+
         Ok(finding)
+    }
+
+    /// Returns whether a marker is from another process that runs while this one holds the host name.
+    fn is_concurrent(&self, other: &Identity) -> bool {
+        self.revision.is_some() && other.instance != self.own.instance && !other.has_exited
     }
 
     fn report_duplicate(&mut self, other: &Identity, lease: i64) {
         if self.maintains_keys(other, lease) {
             self.duplicate_seen_at = Some(Instant::now());
         }
+
         tracing::error!(
             other = other.place,
             this = self.own.place,
@@ -259,7 +310,8 @@ impl Marker {
 
     /// Lets the next check write the marker with a new lease. A denial of that write is no reason to move again.
     pub(super) fn follow_lease(&mut self) {
-        (self.denied, self.revision) = (false, None);
+        self.denied = false;
+        self.revision = None;
     }
 
     /// Drops the errors that must not stop the service keys from being synced.
@@ -268,14 +320,24 @@ impl Marker {
             // The etcd user may be limited to the output prefixes.
             Err(error) if error.kind == Kind::Denied => {
                 let effect = "cannot detect duplicate registrators or recognize a predecessor";
-                match self.is_optional {
-                    true => tracing::info!("{effect}, because the etcd user has no access to {PREFIX}"),
-                    false => tracing::warn!(
+                if self.is_optional {
+                    tracing::info!("{effect}, because the etcd user has no access to {PREFIX}");
+                } else {
+                    tracing::warn!(
                         "{effect}; grant the etcd user readwrite permission on the prefix {PREFIX}"
-                    ),
+                    );
                 }
-                (self.denied, self.rival) = (true, None);
-                Ok(self.revision.take().map_or(Finding::Nothing, |_| Finding::AccessLost))
+
+                let had_access = self.revision.is_some();
+                self.denied = true;
+                self.rival = None;
+                self.revision = None;
+
+                if had_access {
+                    Ok(Finding::AccessLost)
+                } else {
+                    Ok(Finding::Nothing)
+                }
             }
             Err(error) if error.kind == Kind::NoSpace => Ok(Finding::Nothing),
             result => result,
@@ -307,6 +369,7 @@ impl Marker {
         let Some(revision) = self.revision else {
             return Ok(());
         };
+
         self.own.has_exited = true;
         store.swap(&self.key, revision, Some(&self.own.encode()), lease).await.map(drop)
     }
@@ -314,15 +377,12 @@ impl Marker {
     /// Deletes the marker regardless of its writer, because a running registrator writes it again. Returns
     /// whether another registrator is running and maintains the keys.
     pub(super) async fn withdraw(&mut self, store: &mut Store, lease: i64) -> bool {
-        match store
-            .delete_key(&self.key)
-            .await
-            .map(|last| last.as_deref().map(Identity::parse))
-        {
+        let previous_value = store.delete_key(&self.key).await;
+        match previous_value.map(|value| value.as_deref().map(Identity::parse)) {
             // Any other registrator has already shut down.
             Ok(None) => false,
             Ok(Some(last)) if last.instance != self.own.instance => {
-                self.revision.is_some() && !last.has_exited && self.maintains_keys(&last, lease)
+                self.is_concurrent(&last) && self.maintains_keys(&last, lease)
             }
             // A recently detected registrator may be running even though it was not the last to write.
             _ => self.duplicate_seen_at.is_some_and(|seen| seen.elapsed() < self.time),

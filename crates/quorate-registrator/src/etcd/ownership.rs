@@ -36,6 +36,7 @@ impl Ownership {
         let is_proven = leases(self.id).contains(&lease)
             || (is_written && lease == 0)
             || desired.is_some_and(|desired| is_same_value(value, desired));
+
         if is_proven {
             self.of_proven(lease)
         } else {
@@ -51,18 +52,28 @@ impl Ownership {
     /// Returns whether a key ends in a default service ID of this host, `HOST:CONTAINER:PORT`, and holds an
     /// address with a port. Anyone can write such a key, so the form alone is no proof.
     pub(super) fn has_default_form(&self, key: &str, value: &str) -> bool {
-        let is_port = |text: &str| text.parse::<u16>().is_ok();
-        let has_default_id = |output: &Output| {
-            let id = key
-                .rsplit('/')
-                .next()
-                .and_then(|id| id.strip_prefix(&output.host))
-                .unwrap_or_default();
-            matches!(Vec::from_iter(id.split(':')).as_slice(),
-                ["", _, port] | ["", _, port, "udp" | "sctp"] if is_port(port))
-        };
-        let mut outputs = self.outputs.iter().filter(|output| key.starts_with(output.prefix.as_str()));
-        outputs.any(|output| output.names_host(key) && has_default_id(output))
-            && target_in(value).rsplit_once(':').is_some_and(|(_, port)| is_port(port))
+        let has_default_key = self.outputs.iter().any(|output| {
+            key.starts_with(output.prefix.as_str())
+                && output.names_host(key)
+                && has_default_id(key, &output.host)
+        });
+        has_default_key && target_in(value).rsplit_once(':').is_some_and(|(_, port)| is_port(port))
     }
+}
+
+fn has_default_id(key: &str, host: &str) -> bool {
+    let id = key.rsplit('/').next().unwrap_or_default();
+    let Some(after_host) = id.strip_prefix(host) else {
+        return false;
+    };
+
+    let parts: Vec<&str> = after_host.split(':').collect();
+    match parts.as_slice() {
+        ["", _, port] | ["", _, port, "udp" | "sctp"] => is_port(port),
+        _ => false,
+    }
+}
+
+fn is_port(text: &str) -> bool {
+    text.parse::<u16>().is_ok()
 }

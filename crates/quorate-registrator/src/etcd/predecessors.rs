@@ -51,6 +51,25 @@ enum Probe {
     Closed,
 }
 
+impl Probe {
+    /// Returns whether etcd was disrupted while the probe awaited its answer.
+    fn is_inconclusive(self, marker_revision: i64, disruptions_now: u64) -> bool {
+        match self {
+            Self::Sent { revision, disruptions, .. } => {
+                revision == marker_revision && disruptions != disruptions_now
+            }
+            _ => false,
+        }
+    }
+
+    fn has_timed_out(self, marker_revision: i64, now: Instant) -> bool {
+        match self {
+            Self::Sent { revision, deadline, .. } => revision == marker_revision && now >= deadline,
+            _ => false,
+        }
+    }
+}
+
 impl Predecessors {
     pub(super) fn new(engine: Engine, scope: Scope) -> Self {
         Self { engine, scope, is_searched: false, candidates: Vec::new() }
@@ -59,6 +78,7 @@ impl Predecessors {
     /// Reads all markers to find the candidates.
     async fn search(&mut self, store: &mut Store, marker: &Marker) -> Result<(), CallError> {
         self.candidates.clear();
+
         let scan = scan_markers(store, |key, state| {
             let other = Identity::parse(&state.value);
             let id = self.scope.lease_id(other.name());
@@ -66,23 +86,15 @@ impl Predecessors {
             if key != marker_key(id) || key == marker.key {
                 return;
             }
+
             if other.is_on_engine_of(&marker.own, &marker.runs) {
                 self.candidates.push((id, Probe::Unsent));
             } else if other.address().is_some() && other.address() == marker.own.address() {
-                let message = "leaving the keys of another registrator with this address in place, because \
-                               nothing shows that it used this container engine";
-                match state.lease {
-                    0 => tracing::warn!(
-                        other = other.place,
-                        "{message}; they never expire, so if they are this host's, set -host-name={} to take \
-                         them over",
-                        printable(other.name())
-                    ),
-                    _ => tracing::info!(other = other.place, "{message}"),
-                }
+                log_unproven(&other, state.lease);
             }
         });
         scan.await?;
+
         self.is_searched = true;
         Ok(())
     }
@@ -100,40 +112,38 @@ impl Predecessors {
         if !self.is_searched {
             self.search(store, marker).await?;
         }
+
         let mut exited = Vec::new();
         for (id, probe) in &mut self.candidates {
-            let (key, now) = (marker_key(*id), Instant::now());
-            let found = store.get_one(&key).await?.map(|state| (Identity::parse(&state.value), state));
-            // The keys under the name of a waiting registrator may belong to another engine.
-            let Some((other, state)) = found
-                .filter(|(other, _)| other.is_on_engine_of(&marker.own, &marker.runs) && !other.is_waiting)
-            else {
+            let key = marker_key(*id);
+            let now = Instant::now();
+            let Some(state) = store.get_one(&key).await? else {
                 *probe = Probe::Closed;
                 continue;
             };
-            if matches!(*probe, Probe::Sent { revision, disruptions, .. }
-                if revision == state.revision && disruptions != store.disruptions)
-            {
+
+            // The keys under the name of a waiting registrator may belong to another engine.
+            let other = Identity::parse(&state.value);
+            if !other.is_on_engine_of(&marker.own, &marker.runs) || other.is_waiting {
+                *probe = Probe::Closed;
+                continue;
+            }
+
+            if probe.is_inconclusive(state.revision, store.disruptions) {
                 *probe = Probe::Unsent;
             }
-            let has_exited = match (*probe, &other.container) {
-                (Probe::Sent { revision, deadline, .. }, _)
-                    if revision == state.revision && now >= deadline =>
-                {
-                    true
-                }
-                (_, Some(container)) => self.engine.is_running(container).await == Ok(false),
-                (_, None) => false,
-            };
+            if probe.has_timed_out(state.revision, now) || has_container_stopped(&self.engine, &other).await {
+                exited.push(Predecessor { id: *id, name: other.name().into(), revision: state.revision });
+                continue;
+            }
+
             match *probe {
-                _ if has_exited => {
-                    exited.push(Predecessor { id: *id, name: other.name().into(), revision: state.revision });
-                }
                 Probe::Unsent => {
-                    let sent = store.swap(&key, state.revision, Some(&state.value), state.lease).await;
+                    let result = store.swap(&key, state.revision, Some(&state.value), state.lease).await;
                     let time = other.response_time.unwrap_or(MAX_RESPONSE_TIME).min(MAX_RESPONSE_TIME);
+
                     // After a failure, such as the expiry of the other lease, the next check tries again.
-                    if let Ok(Some(revision)) = sent {
+                    if let Ok(Some(revision)) = result {
                         *probe = Probe::Sent {
                             revision,
                             deadline: Instant::now() + time,
@@ -149,7 +159,32 @@ impl Predecessors {
                 Probe::Sent { .. } | Probe::Answered | Probe::Closed => {}
             }
         }
+
         self.candidates.retain(|(_, probe)| !matches!(probe, Probe::Closed));
         Ok(exited)
+    }
+}
+
+/// Returns whether the engine confirms that a registrator's container no longer runs.
+async fn has_container_stopped(engine: &Engine, registrator: &Identity) -> bool {
+    match &registrator.container {
+        Some(container) => engine.is_running(container).await == Ok(false),
+        None => false,
+    }
+}
+
+/// Reports a registrator that has this host's address but cannot be shown to be a predecessor.
+fn log_unproven(other: &Identity, lease: i64) {
+    let message = "leaving the keys of another registrator with this address in place, because \
+                   nothing shows that it used this container engine";
+    if lease == 0 {
+        tracing::warn!(
+            other = other.place,
+            "{message}; they never expire, so if they are this host's, set -host-name={} to take \
+             them over",
+            printable(other.name())
+        );
+    } else {
+        tracing::info!(other = other.place, "{message}");
     }
 }

@@ -37,8 +37,8 @@ impl Store {
         visit: impl FnMut(&str, KeyState),
     ) -> Result<(), CallError> {
         // etcd rejects an empty key.
-        self.scan(if prefix.is_empty() { "\0" } else { prefix }, range_end(prefix), visit)
-            .await
+        let start = if prefix.is_empty() { "\0" } else { prefix };
+        self.scan(start, range_end(prefix), visit).await
     }
 
     /// Visits the keys from `start` up to, but not including, `end`. Always reads the values, because etcd 3.7
@@ -49,16 +49,19 @@ impl Store {
         end: Vec<u8>,
         mut visit: impl FnMut(&str, KeyState),
     ) -> Result<(), CallError> {
-        let (mut from, mut limit) = (start.as_bytes().to_vec(), PAGE);
+        let mut from = start.as_bytes().to_vec();
+        let mut limit = PAGE;
+
         loop {
-            let (start, options) =
-                (from.clone(), GetOptions::new().with_range(end.clone()).with_limit(limit));
+            let start = from.clone();
+            let options = GetOptions::new().with_range(end.clone()).with_limit(limit);
             let page = self
                 .call("list the keys", move |client| async move {
                     let mut kv = client.kv_client().max_decoding_message_size(MAX_RESPONSE_BYTES);
                     kv.get(start, Some(options)).await
                 })
                 .await;
+
             let page = match page {
                 // Other writers' values can have any size.
                 Err(error) if error.kind == Kind::Refused && limit > 1 => {
@@ -68,9 +71,11 @@ impl Store {
                 page => page?,
             };
             limit = PAGE.min(limit * 2);
+
             for kv in page.kvs() {
                 visit(&String::from_utf8_lossy(kv.key()), key_state(kv));
             }
+
             match page.kvs().last() {
                 Some(last) if page.more() => {
                     from = last.key().to_vec();
@@ -85,24 +90,25 @@ impl Store {
     pub(super) async fn get_one(&mut self, key: &str) -> Result<Option<KeyState>, CallError> {
         let responses = self.apply_each("read a key", &[TxnOp::get(key, None)]).await?;
         let responses = responses.into_iter().collect::<Result<_, _>>()?;
-        Ok(key_states([key].into_iter(), responses)
-            .into_iter()
-            .find_map(|(_, found)| found))
+
+        let states = key_states([key].into_iter(), responses);
+        Ok(states.into_iter().find_map(|(_, state)| state))
     }
 
     /// Reads the current state of the given keys. Omits a key that etcd refuses to read.
     pub(super) async fn get(&mut self, keys: Vec<Arc<str>>) -> Result<KeyStates, CallError> {
-        let mut found = Vec::new();
+        let mut states = Vec::new();
         for chunk in keys.chunks(MAX_OPERATIONS) {
             let gets: Vec<TxnOp> = chunk.iter().map(|key| TxnOp::get(&**key, None)).collect();
             let responses = self.apply_each("read the keys", &gets).await?;
             for (key, response) in chunk.iter().zip(responses) {
-                if let Ok(TxnOpResponse::Get(got)) = response {
-                    found.push((key.clone(), got.kvs().first().map(key_state)));
+                if let Ok(TxnOpResponse::Get(response)) = response {
+                    states.push((key.clone(), response.kvs().first().map(key_state)));
                 }
             }
         }
-        Ok(found)
+
+        Ok(states)
     }
 
     /// Applies independent operations in as few transactions as etcd accepts, and returns the result of each.
@@ -111,12 +117,15 @@ impl Store {
         description: &'static str,
         operations: &[TxnOp],
     ) -> Result<Vec<Result<TxnOpResponse, CallError>>, CallError> {
-        let (mut parts, mut results) = (Vec::from_iter(operations.rchunks(MAX_OPERATIONS)), Vec::new());
+        let mut parts = Vec::from_iter(operations.rchunks(MAX_OPERATIONS));
+        let mut results = Vec::new();
+
         while let Some(part) = parts.pop() {
             let txn = Txn::new().and_then(part);
             let response = self.call(description, move |client| async move {
                 client.kv_client().max_decoding_message_size(MAX_RESPONSE_BYTES).txn(txn).await
             });
+
             match response.await {
                 Ok(response) => results.extend(response.op_responses().into_iter().map(Ok)),
                 Err(error) if !error.kind.is_rejection() => return Err(error),
@@ -124,6 +133,7 @@ impl Store {
                 Err(_) => parts.extend(part.rchunks(part.len().div_ceil(2))),
             }
         }
+
         Ok(results)
     }
 }
@@ -143,7 +153,7 @@ pub(super) fn key_states<'a>(
 ) -> KeyStates {
     keys.zip(responses)
         .filter_map(|(key, response)| match response {
-            TxnOpResponse::Get(got) => Some((Arc::from(key), got.kvs().first().map(key_state))),
+            TxnOpResponse::Get(response) => Some((Arc::from(key), response.kvs().first().map(key_state))),
             _ => None,
         })
         .collect()
@@ -158,6 +168,7 @@ pub(super) fn range_end(prefix: &str) -> Vec<u8> {
             return end;
         }
     }
+
     // An empty prefix selects all keys.
     vec![0]
 }

@@ -31,14 +31,21 @@ impl Default for Renewal {
 impl Renewal {
     /// Renews the lease now, and then at every `interval` for as long as the lease exists.
     pub(super) fn start(store: &Store, id: i64, ttl: Duration, interval: Duration) -> Self {
-        let (mut store, mut task) = (store.for_renewals(ttl), JoinSet::new());
+        let mut store = store.for_renewals(ttl);
         let (results, result) = watch::channel(Ok(()));
+
+        let mut task = JoinSet::new();
         task.spawn(async move {
             loop {
                 let start = Instant::now();
                 let result = store.keep_alive(id, ttl).await;
                 let failure = result.as_ref().err().map(|error| error.kind);
-                results.send_if_modified(|last| std::mem::replace(last, result) != *last);
+                results.send_if_modified(|last| {
+                    let has_changed = *last != result;
+                    *last = result;
+                    has_changed
+                });
+
                 match failure {
                     None => sleep_until(start + interval).await,
                     Some(Kind::LeaseGone) => return,
@@ -46,6 +53,7 @@ impl Renewal {
                 }
             }
         });
+
         Self { task, result }
     }
 

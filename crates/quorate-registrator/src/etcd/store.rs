@@ -69,8 +69,11 @@ impl Store {
 
     /// Returns a second client, which repeats a request often enough to save a lease with this TTL.
     pub(super) fn for_renewals(&self, ttl: Duration) -> Self {
-        let (route, repeat_delay) = (Arc::clone(&self.route), HEDGE_DELAY.min(ttl / 6));
-        Self { route, repeat_delay, ..Self::new(self.access.clone(), self.metrics.clone()) }
+        Self {
+            route: Arc::clone(&self.route),
+            repeat_delay: HEDGE_DELAY.min(ttl / 6),
+            ..Self::new(self.access.clone(), self.metrics.clone())
+        }
     }
 
     /// Returns the current endpoint.
@@ -87,26 +90,36 @@ impl Store {
     where
         F: Future<Output = Result<T, Error>>,
     {
-        let (start, mut round) = (Instant::now(), Instant::now());
-        let (mut untried, mut silent, mut errors) = (self.candidates(), Vec::new(), Vec::new());
+        let start = Instant::now();
+        let mut round_start = Instant::now();
+        let mut untried = self.candidates();
+        let mut silent = Vec::new();
+        let mut errors = Vec::new();
         let mut established = self.established();
         let mut attempts = FuturesUnordered::new();
+
         while start.elapsed() < CALL_TIMEOUT {
-            let next = established.take().or_else(|| {
-                let index = untried.iter().position(|endpoint| !silent.contains(endpoint))?;
-                Some((untried.remove(index), None))
-            });
+            let mut next = established.take();
+            if next.is_none()
+                && let Some(index) = untried.iter().position(|endpoint| !silent.contains(endpoint))
+            {
+                next = Some((untried.remove(index), None));
+            }
             if let Some((endpoint, connection)) = next {
                 silent.push(endpoint.clone());
                 attempts.push(attempt(&self.access, endpoint, connection, description, work.clone()));
             }
+
             match timeout(HEDGE_DELAY.min(self.repeat_delay), attempts.next()).await {
                 Ok(None) => break,
                 Ok(Some((endpoint, Ok(Response { result, new_connection })))) => {
                     if let Some(connection) = new_connection {
                         self.switch_to(endpoint, connection);
                     }
-                    return result.inspect_err(|error| self.metrics.etcd_error(error.kind.name()));
+                    if let Err(error) = &result {
+                        self.metrics.etcd_error(error.kind.name());
+                    }
+                    return result;
                 }
                 Ok(Some((endpoint, Err(error)))) => {
                     self.metrics.etcd_error(error.kind.name());
@@ -117,17 +130,20 @@ impl Store {
                     errors.push(error);
                 }
                 Err(_) => {
-                    if round.elapsed() >= self.repeat_delay
-                        && untried.iter().all(|next| silent.contains(next))
-                    {
-                        (untried, silent, round) = (self.candidates(), Vec::new(), Instant::now());
+                    let has_tried_all = untried.iter().all(|endpoint| silent.contains(endpoint));
+                    if round_start.elapsed() >= self.repeat_delay && has_tried_all {
+                        untried = self.candidates();
+                        silent.clear();
+                        round_start = Instant::now();
                     }
                 }
             }
+
             self.disruptions += 1;
         }
+
         self.route.lock().connection = None;
-        if let Some(endpoint) = silent.iter().chain(&untried).next() {
+        if let Some(endpoint) = silent.first().or(untried.first()) {
             self.metrics.etcd_error(Kind::Away.name());
             errors.push(CallError::timed_out(description, &endpoint.url, CALL_TIMEOUT));
         }
@@ -136,47 +152,44 @@ impl Store {
 
     fn established(&self) -> Option<(Endpoint, Option<Connection>)> {
         let route = self.route.lock();
-        route
-            .connection
-            .clone()
-            .map(|connection| (route.current.clone(), Some(connection)))
+        let connection = route.connection.clone()?;
+        Some((route.current.clone(), Some(connection)))
     }
 
     /// Returns all endpoints, the configured ones first.
     fn candidates(&self) -> Vec<Endpoint> {
         let route = self.route.lock();
-        let mut all = endpoints::configured(&self.access.endpoints, &route.current.url);
-        all.extend(route.discovered.iter().cloned());
-        all
+        let mut candidates = endpoints::configured(&self.access.endpoints, &route.current.url);
+        candidates.extend(route.discovered.iter().cloned());
+        candidates
     }
 
     fn switch_to(&self, endpoint: Endpoint, connection: Connection) {
         let mut route = self.route.lock();
-        match endpoint.discovered_in {
-            _ if endpoint == route.current => {}
-            None => tracing::info!(endpoint = endpoint.url, "connected to etcd"),
-            Some(_) => tracing::warn!(
-                endpoint = endpoint.url,
-                "no configured etcd endpoint responds, so another member is used; if members were replaced, \
-                 update the endpoints before the registrator restarts"
-            ),
+        if endpoint != route.current {
+            log_switch(&endpoint);
         }
-        (route.current, route.connection) = (endpoint, Some(connection));
+
+        route.current = endpoint;
+        route.connection = Some(connection);
     }
 
     /// Reads the members' client URLs, and returns to a configured endpoint if one responds again.
     pub(super) async fn refresh_endpoints(&mut self) -> Result<(), CallError> {
-        let found = self.search.try_join_next();
-        if self.route.lock().current.discovered_in.is_some() {
-            if let Some(Ok(Some((endpoint, connection)))) = found {
+        let search_result = self.search.try_join_next();
+        let uses_discovered = self.route.lock().current.discovered_in.is_some();
+        if uses_discovered {
+            if let Some(Ok(Some((endpoint, connection)))) = search_result {
                 self.switch_to(endpoint, connection);
             } else if self.search.is_empty() {
                 self.search.spawn(find_configured(self.access.clone()));
             }
         }
+
         if !self.discovers {
             return Ok(());
         }
+
         let list = |client: Client| async move { client.cluster_client().member_list().await };
         match self.call("list the members", list).await {
             Ok(list) => {
@@ -191,7 +204,19 @@ impl Store {
                 self.discovers = false;
             }
         }
+
         Ok(())
+    }
+}
+
+fn log_switch(endpoint: &Endpoint) {
+    match endpoint.discovered_in {
+        None => tracing::info!(endpoint = endpoint.url, "connected to etcd"),
+        Some(_) => tracing::warn!(
+            endpoint = endpoint.url,
+            "no configured etcd endpoint responds, so another member is used; if members were replaced, \
+             update the endpoints before the registrator restarts"
+        ),
     }
 }
 
@@ -217,6 +242,7 @@ async fn attempt<T, F: Future<Output = Result<T, Error>>>(
             Err(error) => return (endpoint, Err(error)),
         },
     };
+
     let result = Box::pin(work(connection.client.clone())).await;
     let response = match result.map_err(|error| CallError::of(description, &endpoint.url, &error)) {
         // Once authentication is enabled, etcd takes the user from the client certificate instead.
@@ -224,6 +250,7 @@ async fn attempt<T, F: Future<Output = Result<T, Error>>>(
         Err(error) if error.kind.needs_connection() => Err(error),
         result => Ok(Response { result, new_connection: is_new.then_some(connection) }),
     };
+
     (endpoint, response)
 }
 
@@ -233,6 +260,7 @@ async fn explain(description: &'static str, errors: Vec<CallError>) -> CallError
     let Some(mut error) = errors.into_iter().min_by_key(|error| error.kind == Kind::Away) else {
         return CallError::other(description, "ETCD_ENDPOINTS", "the list is empty");
     };
+
     if error.kind == Kind::Away && expects_tls(&error.endpoint).await {
         error.message = Diagnosis::ExpectsTls.to_string();
     }

@@ -26,22 +26,13 @@ impl Store {
     /// Commits a batch atomically if all its guards hold. Attaches the written keys to `lease` unless it is
     /// 0.
     pub(super) async fn commit(&mut self, lease: i64, batch: &[Operation]) -> Result<Outcome, CallError> {
-        let key = |operation: &Operation| operation.key.as_bytes().to_vec();
         let guards: Vec<Compare> = batch
             .iter()
-            .map(|op| Compare::mod_revision(key(op), CompareOp::Equal, op.expects))
+            .map(|op| Compare::mod_revision(op.key.as_bytes(), CompareOp::Equal, op.expects))
             .collect();
-        let operations: Vec<TxnOp> = batch
-            .iter()
-            .map(|op| match &op.value {
-                Some(value) => {
-                    let options = (lease != 0).then(|| PutOptions::new().with_lease(lease));
-                    TxnOp::put(key(op), value.as_bytes(), options)
-                }
-                None => TxnOp::delete(key(op), None),
-            })
-            .collect();
-        let reads: Vec<TxnOp> = batch.iter().map(|op| TxnOp::get(key(op), None)).collect();
+        let operations: Vec<TxnOp> = batch.iter().map(|op| to_txn_op(op, lease)).collect();
+        let reads: Vec<TxnOp> = batch.iter().map(|op| TxnOp::get(op.key.as_bytes(), None)).collect();
+
         let response = self
             .call("write the keys", move |client| async move {
                 let mut kv = client.kv_client().max_decoding_message_size(MAX_RESPONSE_BYTES);
@@ -52,8 +43,11 @@ impl Store {
             let keys = batch.iter().map(|op| op.key.as_ref());
             return Ok(Outcome::GuardFailed(key_states(keys, response.op_responses())));
         }
-        let (puts, deletes) = (batch.iter().filter(|op| op.value.is_some()).count(), batch.len());
-        self.metrics.wrote(puts, deletes - puts);
+
+        let puts = batch.iter().filter(|op| op.value.is_some()).count();
+        let deletes = batch.len() - puts;
+        self.metrics.wrote(puts, deletes);
+
         Ok(Outcome::Done(response.header().map_or(0, etcd_client::ResponseHeader::revision)))
     }
 
@@ -81,9 +75,17 @@ impl Store {
                 client.kv_client().delete(key, Some(DeleteOptions::new().with_prev_key())).await
             })
             .await?;
-        Ok(response
-            .prev_kvs()
-            .first()
-            .map(|op| String::from_utf8_lossy(op.value()).into_owned()))
+
+        let previous = response.prev_kvs().first();
+        Ok(previous.map(|kv| String::from_utf8_lossy(kv.value()).into_owned()))
+    }
+}
+
+fn to_txn_op(operation: &Operation, lease: i64) -> TxnOp {
+    let key = operation.key.as_bytes();
+    match &operation.value {
+        Some(value) if lease == 0 => TxnOp::put(key, value.as_bytes(), None),
+        Some(value) => TxnOp::put(key, value.as_bytes(), Some(PutOptions::new().with_lease(lease))),
+        None => TxnOp::delete(key, None),
     }
 }

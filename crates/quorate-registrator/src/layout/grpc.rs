@@ -24,6 +24,10 @@ pub(super) fn value(service: &Service) -> String {
     to_json(&Update {
         operation: 0,
         address: join_host_port(&service.ip, service.port),
-        metadata: Some(&service.attributes).filter(|attributes| !attributes.is_empty()),
+        metadata: if service.attributes.is_empty() {
+            None
+        } else {
+            Some(&service.attributes)
+        },
     })
 }

@@ -34,28 +34,9 @@ impl Prefix {
     /// # Errors
     /// Returns an error if the key would escape the prefix, contain no ID, or be too long.
     pub fn key(&self, name: &str, id: &str) -> Result<String, BadKey> {
-        let bad = |reason| Err(BadKey::Outside { name: quoted(name), id: quoted(id), why: reason });
-        let mut parts: Vec<&str> = Vec::new();
-        let mut has_id = false;
-        let named = name.split('/').map(|part| (part, false));
-        for (part, of_id) in named.chain(id.split('/').map(|part| (part, true))) {
-            match part {
-                "" | "." => {}
-                ".." => {
-                    has_id = false;
-                    if parts.pop().is_none() {
-                        return bad("the key would be outside the prefix");
-                    }
-                }
-                part => {
-                    has_id = of_id;
-                    parts.push(part);
-                }
-            }
-        }
-        if !has_id {
-            return bad("the ID is empty after normalization");
-        }
+        let parts =
+            normalize(name, id).map_err(|why| BadKey::Outside { name: quoted(name), id: quoted(id), why })?;
+
         let mut key = self.0.clone();
         for (index, part) in parts.iter().enumerate() {
             if index > 0 {
@@ -63,10 +44,11 @@ impl Prefix {
             }
             escape(part, &mut key);
         }
-        match key.len() > KEY_LIMIT {
-            true => Err(BadKey::KeyTooLong { name: quoted(name), bytes: key.len() }),
-            false => Ok(key),
+
+        if key.len() > KEY_LIMIT {
+            return Err(BadKey::KeyTooLong { name: quoted(name), bytes: key.len() });
         }
+        Ok(key)
     }
 }
 
@@ -110,6 +92,34 @@ pub enum BadKey {
     },
 }
 
+/// Returns the segments of `NAME/ID` with `.` and `..` resolved, or the reason why they form no key.
+fn normalize<'a>(name: &'a str, id: &'a str) -> Result<Vec<&'a str>, &'static str> {
+    let name_parts = name.split('/').map(|part| (part, false));
+    let id_parts = id.split('/').map(|part| (part, true));
+
+    let mut parts = Vec::new();
+    let mut has_id = false;
+    for (part, is_from_id) in name_parts.chain(id_parts) {
+        match part {
+            "" | "." => {}
+            ".." if parts.is_empty() => return Err("the key would be outside the prefix"),
+            ".." => {
+                has_id = false;
+                parts.pop();
+            }
+            part => {
+                has_id = is_from_id;
+                parts.push(part);
+            }
+        }
+    }
+
+    if !has_id {
+        return Err("the ID is empty after normalization");
+    }
+    Ok(parts)
+}
+
 /// Appends one segment to a key. Spaces become `+`, as the v2 API stored them. Control characters are
 /// percent-encoded, because a newline or a NUL breaks tools that list keys.
 fn escape(part: &str, key: &mut String) {
@@ -137,21 +147,27 @@ pub(super) fn label(text: &str) -> String {
             _ => label.push('-'),
         }
     }
+
     let trimmed = label.trim_end_matches('-');
     if trimmed.is_empty() || trimmed.len() > 63 {
         // Truncated names could collide, so append a hash of the full name.
         let head: String = trimmed.chars().take(46).collect();
-        return format!("{}{}{:016x}", head, if head.is_empty() { "x" } else { "-" }, digest(text));
+        let separator = if head.is_empty() { "x" } else { "-" };
+        return format!("{head}{separator}{:016x}", digest(text));
     }
+
     trimmed.to_owned()
 }
 
 /// Returns a 64-bit hash of `text`, based on FNV-1a, that is stable across releases and machines.
 pub fn digest(text: &str) -> u64 {
-    let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-    let mixed = text.bytes().fold(0xcbf2_9ce4_8422_2325, step);
+    let mut hash: u64 = 0xcbf2_9ce4_8422_2325;
+    for byte in text.bytes() {
+        hash = (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
+    }
+
     // FNV mixes the high bits poorly for short inputs, so apply the SplitMix64 finalizer.
-    let mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    mixed ^ (mixed >> 31)
+    hash = (hash ^ (hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    hash = (hash ^ (hash >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    hash ^ (hash >> 31)
 }

@@ -65,11 +65,9 @@ impl FromStr for Format {
     type Err = UnknownFormat;
 
     fn from_str(text: &str) -> Result<Self, UnknownFormat> {
-        let fits = |format: &&Format| format.name() == text;
         Format::ALL
-            .iter()
-            .find(fits)
-            .copied()
+            .into_iter()
+            .find(|format| format.name() == text)
             .ok_or_else(|| UnknownFormat(text.to_owned()))
     }
 }
@@ -99,7 +97,7 @@ impl Output {
     /// # Errors
     /// Returns an error if the name and ID form no valid key under the prefix, or the value is too large.
     pub fn entry(&self, service: &Service) -> Result<Option<Entry>, BadKey> {
-        let (name, id) = (&service.name, &service.id);
+        let Service { name, id, .. } = service;
         let (key, value) = match self.format {
             // This must match gliderlabs/registrator exactly, because existing consumers parse it.
             Format::Plain => (self.prefix.key(name, id)?, join_host_port(&service.ip, service.port)),
@@ -111,10 +109,11 @@ impl Output {
                 None => return Ok(None),
             },
         };
-        match value.len() > VALUE_LIMIT {
-            true => Err(BadKey::ValueTooLong { key, bytes: value.len() }),
-            false => Ok(Some((key, value))),
+
+        if value.len() > VALUE_LIMIT {
+            return Err(BadKey::ValueTooLong { key, bytes: value.len() });
         }
+        Ok(Some((key, value)))
     }
 
     /// Returns all keys and values for a service: its [entry](Self::entry), and a second DNS record if
@@ -123,19 +122,22 @@ impl Output {
         let Some((key, value)) = self.entry(service)? else {
             return Ok(Vec::new());
         };
-        let alias = (self.format == Format::Skydns).then(|| skydns::verbatim_key(&self.prefix, service));
-        let alias = alias
-            .flatten()
-            .filter(|alias| *alias != key)
-            .map(|alias| (alias, value.clone()));
-        Ok([(key, value)].into_iter().chain(alias).collect())
+
+        if self.format == Format::Skydns
+            && let Some(alias) = skydns::verbatim_key(&self.prefix, service)
+            && alias != key
+        {
+            return Ok(vec![(key, value.clone()), (alias, value)]);
+        }
+
+        Ok(vec![(key, value)])
     }
 
     /// Returns whether the service ID in a key starts with this host's name, regardless of who wrote the key.
     pub fn names_host(&self, key: &str) -> bool {
-        let by_id = matches!(self.format, Format::Plain | Format::Json | Format::Grpc);
+        let ends_in_id = matches!(self.format, Format::Plain | Format::Json | Format::Grpc);
         let id = key.rsplit('/').next().unwrap_or_default();
-        by_id && id.strip_prefix(self.host.as_str()).is_some_and(|rest| rest.starts_with(':'))
+        ends_in_id && id.strip_prefix(self.host.as_str()).is_some_and(|rest| rest.starts_with(':'))
     }
 }
 
@@ -143,21 +145,27 @@ impl Output {
 pub fn address_in(value: &str) -> Option<String> {
     // JSON values have it in a field. All other values end with `ADDRESS:PORT`.
     let object: serde_json::Value = serde_json::from_str(value).unwrap_or_default();
-    let named = ["ip", "host", "Addr"].iter().find_map(|field| object.get(field)?.as_str());
-    let text = named.unwrap_or(value).rsplit('/').next()?;
+    let field = ["ip", "host", "Addr"].iter().find_map(|name| object.get(name)?.as_str());
+    let text = field.unwrap_or(value).rsplit('/').next()?;
+
     let address = match text.rsplit_once(':') {
         Some((address, _)) if !address.contains(':') || address.ends_with(']') => address,
         _ => text,
     };
-    Some(address.trim_matches(['[', ']']))
-        .filter(|address| !address.is_empty())
-        .map(str::to_owned)
+
+    let address = address.trim_matches(['[', ']']);
+    if address.is_empty() {
+        None
+    } else {
+        Some(address.to_owned())
+    }
 }
 
 /// Returns the part of a value in any format that clients connect to, such as `ADDRESS:PORT`.
 pub(crate) fn target_in(value: &str) -> String {
     let object: serde_json::Value = serde_json::from_str(value).unwrap_or_default();
     let text = |field: &str| object.get(field)?.as_str();
+
     match (text("address").or(text("Addr")), text("host"), object.get("port")) {
         (Some(address), ..) => address.to_owned(),
         (None, Some(host), Some(port)) => format!("{host}:{port}"),
@@ -175,9 +183,13 @@ pub(crate) fn service_in(key: &str) -> &str {
 /// Returns whether a stored value is the desired one. Other registrators write only the host and the port of a
 /// DNS record, which counts as the same.
 pub(crate) fn is_same_value(stored: &str, desired: &str) -> bool {
-    let rest = stored.strip_suffix('}').and_then(|fields| desired.strip_prefix(fields));
-    stored == desired
-        || (desired.starts_with(r#"{"host":"#) && rest.is_some_and(|rest| rest.starts_with(r#","ttl":"#)))
+    if stored == desired {
+        return true;
+    }
+
+    let is_dns_record = desired.starts_with(r#"{"host":"#);
+    let extra_fields = stored.strip_suffix('}').and_then(|fields| desired.strip_prefix(fields));
+    is_dns_record && extra_fields.is_some_and(|fields| fields.starts_with(r#","ttl":"#))
 }
 
 /// Serializes a value to JSON. This cannot fail, because the values hold only strings and numbers.

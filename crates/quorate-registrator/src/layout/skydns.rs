@@ -36,19 +36,22 @@ pub(super) fn value(ttl: i64, service: &Service) -> String {
 /// Returns the key that keeps the slashes, underscores and hyphens of the name and the ID, as
 /// gliderlabs/registrator does. Returns `None` if the service name is not a path of DNS labels.
 pub(super) fn verbatim_key(prefix: &Prefix, service: &Service) -> Option<String> {
-    let is_label = |part: &str| {
-        part.len() <= 63 && part.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
-    };
     if !service.name.split('/').all(is_label) {
         return None;
     }
-    let to_label = |part: &str| {
-        if is_label(part) {
-            part.to_ascii_lowercase()
-        } else {
-            label(part)
-        }
-    };
+
     let id: Vec<String> = service.id.split('/').map(to_label).collect();
     prefix.key(&service.name.to_ascii_lowercase(), &id.join("/")).ok()
+}
+
+fn is_label(part: &str) -> bool {
+    part.len() <= 63 && part.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
+}
+
+fn to_label(part: &str) -> String {
+    if is_label(part) {
+        part.to_ascii_lowercase()
+    } else {
+        label(part)
+    }
 }

@@ -18,6 +18,7 @@ pub(super) fn value(service: &Service) -> Option<(String, &'static str, String)>
     let name = label(&service.name);
     // Traefik parses N as a 32-bit index.
     let number = digest(&service.id) % 2_147_483_647;
+
     let scheme = service.attributes.get("scheme").map(String::as_str);
     let (family, field, value) = match (service.protocol.as_str(), scheme) {
         ("udp", _) => ("udp", "address", address),
@@ -26,5 +27,6 @@ pub(super) fn value(service: &Service) -> Option<(String, &'static str, String)>
         (_, Some(scheme @ ("https" | "h2c"))) => ("http", "url", format!("{scheme}://{address}")),
         _ => ("http", "url", format!("http://{address}")),
     };
+
     Some((format!("{family}/services/{name}/loadbalancer/servers/{number}"), field, value))
 }

@@ -18,7 +18,7 @@ const MAX_STEPS: usize = 20_000;
 /// The maximum output size in bytes.
 const MAX_OUTPUT_BYTES: usize = 64 * 1024;
 
-struct Run<'a> {
+struct Evaluator<'a> {
     /// The template's input, which is the value of `$`.
     root: &'a Value,
     variables: BTreeMap<String, Value>,
@@ -26,7 +26,7 @@ struct Run<'a> {
     steps: usize,
     responses: &'a HttpResponses,
     /// The URL whose missing `httpGet` response aborted the rendering.
-    needs: Option<String>,
+    missing_url: Option<String>,
 }
 
 /// Renders a template.
@@ -35,42 +35,55 @@ pub(super) fn render(
     root: &Value,
     responses: &HttpResponses,
 ) -> Result<String, TemplateError> {
-    let mut run =
-        Run { root, variables: BTreeMap::new(), output: String::new(), steps: 0, responses, needs: None };
-    match (run.nodes(nodes, root), run.needs) {
-        (Ok(()), _) => Ok(run.output),
+    let mut evaluator = Evaluator {
+        root,
+        variables: BTreeMap::new(),
+        output: String::new(),
+        steps: 0,
+        responses,
+        missing_url: None,
+    };
+
+    let result = evaluator.nodes(nodes, root);
+    match (result, evaluator.missing_url) {
+        (Ok(()), _) => Ok(evaluator.output),
         (Err(_), Some(url)) => Err(TemplateError::Needs(url)),
         (Err(error), None) => Err(TemplateError::Render(error)),
     }
 }
 
-impl Run<'_> {
+impl Evaluator<'_> {
     fn call(&mut self, name: &str, arguments: &[Value]) -> Result<Value, String> {
         let result = match arguments {
-            [url] if name == HTTP_GET => text_of(url).map(str::to_owned).and_then(|url| {
-                let known = self.responses.get(&url).map(|response| Value::from(response.as_str()));
-                known.ok_or_else(|| {
-                    self.needs = Some(url);
-                    "the response has not been fetched".to_owned()
-                })
-            }),
+            [url] if name == HTTP_GET => self.http_get(url),
             _ => functions::call(name, arguments),
         };
         result.map_err(|error| format!("{name}: {error}"))
     }
 
+    fn http_get(&mut self, url: &Value) -> Result<Value, String> {
+        let url = text_of(url)?;
+        let Some(response) = self.responses.get(url) else {
+            self.missing_url = Some(url.to_owned());
+            return Err("the response has not been fetched".to_owned());
+        };
+
+        Ok(Value::from(response.as_str()))
+    }
+
     fn step(&mut self) -> Result<(), String> {
         self.steps += 1;
-        match self.steps > MAX_STEPS {
-            true => Err(format!("evaluation exceeds {MAX_STEPS} steps")),
-            false => Ok(()),
+        if self.steps > MAX_STEPS {
+            return Err(format!("evaluation exceeds {MAX_STEPS} steps"));
         }
+        Ok(())
     }
 
     fn write(&mut self, text: &str) -> Result<(), String> {
         if self.output.len() + text.len() > MAX_OUTPUT_BYTES {
             return Err(format!("the output exceeds {MAX_OUTPUT_BYTES} bytes"));
         }
+
         self.output.push_str(text);
         Ok(())
     }
@@ -104,25 +117,28 @@ impl Run<'_> {
 
     fn range(&mut self, names: &[String], value: &Value, block: &Block, dot: &Value) -> Result<(), String> {
         let elements: Vec<(Value, &Value)> = match value {
-            Value::Array(all) => {
-                all.iter().enumerate().map(|(index, one)| (Value::from(index), one)).collect()
-            }
+            Value::Array(items) => items
+                .iter()
+                .enumerate()
+                .map(|(index, item)| (Value::from(index), item))
+                .collect(),
             // serde_json iterates in sorted key order, as Go's templates do.
-            Value::Object(all) => all.iter().map(|(key, one)| (Value::from(key.as_str()), one)).collect(),
+            Value::Object(map) => map.iter().map(|(key, item)| (Value::from(key.as_str()), item)).collect(),
             Value::Null => Vec::new(),
             other => return Err(format!("range cannot iterate over {}", show(other))),
         };
         if elements.is_empty() {
             return self.nodes(&block.otherwise, dot);
         }
+
         for (index, element) in elements {
             match names {
-                [only] => {
-                    self.variables.insert(only.clone(), element.clone());
+                [element_name] => {
+                    self.variables.insert(element_name.clone(), element.clone());
                 }
-                [first, second] => {
-                    self.variables.insert(first.clone(), index);
-                    self.variables.insert(second.clone(), element.clone());
+                [index_name, element_name] => {
+                    self.variables.insert(index_name.clone(), index);
+                    self.variables.insert(element_name.clone(), element.clone());
                 }
                 _ => {}
             }
@@ -136,6 +152,7 @@ impl Run<'_> {
         for command in &pipeline.commands {
             result = Some(self.command(command, result, dot)?);
         }
+
         let value = result.unwrap_or(Value::Null);
         if let Some(name) = &pipeline.target {
             self.variables.insert(name.clone(), value.clone());
@@ -147,6 +164,7 @@ impl Run<'_> {
         let Some((first, rest)) = command.split_first() else {
             return Err("missing value".into());
         };
+
         if let Operand::Function(name) = first {
             let mut arguments = Vec::new();
             for operand in rest {
@@ -155,6 +173,7 @@ impl Run<'_> {
             arguments.extend(piped);
             return self.call(name, &arguments);
         }
+
         if !rest.is_empty() || piped.is_some() {
             return Err("cannot pass arguments to a value that is not a function".to_owned());
         }
@@ -181,25 +200,24 @@ impl Run<'_> {
 }
 
 /// Follows a chain of field names. Returns null if a field is missing.
-///
+fn field(value: &Value, names: &[String]) -> Value {
+    names
+        .iter()
+        .try_fold(value, |value, name| child(value, name))
+        .cloned()
+        .unwrap_or(Value::Null)
+}
+
 /// Templates for gliderlabs/registrator use Go struct field names (`.ID`), whose case can differ from
 /// Docker's JSON (`Id`). A name without an exact match is therefore matched case-insensitively.
-fn field(value: &Value, names: &[String]) -> Value {
-    let mut value = value;
-    for name in names {
-        let Value::Object(fields) = value else {
-            return Value::Null;
-        };
-        let alike = || {
-            fields
-                .iter()
-                .find(|(key, _)| key.eq_ignore_ascii_case(name))
-                .map(|(_, value)| value)
-        };
-        match fields.get(name).or_else(alike) {
-            Some(next) => value = next,
-            None => return Value::Null,
-        }
+fn child<'a>(value: &'a Value, name: &str) -> Option<&'a Value> {
+    let fields = value.as_object()?;
+    if let Some(exact_match) = fields.get(name) {
+        return Some(exact_match);
     }
-    value.clone()
+
+    fields
+        .iter()
+        .find(|(key, _)| key.eq_ignore_ascii_case(name))
+        .map(|(_, value)| value)
 }

@@ -12,7 +12,7 @@ use serde_json::Value;
 pub(super) const HTTP_GET: &str = "httpGet";
 
 /// The other functions of gliderlabs/registrator.
-const NAMES: [&str; 12] = [
+const GLIDERLABS_FUNCTIONS: [&str; 12] = [
     "strSlice",
     "sIndex",
     "mIndex",
@@ -28,11 +28,11 @@ const NAMES: [&str; 12] = [
 ];
 
 /// The supported built-in functions of Go's `text/template`.
-const GO: [&str; 14] =
+const GO_FUNCTIONS: [&str; 14] =
     ["and", "or", "not", "eq", "ne", "lt", "le", "gt", "ge", "len", "index", "print", "println", "printf"];
 
 pub(super) fn is_function(name: &str) -> bool {
-    name == HTTP_GET || NAMES.contains(&name) || GO.contains(&name)
+    name == HTTP_GET || GLIDERLABS_FUNCTIONS.contains(&name) || GO_FUNCTIONS.contains(&name)
 }
 
 /// Calls a function.
@@ -43,41 +43,32 @@ pub(super) fn call(name: &str, arguments: &[Value]) -> Result<Value, String> {
         ("mIndex", [key, map]) => Ok(map.get(text_of(key)?).cloned().unwrap_or_else(|| Value::from(""))),
         ("toUpper", [text]) => Ok(Value::from(text_of(text)?.to_uppercase())),
         ("toLower", [text]) => Ok(Value::from(text_of(text)?.to_lowercase())),
-        ("replace", [count, old, new, text]) => {
-            let (old, new, text) = (text_of(old)?, text_of(new)?, text_of(text)?);
-            if new.len().saturating_mul(text.len()) > 1 << 22 {
-                return Err("the result would be too long".to_owned());
-            }
-            Ok(Value::from(match usize::try_from(integer(count)?) {
-                Ok(count) => text.replacen(old, new, count),
-                Err(_) => text.replace(old, new),
-            }))
-        }
+        ("replace", [count, old, new, text]) => replace(count, text_of(old)?, text_of(new)?, text_of(text)?),
         ("join", [separator, list]) => Ok(Value::from(strings(list)?.join(text_of(separator)?))),
         ("split", [separator, text]) => Ok(Value::from(parts(text_of(separator)?, text_of(text)?))),
         ("splitIndex", [at, separator, text]) => {
             nth(integer(at)?, &parts(text_of(separator)?, text_of(text)?)).map(Value::from)
         }
         ("matchFirstElement", [pattern, list]) => {
-            let found = matching(pattern, list)?.into_iter().next().unwrap_or_default();
-            Ok(Value::from(found))
+            let first = matching(pattern, list)?.into_iter().next().unwrap_or_default();
+            Ok(Value::from(first))
         }
         ("matchAllElements", [pattern, list]) => Ok(Value::from(matching(pattern, list)?)),
         ("jsonParse", [json, path]) => json_parse(text_of(json)?, text_of(path)?),
-        ("and", [all @ .., last]) => Ok(all.iter().find(|item| !is_truthy(item)).unwrap_or(last).clone()),
-        ("or", [all @ .., last]) => Ok(all.iter().find(|item| is_truthy(item)).unwrap_or(last).clone()),
-        ("not", [one]) => Ok(Value::Bool(!is_truthy(one))),
-        ("eq", [one, others @ ..]) if !others.is_empty() => Ok(Value::Bool(others.contains(one))),
-        ("ne", [one, other]) => Ok(Value::Bool(one != other)),
-        ("lt", [one, other]) => Ok(Value::Bool(order(one, other)?.is_lt())),
-        ("le", [one, other]) => Ok(Value::Bool(order(one, other)?.is_le())),
-        ("gt", [one, other]) => Ok(Value::Bool(order(one, other)?.is_gt())),
-        ("ge", [one, other]) => Ok(Value::Bool(order(one, other)?.is_ge())),
+        ("and", [head @ .., last]) => Ok(head.iter().find(|item| !is_truthy(item)).unwrap_or(last).clone()),
+        ("or", [head @ .., last]) => Ok(head.iter().find(|item| is_truthy(item)).unwrap_or(last).clone()),
+        ("not", [value]) => Ok(Value::Bool(!is_truthy(value))),
+        ("eq", [value, others @ ..]) if !others.is_empty() => Ok(Value::Bool(others.contains(value))),
+        ("ne", [left, right]) => Ok(Value::Bool(left != right)),
+        ("lt", [left, right]) => Ok(Value::Bool(compare(left, right)?.is_lt())),
+        ("le", [left, right]) => Ok(Value::Bool(compare(left, right)?.is_le())),
+        ("gt", [left, right]) => Ok(Value::Bool(compare(left, right)?.is_gt())),
+        ("ge", [left, right]) => Ok(Value::Bool(compare(left, right)?.is_ge())),
         ("len", [value]) => length(value),
         ("index", [value, keys @ ..]) => keys.iter().try_fold(value.clone(), |value, key| index(&value, key)),
-        ("print", all) => Ok(Value::from(all.iter().map(show).collect::<String>())),
-        ("println", all) => {
-            let words: Vec<String> = all.iter().map(show).collect();
+        ("print", values) => Ok(Value::from(values.iter().map(show).collect::<String>())),
+        ("println", values) => {
+            let words: Vec<String> = values.iter().map(show).collect();
             Ok(Value::from(words.join(" ") + "\n"))
         }
         ("printf", [format, values @ ..]) => printf(text_of(format)?, values),
@@ -91,12 +82,13 @@ pub(super) fn show(value: &Value) -> String {
         Value::Null => "<no value>".to_owned(),
         Value::String(text) => text.clone(),
         Value::Bool(_) | Value::Number(_) => value.to_string(),
-        Value::Array(all) => {
-            format!("[{}]", all.iter().map(show).collect::<Vec<_>>().join(" "))
+        Value::Array(items) => {
+            let words: Vec<String> = items.iter().map(show).collect();
+            format!("[{}]", words.join(" "))
         }
-        Value::Object(all) => {
+        Value::Object(map) => {
             let pairs: Vec<String> =
-                all.iter().map(|(key, value)| format!("{key}:{}", show(value))).collect();
+                map.iter().map(|(key, value)| format!("{key}:{}", show(value))).collect();
             format!("map[{}]", pairs.join(" "))
         }
     }
@@ -109,8 +101,8 @@ pub(super) fn is_truthy(value: &Value) -> bool {
         Value::Bool(value) => *value,
         Value::Number(number) => number.as_f64() != Some(0.0),
         Value::String(text) => !text.is_empty(),
-        Value::Array(all) => !all.is_empty(),
-        Value::Object(all) => !all.is_empty(),
+        Value::Array(items) => !items.is_empty(),
+        Value::Object(map) => !map.is_empty(),
     }
 }
 
@@ -130,7 +122,7 @@ fn integer(value: &Value) -> Result<i64, String> {
 
 fn strings(list: &Value) -> Result<Vec<String>, String> {
     match list {
-        Value::Array(all) => all.iter().map(|item| text_of(item).map(str::to_owned)).collect(),
+        Value::Array(items) => items.iter().map(|item| text_of(item).map(str::to_owned)).collect(),
         Value::Null => Ok(Vec::new()),
         other => Err(format!("{} is not a list", show(other))),
     }
@@ -144,29 +136,53 @@ fn parts(separator: &str, text: &str) -> Vec<String> {
     }
 }
 
+/// Replaces the first `count` occurrences of `old`, or all of them if `count` is negative.
+fn replace(count: &Value, old: &str, new: &str, text: &str) -> Result<Value, String> {
+    if new.len().saturating_mul(text.len()) > 1 << 22 {
+        return Err("the result would be too long".to_owned());
+    }
+
+    let result = match usize::try_from(integer(count)?) {
+        Ok(count) => text.replacen(old, new, count),
+        Err(_) => text.replace(old, new),
+    };
+    Ok(Value::from(result))
+}
+
 /// Returns an element of a list. A negative index counts from the end, and an out-of-range index is clamped.
 fn nth(at: i64, list: &[String]) -> Result<String, String> {
     let distance = usize::try_from(at.unsigned_abs()).unwrap_or(usize::MAX);
-    let found = match at < 0 {
-        true if distance >= list.len() => list.first(),
-        true => list.len().checked_sub(distance).and_then(|at| list.get(at)),
-        false => list.get(distance).or(list.last()),
+    let element = if at < 0 {
+        list.get(list.len().saturating_sub(distance))
+    } else {
+        list.get(distance).or(list.last())
     };
-    found.cloned().ok_or_else(|| "the list is empty".to_owned())
+
+    element.cloned().ok_or_else(|| "the list is empty".to_owned())
 }
 
 /// Returns `text[from:to]`, with byte offsets as in gliderlabs/registrator.
 fn slice(text: &str, bounds: &[Value]) -> Result<Value, String> {
-    let at = |value: &Value| {
-        integer(value).and_then(|at| usize::try_from(at).map_err(|_| format!("{at} is negative")))
-    };
-    let cut = match bounds {
-        [from] => text.get(at(from)?..),
-        [from, to] if at(to)? < at(from)? => text.get(at(from)?..),
-        [from, to] => text.get(at(from)?..at(to)?),
+    let substring = match bounds {
+        [from] => text.get(offset(from)?..),
+        [from, to] => {
+            let to = offset(to)?;
+            let from = offset(from)?;
+            if to < from {
+                text.get(from..)
+            } else {
+                text.get(from..to)
+            }
+        }
         _ => None,
     };
-    Ok(Value::from(cut.unwrap_or(text)))
+
+    Ok(Value::from(substring.unwrap_or(text)))
+}
+
+fn offset(value: &Value) -> Result<usize, String> {
+    let at = integer(value)?;
+    usize::try_from(at).map_err(|_| format!("{at} is negative"))
 }
 
 fn matching(pattern: &Value, list: &Value) -> Result<Vec<String>, String> {
@@ -179,6 +195,7 @@ fn matching(pattern: &Value, list: &Value) -> Result<Vec<String>, String> {
 /// Extracts a value from a JSON document. The components of `path` are separated by `::`.
 fn json_parse(json: &str, path: &str) -> Result<Value, String> {
     let document: Value = serde_json::from_str(json).map_err(|error| format!("invalid JSON: {error}"))?;
+
     let mut value = &document;
     for name in path.split("::") {
         let position = name.strip_prefix('[').and_then(|name| name.strip_suffix(']'));
@@ -191,21 +208,22 @@ fn json_parse(json: &str, path: &str) -> Result<Value, String> {
             None => return Ok(Value::from("")),
         }
     }
+
     Ok(match value {
         Value::String(text) => Value::from(text.as_str()),
         other => Value::from(other.to_string()),
     })
 }
 
-fn order(value: &Value, other: &Value) -> Result<Ordering, String> {
-    match (value, other) {
-        (Value::String(one), Value::String(other)) => Ok(one.cmp(other)),
-        (Value::Number(one), Value::Number(other)) => one
+fn compare(left: &Value, right: &Value) -> Result<Ordering, String> {
+    match (left, right) {
+        (Value::String(left), Value::String(right)) => Ok(left.cmp(right)),
+        (Value::Number(left), Value::Number(right)) => left
             .as_f64()
-            .zip(other.as_f64())
-            .and_then(|(one, other)| one.partial_cmp(&other))
+            .zip(right.as_f64())
+            .and_then(|(left, right)| left.partial_cmp(&right))
             .ok_or_else(|| "cannot compare these numbers".to_owned()),
-        _ => Err(format!("cannot compare {} and {}", show(value), show(other))),
+        _ => Err(format!("cannot compare {} and {}", show(left), show(right))),
     }
 }
 
@@ -213,8 +231,8 @@ fn length(value: &Value) -> Result<Value, String> {
     match value {
         Value::Null => Ok(Value::from(0)),
         Value::String(text) => Ok(Value::from(text.len())),
-        Value::Array(all) => Ok(Value::from(all.len())),
-        Value::Object(all) => Ok(Value::from(all.len())),
+        Value::Array(items) => Ok(Value::from(items.len())),
+        Value::Object(map) => Ok(Value::from(map.len())),
         other => Err(format!("{} has no length", show(other))),
     }
 }
@@ -225,9 +243,9 @@ fn index(value: &Value, key: &Value) -> Result<Value, String> {
         (Value::Object(map), Value::String(key)) => {
             Ok(map.get(key).cloned().unwrap_or_else(|| Value::from("")))
         }
-        (Value::Array(all), key) => {
+        (Value::Array(items), key) => {
             let at = usize::try_from(integer(key)?).unwrap_or(usize::MAX);
-            all.get(at).cloned().ok_or_else(|| format!("index {at} is out of range"))
+            items.get(at).cloned().ok_or_else(|| format!("index {at} is out of range"))
         }
         _ => Err(format!("cannot index {} with {}", show(value), show(key))),
     }
@@ -238,11 +256,13 @@ fn printf(format: &str, values: &[Value]) -> Result<Value, String> {
     let mut values = values.iter();
     let mut text = String::new();
     let mut characters = format.chars();
+
     while let Some(character) = characters.next() {
         if character != '%' {
             text.push(character);
             continue;
         }
+
         match characters.next() {
             Some('%') => text.push('%'),
             Some(verb @ ('s' | 'v' | 'd' | 'q')) => {
@@ -255,5 +275,6 @@ fn printf(format: &str, values: &[Value]) -> Result<Value, String> {
             other => return Err(format!("unsupported verb %{}", other.unwrap_or(' '))),
         }
     }
+
     Ok(Value::from(text))
 }

@@ -53,6 +53,7 @@ impl Template {
                        with -allow-http-get";
             return Err(TemplateError::Syntax(reason.to_owned()));
         }
+
         Ok(Self { nodes })
     }
 

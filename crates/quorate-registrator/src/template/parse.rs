@@ -15,8 +15,8 @@ type Tokens = Peekable<vec::IntoIter<Token>>;
 
 /// Parses a whole template.
 pub(super) fn template(text: &str) -> Result<Vec<Node>, String> {
-    let mut all = pieces(text)?.into_iter().peekable();
-    let (nodes, end) = list(&mut all, 0)?;
+    let mut pieces = pieces(text)?.into_iter().peekable();
+    let (nodes, end) = list(&mut pieces, 0)?;
     match end {
         None => Ok(nodes),
         Some(end) => Err(format!("unexpected {{{{{end}}}}}")),
@@ -24,12 +24,13 @@ pub(super) fn template(text: &str) -> Result<Vec<Node>, String> {
 }
 
 /// Parses nodes up to the next `end` or `else`, which is also returned, or up to the end of the template.
-fn list(all: &mut Pieces, depth: usize) -> Result<(Vec<Node>, Option<String>), String> {
+fn list(pieces: &mut Pieces, depth: usize) -> Result<(Vec<Node>, Option<String>), String> {
     if depth > MAX_DEPTH {
         return Err(format!("blocks are nested more than {MAX_DEPTH} levels deep"));
     }
+
     let mut nodes = Vec::new();
-    while let Some(piece) = all.next() {
+    while let Some(piece) = pieces.next() {
         let action = match piece {
             Piece::Text(text) => {
                 nodes.push(Node::Text(text));
@@ -37,20 +38,22 @@ fn list(all: &mut Pieces, depth: usize) -> Result<(Vec<Node>, Option<String>), S
             }
             Piece::Action(action) => action,
         };
+
         let (keyword, rest) = action.split_once(char::is_whitespace).unwrap_or((action.as_str(), ""));
         match keyword {
             "end" | "else" => return Ok((nodes, Some(action))),
-            "if" | "with" | "range" => nodes.push(block(keyword, rest, all, depth)?),
+            "if" | "with" | "range" => nodes.push(block(keyword, rest, pieces, depth)?),
             "define" | "template" | "block" | "break" | "continue" => {
                 return Err(format!("{keyword} is not supported in tags"));
             }
             _ => nodes.push(Node::Action(single_pipeline(tokenize(&action)?)?)),
         }
     }
+
     Ok((nodes, None))
 }
 
-fn block(keyword: &str, head: &str, all: &mut Pieces, depth: usize) -> Result<Node, String> {
+fn block(keyword: &str, head: &str, pieces: &mut Pieces, depth: usize) -> Result<Node, String> {
     let mut tokens = tokenize(head)?;
     let keyword_of_block = match keyword {
         "if" => Keyword::If,
@@ -58,22 +61,25 @@ fn block(keyword: &str, head: &str, all: &mut Pieces, depth: usize) -> Result<No
         _ => Keyword::Range(range_names(&mut tokens)?),
     };
     let head = single_pipeline(tokens)?;
-    let (body, end) = list(all, depth + 1)?;
+
+    let (body, end) = list(pieces, depth + 1)?;
     let otherwise = match end.as_deref() {
         Some("end") => Vec::new(),
-        Some("else") => match list(all, depth + 1)? {
+        Some("else") => match list(pieces, depth + 1)? {
             (nodes, Some(end)) if end == "end" => nodes,
             _ => return Err(format!("{keyword} is not closed with {{{{end}}}}")),
         },
         // `else if` is an `if` inside of the `else`, which shares its `end`.
         Some(other) => {
-            match other.strip_prefix("else").map(str::trim).and_then(|rest| rest.split_once(' ')) {
-                Some((inner @ ("if" | "with"), rest)) => vec![block(inner, rest, all, depth + 1)?],
+            let after_else = other.strip_prefix("else").map(str::trim);
+            match after_else.and_then(|rest| rest.split_once(' ')) {
+                Some((inner @ ("if" | "with"), rest)) => vec![block(inner, rest, pieces, depth + 1)?],
                 _ => return Err(format!("unexpected {{{{{other}}}}}")),
             }
         }
         None => return Err(format!("{keyword} is not closed with {{{{end}}}}")),
     };
+
     Ok(Node::Block(Block { keyword: keyword_of_block, head, body, otherwise }))
 }
 
@@ -82,6 +88,7 @@ fn range_names(tokens: &mut Vec<Token>) -> Result<Vec<String>, String> {
     let Some(sign) = tokens.iter().position(|token| *token == Token::Declare) else {
         return Ok(Vec::new());
     };
+
     let names: Vec<String> = tokens
         .drain(..=sign)
         .filter_map(|token| match token {
@@ -89,6 +96,7 @@ fn range_names(tokens: &mut Vec<Token>) -> Result<Vec<String>, String> {
             _ => None,
         })
         .collect();
+
     // `:=` must follow either one variable, or two variables separated by a comma.
     match (names.len(), sign) {
         (1, 1) | (2, 3) => Ok(names),
@@ -110,14 +118,15 @@ fn pipeline(tokens: &mut Tokens, depth: usize) -> Result<Pipeline, String> {
     if depth > MAX_DEPTH {
         return Err(format!("parentheses are nested more than {MAX_DEPTH} levels deep"));
     }
+
     let mut target = None;
     let mut commands = Vec::new();
     let mut command = Vec::new();
     while let Some(token) = tokens.next_if(|token| !matches!(token, Token::Close(_))) {
         match token {
             Token::Pipe => commands.push(std::mem::take(&mut command)),
-            Token::Declare | Token::Assign => match (commands.is_empty(), command.as_slice()) {
-                (true, [Operand::Variable(name, fields)]) if fields.is_empty() => {
+            Token::Declare | Token::Assign => match command.as_slice() {
+                [Operand::Variable(name, fields)] if commands.is_empty() && fields.is_empty() => {
                     target = Some(name.clone());
                     command.clear();
                 }
@@ -136,10 +145,11 @@ fn pipeline(tokens: &mut Tokens, depth: usize) -> Result<Pipeline, String> {
         }
     }
     commands.push(command);
-    match commands.iter().any(Vec::is_empty) {
-        true => Err("missing value".to_owned()),
-        false => Ok(Pipeline { target, commands }),
+
+    if commands.iter().any(Vec::is_empty) {
+        return Err("missing value".to_owned());
     }
+    Ok(Pipeline { target, commands })
 }
 
 /// Returns whether the template calls the function `name` anywhere.

@@ -37,12 +37,14 @@ pub(super) fn pieces(template: &str) -> Result<Vec<Piece>, String> {
     let mut pieces = Vec::new();
     let mut rest = template;
     let mut trim = false;
+
     while let Some((text, after)) = rest.split_once("{{") {
         let (trims_before, after) = match after.strip_prefix("- ") {
             Some(after) => (true, after),
             None => (false, after),
         };
         push_text(&mut pieces, text, trim, trims_before);
+
         let (action, after) = action(after)?;
         let (action, trims_after) = match action.strip_suffix(" -") {
             Some(action) => (action, true),
@@ -50,11 +52,14 @@ pub(super) fn pieces(template: &str) -> Result<Vec<Piece>, String> {
         };
         trim = trims_after;
         rest = after;
+
         let action = action.trim();
-        if !(action.starts_with("/*") && action.ends_with("*/")) {
+        let is_comment = action.starts_with("/*") && action.ends_with("*/");
+        if !is_comment {
             pieces.push(Piece::Action(action.to_owned()));
         }
     }
+
     push_text(&mut pieces, rest, trim, false);
     Ok(pieces)
 }
@@ -72,6 +77,7 @@ fn action(text: &str) -> Result<(&str, &str), String> {
     if text.trim_start().starts_with("/*") {
         return text.split_once("}}").ok_or_else(|| "unclosed comment".to_owned());
     }
+
     let mut quote = None;
     let mut escaped = false;
     for (at, character) in text.char_indices() {
@@ -90,6 +96,7 @@ fn action(text: &str) -> Result<(&str, &str), String> {
         }
         escaped = false;
     }
+
     Err("unclosed action: missing }}".to_owned())
 }
 
@@ -124,7 +131,9 @@ fn token(first: char, text: &str) -> Result<(Token, &str), String> {
         }
         '.' => {
             let (names, rest) = fields(text);
-            (Token::Operand(Operand::Field(names)), if rest.len() == text.len() { skip(1) } else { rest })
+            let is_lone_dot = names.is_empty();
+            let rest = if is_lone_dot { skip(1) } else { rest };
+            (Token::Operand(Operand::Field(names)), rest)
         }
         '$' => {
             let (name, rest) = word(skip(1));
@@ -177,6 +186,7 @@ fn number(text: &str) -> Result<(Token, &str), String> {
         .find(|c: char| !c.is_alphanumeric() && !"+-._".contains(c))
         .unwrap_or(text.len());
     let (number, rest) = text.split_at(end);
+
     let value = match number.parse::<i64>() {
         Ok(integer) => Value::from(integer),
         Err(_) => Value::from(number.parse::<f64>().map_err(|_| format!("invalid number {number:?}"))?),
@@ -200,5 +210,6 @@ fn quoted(text: &str) -> Result<(Token, &str), String> {
             other => value.push(other),
         }
     }
+
     Err("unterminated quoted string".to_owned())
 }

@@ -30,7 +30,12 @@ impl Writer {
     pub(crate) async fn wait_for_keys(&mut self, updates: &DesiredKeysReceiver) {
         self.start_renewal(STARTUP_INTERVAL);
         let [_, second] = leases(self.ownership.id);
-        let _second = self.ttl.map(|_| self.keep_during_startup(second));
+        let _second_renewal = if self.ttl.is_some() {
+            Some(self.keep_during_startup(second))
+        } else {
+            None
+        };
+
         self.updates = updates.clone();
         // The sender is dropped only when the registrator exits.
         let _ = self.updates.wait_for(Option::is_some).await;
@@ -52,33 +57,36 @@ impl Writer {
     /// Returns an error if there is no lease. At startup, also returns an error if the host name cannot be
     /// claimed or no output can be read.
     pub(crate) async fn prepare(&mut self) -> Result<(), CallError> {
-        let _previous = Box::pin(self.choose_lease())
-            .await?
-            .map(|lease| self.keep_during_startup(lease));
+        let previous_lease = Box::pin(self.choose_lease()).await?;
+        let _previous_renewal = previous_lease.map(|lease| self.keep_during_startup(lease));
         self.acquire_lease().await?;
+
         self.sample_runs();
         self.marker.denied = false;
         match self.claim {
             Claim::Held => self.perform(Task::CheckMarker).await,
             Claim::Pending | Claim::Refused => self.claim_name().await?,
         }
+
         self.forget_scans();
         self.perform(Task::Scan).await;
-        if self.claim != Claim::Held
-            && self.unscanned.len() == self.ownership.outputs.len()
-            && let Some(error) = self.failures.of(Work::Task(Task::Scan))
-        {
-            return Err(error.clone());
-        }
         if self.claim != Claim::Held {
+            let has_scanned_nothing = self.unscanned.len() == self.ownership.outputs.len();
+            if has_scanned_nothing && let Some(error) = self.failures.of(Work::Task(Task::Scan)) {
+                return Err(error.clone());
+            }
             Box::pin(self.adopt_dropped_outputs(self.ownership.id)).await?;
         }
         self.perform(Task::ReadLedger).await;
+
         let keys = self.mirror.len();
-        (self.claim, self.ready) = (Claim::Held, true);
+        self.claim = Claim::Held;
+        self.ready = true;
+
         // This precedes the first pass, so that one transaction replaces a predecessor's keys.
         self.perform(Task::TakeOver).await;
         self.perform(Task::ListMembers).await;
+
         if keys > 0 {
             tracing::info!(keys, "found existing keys of this host in etcd");
         }
@@ -90,10 +98,12 @@ impl Writer {
         match &result {
             Ok(()) if !self.renewal.is_started() => self.start_renewal(self.refresh),
             Err(error) if error.kind == Kind::Refused => {
-                (self.claim, self.renewal) = (Claim::Refused, Renewal::default());
+                self.claim = Claim::Refused;
+                self.renewal = Renewal::default();
             }
             _ => {}
         }
+
         result
     }
 
@@ -103,40 +113,54 @@ impl Writer {
         let (Some(ttl), Claim::Pending) = (self.ttl, self.claim) else {
             return Ok(None);
         };
-        let (all, mut existing) = (leases(self.ownership.id), Vec::new());
-        for lease in all {
-            existing.extend(self.store.granted_ttl(lease).await?.map(|granted| (lease, granted)));
+
+        let mut existing = Vec::new();
+        for lease in leases(self.ownership.id) {
+            if let Some(granted_ttl) = self.store.granted_ttl(lease).await? {
+                existing.push((lease, granted_ttl));
+            }
         }
         let Some(&(fallback, _)) = existing.first() else {
             return Ok(None);
         };
-        let mut chosen = existing.iter().find(|(_, granted)| *granted == ttl).map(|(lease, _)| *lease);
-        for lease in all {
-            if chosen.is_none() {
-                match self.store.recreate_lease(lease, ttl).await {
-                    Ok(true) => chosen = Some(lease),
-                    Err(error) if error.kind.needs_connection() => return Err(error),
-                    // A full database grants no lease, but keys must still be removed.
-                    _ => {}
-                }
-            }
-        }
-        self.ownership.lease = chosen.unwrap_or(fallback);
-        Ok(existing
+
+        self.ownership.lease = match existing.iter().find(|(_, granted_ttl)| *granted_ttl == ttl) {
+            Some(&(lease, _)) => lease,
+            None => self.recreate_empty_lease(ttl).await?.unwrap_or(fallback),
+        };
+
+        let other = existing
             .into_iter()
             .map(|(lease, _)| lease)
-            .find(|lease| *lease != self.ownership.lease))
+            .find(|lease| *lease != self.ownership.lease);
+        Ok(other)
+    }
+
+    /// Grants the first of this host's leases that holds no keys again with `ttl`, and returns its ID.
+    async fn recreate_empty_lease(&mut self, ttl: i64) -> Result<Option<i64>, CallError> {
+        for lease in leases(self.ownership.id) {
+            match self.store.recreate_lease(lease, ttl).await {
+                Ok(true) => return Ok(Some(lease)),
+                Err(error) if error.kind.needs_connection() => return Err(error),
+                // A full database grants no lease, but keys must still be removed.
+                Ok(false) | Err(_) => {}
+            }
+        }
+
+        Ok(None)
     }
 
     async fn acquire_lease(&mut self) -> Result<(), CallError> {
         let Some(desired) = self.ttl else {
             return Ok(());
         };
+
         let granted = self.store.ensure_lease(self.ownership.lease, desired).await?;
         self.marker.time = Duration::from_secs(granted.unsigned_abs());
         if granted < desired {
             // A shorter lease must be renewed more often than configured.
             self.refresh = self.refresh.min(self.marker.time / 3);
+
             let message = format!(
                 "reusing this host's existing lease with a TTL of {granted} s, because etcd cannot change a \
                  TTL; the configured {desired} s applies once the lease expires or is revoked"
@@ -145,6 +169,7 @@ impl Writer {
                 tracing::warn!("{message}");
             }
         }
+
         if self.claim != Claim::Refused {
             self.start_renewal(self.refresh);
         }
@@ -154,8 +179,10 @@ impl Writer {
     pub(super) fn on_lease_lost(&mut self) {
         tracing::warn!("this host's lease expired or was revoked; recreating the lease and its keys");
         self.store.metrics.lease_lost();
+
         self.mirror.retain(|_, seen| seen.owner != Owner::Mine);
-        (self.ready, self.renewal) = (false, Renewal::default());
+        self.ready = false;
+        self.renewal = Renewal::default();
     }
 
     /// Moves to this host's other lease, because the current one holds a key that the user may not access.
@@ -163,20 +190,28 @@ impl Writer {
         let Some(ttl) = self.ttl else {
             return Ok(());
         };
+
         let [first, second] = leases(self.ownership.id);
         let other = if self.ownership.lease == first { second } else { first };
+
         // An earlier start may have left that lease behind with another TTL.
-        if self.store.ensure_lease(other, ttl).await? != ttl {
+        let granted_ttl = self.store.ensure_lease(other, ttl).await?;
+        if granted_ttl != ttl {
             self.store.recreate_lease(other, ttl).await?;
         }
         self.store.keep_alive(other, self.marker.time).await?;
+
         tracing::info!(
             "moving to a new lease, because the old one holds a key that the etcd user may not access"
         );
         self.ownership.lease = other;
         self.start_renewal(self.refresh);
-        let owned = self.mirror.values_mut().filter(|seen| seen.owner == Owner::Mine);
-        owned.for_each(|seen| seen.owner = Owner::Left);
+        for seen in self.mirror.values_mut() {
+            if seen.owner == Owner::Mine {
+                seen.owner = Owner::Left;
+            }
+        }
+
         // These denials may have been caused by the lease.
         self.rejected.clear();
         self.marker.follow_lease();

@@ -20,20 +20,22 @@ use crate::{
 impl Writer {
     /// Records the keys that are taken back only after a check of who overwrote them.
     pub(super) fn record_held(&mut self, desired: &Entries) {
-        if self.on_conflict == OnConflict::Take {
-            self.held.retain(|key, target| desired.get(key) == Some(&*target));
-            for (key, target) in desired {
-                if has_value(&self.mirror, key, &target.value) {
-                    self.held.insert(key.clone(), target.clone());
-                }
+        if self.on_conflict != OnConflict::Take {
+            return;
+        }
+
+        self.held.retain(|key, target| desired.get(key) == Some(&*target));
+        for (key, target) in desired {
+            if has_value(&self.mirror, key, &target.value) {
+                self.held.insert(key.clone(), target.clone());
             }
         }
     }
 
     /// Lets the next pass take back the keys that a client other than a registrator has overwritten.
-    pub(super) async fn reclaim_overwritten(&mut self, found: &KeyStates) -> Result<(), CallError> {
+    pub(super) async fn reclaim_overwritten(&mut self, states: &KeyStates) -> Result<(), CallError> {
         let mut overwritten = Vec::new();
-        for (key, state) in found {
+        for (key, state) in states {
             if let Some(state) = state
                 && self.held.get(key).is_some_and(|held| held.value != state.value)
             {
@@ -78,15 +80,17 @@ impl Writer {
         }
 
         let records = ids.iter().map(|id| Ledger::new(*id).record_key(key, &state.value)).collect();
-        let found = self.store.get(records).await?;
-        Ok(found.iter().any(|(_, record)| record.is_some()))
+        let states = self.store.get(records).await?;
+        Ok(states.iter().any(|(_, record)| record.is_some()))
     }
 
-    pub(super) fn log_conflicts(&mut self, found: &Difference, desired: &Entries) {
-        let now: BTreeSet<Arc<str>> = found.conflicts.iter().cloned().collect();
-        for key in now.difference(&self.conflicts) {
+    pub(super) fn log_conflicts(&mut self, difference: &Difference, desired: &Entries) {
+        let conflicts: BTreeSet<Arc<str>> = difference.conflicts.iter().cloned().collect();
+        for key in conflicts.difference(&self.conflicts) {
             let service = desired.get(key).map(|target| target.service.as_ref()).unwrap_or_default();
-            if self.mirror.get(key).map(|seen| &seen.value) == desired.get(key).map(|target| &target.value) {
+            let current_value = self.mirror.get(key).map(|seen| &seen.value);
+            let desired_value = desired.get(key).map(|target| &target.value);
+            if current_value == desired_value {
                 tracing::warn!(
                     "conflict: another registrator also registers {service} and now owns {key}; stop this \
                      registrator if the other one covers all of its containers, or give each its own prefix"
@@ -103,6 +107,7 @@ impl Writer {
                  it is stale, set a different SERVICE_ID, or {advice}"
             );
         }
-        self.conflicts = now;
+
+        self.conflicts = conflicts;
     }
 }

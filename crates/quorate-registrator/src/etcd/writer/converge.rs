@@ -31,29 +31,46 @@ impl Writer {
     pub(super) async fn converge(&mut self, desired: &Entries) -> Result<bool, CallError> {
         let mut guard_failures = BTreeMap::new();
         let mut has_written = false;
+
         loop {
             self.mirror
                 .retain(|key, seen| seen.owner != Owner::Foreign || desired.contains_key(key));
             self.record_held(desired);
-            let may_take = |key: &str| self.on_conflict == OnConflict::Take && !self.held.contains_key(key);
-            let (found, postponed) =
-                plan(desired, &self.mirror, may_take, |change| self.rejected.contains_key(change));
+
+            let (difference, postponed) = plan(
+                desired,
+                &self.mirror,
+                |key| self.may_take(key),
+                |change| self.rejected.contains_key(change),
+            );
             self.rejected.retain(|change, _| postponed.contains(change));
-            self.log_conflicts(&found, desired);
-            if found.batches.is_empty() {
-                self.store.metrics.written(self.count(), found.conflicts.len());
-                return self.rejected.values().next().cloned().map_or(Ok(true), Err);
+            self.log_conflicts(&difference, desired);
+
+            if difference.batches.is_empty() {
+                self.store.metrics.written(self.count(), difference.conflicts.len());
+                return match self.rejected.values().next() {
+                    Some(error) => Err(error.clone()),
+                    None => Ok(true),
+                };
             }
+
             self.enqueue(Task::WriteLedger);
-            for batch in found.batches {
-                if std::mem::replace(&mut has_written, true) && self.updates.has_changed().unwrap_or(false) {
+            for batch in difference.batches {
+                if has_written && self.updates.has_changed().unwrap_or(false) {
                     return Ok(false);
                 }
-                if !self.write_batch(batch, desired, &mut guard_failures).await? {
+
+                has_written = true;
+                let is_complete = self.write_batch(batch, desired, &mut guard_failures).await?;
+                if !is_complete {
                     break;
                 }
             }
         }
+    }
+
+    fn may_take(&self, key: &str) -> bool {
+        self.on_conflict == OnConflict::Take && !self.held.contains_key(key)
     }
 
     /// Writes a batch, in ever smaller parts if etcd rejects it. Returns whether all of it was written.
@@ -71,26 +88,23 @@ impl Writer {
             }
             return Err(error);
         }
-        let (mut parts, mut is_complete) = (vec![batch], true);
+
+        let mut parts = vec![batch];
+        let mut is_complete = true;
         while let Some(mut part) = parts.pop() {
             // A later delete may rely on a put that has failed.
-            part.retain(|operation| is_complete || operation.value.is_some());
+            if !is_complete {
+                part.retain(|operation| operation.value.is_some());
+            }
             if part.is_empty() {
                 continue;
             }
+
             match self.commit(&part, desired).await {
                 Ok(outdated) => {
                     for change in outdated {
                         is_complete = false;
-                        let failures = guard_failures.entry(change.clone()).or_default();
-                        *failures += 1;
-                        if *failures >= MAX_GUARD_FAILURES {
-                            let message = "another client keeps modifying the key";
-                            self.postpone(
-                                change,
-                                CallError::other("write the keys", &self.store.endpoint(), message),
-                            );
-                        }
+                        self.count_guard_failure(change, guard_failures);
                     }
                 }
                 // A full database rejects every put, but accepts transactions that only delete.
@@ -104,12 +118,29 @@ impl Writer {
                         is_complete = false;
                         self.postpone(operation.change(), error);
                     }
-                    _ => parts.extend([part.split_off(part.len() / 2), part]),
+                    _ => {
+                        let second_half = part.split_off(part.len() / 2);
+                        parts.push(second_half);
+                        parts.push(part);
+                    }
                 },
                 Err(error) => return Err(error),
             }
         }
+
         Ok(is_complete)
+    }
+
+    /// Postpones an operation once its guard has failed too often.
+    fn count_guard_failure(&mut self, change: Change, guard_failures: &mut BTreeMap<Change, u32>) {
+        let failures = guard_failures.entry(change.clone()).or_default();
+        *failures += 1;
+
+        if *failures >= MAX_GUARD_FAILURES {
+            let message = "another client keeps modifying the key";
+            let error = CallError::other("write the keys", &self.store.endpoint(), message);
+            self.postpone(change, error);
+        }
     }
 
     fn postpone(&mut self, change: Change, mut error: CallError) {
@@ -128,32 +159,48 @@ impl Writer {
 
     /// Commits one transaction. Returns the operations whose guard failed.
     async fn commit(&mut self, batch: &[Operation], desired: &Entries) -> Result<Vec<Change>, CallError> {
-        let mut first_attempts = Vec::from_iter(batch.iter().map(Operation::change));
-        first_attempts.retain(|change| self.unconfirmed.insert(change.clone(), Instant::now()).is_none());
+        let mut first_attempts = Vec::new();
+        for change in batch.iter().map(Operation::change) {
+            let previous_attempt = self.unconfirmed.insert(change.clone(), Instant::now());
+            if previous_attempt.is_none() {
+                first_attempts.push(change);
+            }
+        }
+
         let disruptions = self.store.disruptions;
         let outcome = self.store.commit(self.ownership.lease, batch).await;
         if self.store.disruptions == disruptions {
-            first_attempts.iter().for_each(|change| _ = self.unconfirmed.remove(change));
+            for change in &first_attempts {
+                self.unconfirmed.remove(change);
+            }
         }
+
         match outcome? {
             Outcome::Done(revision) => {
-                batch.iter().for_each(|operation| self.log_change(&operation.change(), desired));
+                for operation in batch {
+                    self.log_change(&operation.change(), desired);
+                }
                 applied(&mut self.mirror, batch, revision);
-                if self
-                    .retried
-                    .take_if(|retried| batch.iter().any(|op| op.change() == *retried))
-                    .is_some()
+
+                if let Some(retried) = &self.retried
+                    && batch.iter().any(|operation| operation.change() == *retried)
                 {
+                    self.retried = None;
                     self.rejected.clear();
                 }
                 Ok(Vec::new())
             }
-            Outcome::GuardFailed(found) => {
+            Outcome::GuardFailed(states) => {
                 let revisions =
-                    found.iter().map(|(_, state)| state.as_ref().map_or(0, |state| state.revision));
-                let outdated = batch.iter().zip(revisions).filter(|(op, revision)| op.expects != *revision);
-                let outdated = outdated.map(|(operation, _)| operation.change()).collect();
-                self.update_mirror(found, desired);
+                    states.iter().map(|(_, state)| state.as_ref().map_or(0, |state| state.revision));
+                let outdated = batch
+                    .iter()
+                    .zip(revisions)
+                    .filter(|(operation, revision)| operation.expects != *revision)
+                    .map(|(operation, _)| operation.change())
+                    .collect();
+
+                self.update_mirror(states, desired);
                 Ok(outdated)
             }
         }
@@ -164,6 +211,7 @@ impl Writer {
         if self.ttl.is_some() || self.marker.denied {
             return Ok(());
         }
+
         let puts = records(batch.iter().filter_map(|op| Some((&op.key, op.value.as_ref()?))));
         match self.ledger.add(&mut self.store, &puts).await {
             Err(error) if error.kind.needs_connection() => Err(error),
@@ -176,16 +224,30 @@ impl Writer {
         if self.marker.denied || (self.ttl.is_some() && self.ledger.is_empty()) {
             return Ok(());
         }
-        let is_listed = |owner| owner == Owner::Left || (owner == Owner::Mine && self.ttl.is_none());
-        let owned = self.mirror.iter().filter(|(_, seen)| is_listed(seen.owner));
-        let mut all = records(owned.map(|(key, seen)| (key, &seen.value)));
-        let added = if self.ttl.is_none() {
-            self.ledger.add(&mut self.store, &all).await
+
+        let owned = self.mirror.iter().filter(|(_, seen)| self.may_lack_lease(seen.owner));
+        let mut needed_records = records(owned.map(|(key, seen)| (key, &seen.value)));
+        let add_result = if self.ttl.is_none() {
+            self.ledger.add(&mut self.store, &needed_records).await
         } else {
             Ok(())
         };
-        all.extend(records(self.unconfirmed.keys().filter_map(|(key, value)| Some((key, value.as_ref()?)))));
-        added.and(self.ledger.retain(&mut self.store, &all).await)
+
+        let unconfirmed_puts =
+            self.unconfirmed.keys().filter_map(|(key, value)| Some((key, value.as_ref()?)));
+        needed_records.extend(records(unconfirmed_puts));
+        let retain_result = self.ledger.retain(&mut self.store, &needed_records).await;
+
+        add_result.and(retain_result)
+    }
+
+    /// Returns whether a key with this owner belongs to this host and may have no lease.
+    fn may_lack_lease(&self, owner: Owner) -> bool {
+        match owner {
+            Owner::Mine => self.ttl.is_none(),
+            Owner::Left => true,
+            Owner::Foreign => false,
+        }
     }
 
     /// Logs a change that the mirror does not show yet.

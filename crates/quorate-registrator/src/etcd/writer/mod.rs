@@ -126,10 +126,13 @@ impl Writer {
     }
 
     fn in_scope(settings: &Settings, scope: &Scope, host: &str, metrics: Metrics) -> Self {
-        let (id, outputs) = (scope.lease_id(host), settings.outputs_of(host));
+        let id = scope.lease_id(host);
+        let outputs = settings.outputs_of(host);
         let lease = if settings.lease_ttl.is_some() { id } else { 0 };
         let time = Duration::from_secs(settings.lease_ttl.unwrap_or(LEASE_TTL).unsigned_abs());
         let refresh = settings.refresh.min(settings.resync).min(MAX_CHECK_INTERVAL);
+        let ticks_per_resync = settings.resync.as_millis() / refresh.as_millis().max(1);
+
         Self {
             store: Store::new(settings.etcd.clone(), metrics),
             ownership: Ownership { id, lease, outputs },
@@ -164,8 +167,7 @@ impl Writer {
             failures: Failures::default(),
             short_lease: LastError::default(),
             ticks: 0,
-            full_read_ticks: (settings.resync.as_millis() / refresh.as_millis().max(1))
-                .clamp(1, FULL_READ_TICKS),
+            full_read_ticks: ticks_per_resync.clamp(1, FULL_READ_TICKS),
         }
     }
 
@@ -180,20 +182,28 @@ impl Writer {
     ) -> Self {
         let Source { engine, kind, host, container, .. } = source;
         let scope = Scope::new(settings, options.compose_project.as_deref());
+        let engine_run = if container.is_some() {
+            namespace::engine_run()
+        } else {
+            None
+        };
+
         let mut writer = Self {
             runs,
-            engine_run: namespace::engine_run().filter(|_| container.is_some()),
+            engine_run,
             cleanup: options.cleanup,
             is_sidecar: options.compose_project.is_some(),
             ..Self::in_scope(settings, &scope, &host.name, metrics)
         };
         writer.predecessors = Some(Predecessors::new(engine, scope));
+
         let address = settings.rules.forced_ip().or(host.address()).unwrap_or(NO_ADDRESS);
         writer.set_place(format!("{} {address} {kind}", host.name));
         writer.marker.own.starts_at_address = holds_address(&host);
         writer.marker.own.container = container;
         writer.marker.is_optional = writer.is_sidecar;
         writer.store.discovers = options.discover_endpoints;
+
         writer
     }
 
@@ -210,15 +220,21 @@ impl Writer {
             _ = leave => {}
             () = Box::pin(self.follow()) => {}
         }
+
         self.updates = watch::channel(None).1;
         if !self.ready {
             return;
         }
+
         if !self.on_exit {
             // Without this notice, the successor only starts later.
             let _ =
                 timeout(SHUTDOWN_TIMEOUT, self.marker.retire(&mut self.store, self.ownership.lease)).await;
-        } else if timeout(SHUTDOWN_TIMEOUT, Box::pin(self.deregister())).await.is_err() {
+            return;
+        }
+
+        let result = timeout(SHUTDOWN_TIMEOUT, Box::pin(self.deregister())).await;
+        if result.is_err() {
             tracing::warn!("timed out removing this host's keys from etcd; {}", self.leftover_note());
         }
     }
@@ -226,33 +242,43 @@ impl Writer {
     /// Follows the desired keys. Never returns.
     async fn follow(&mut self) {
         let metrics = self.store.metrics.clone();
-        let (mut last_check, mut retries) = (Instant::now(), 0);
+        let mut last_check = Instant::now();
+        let mut retries = 0;
         // Whether the next pass waits for the next check, so that an outage causes no flood of requests.
         let mut is_paused = false;
+
         loop {
-            let renewed = self.renewal.result.borrow_and_update().clone();
-            self.record(Work::Renewal, renewed);
-            if last_check.elapsed() >= self.check_interval(retries)
-                && !self.tasks.contains(&Task::ListMembers)
-            {
+            let renewal_result = self.renewal.result.borrow_and_update().clone();
+            self.record(Work::Renewal, renewal_result);
+
+            let is_check_due = last_check.elapsed() >= self.check_interval(retries);
+            let is_checking = self.tasks.contains(&Task::ListMembers);
+            if is_check_due && !is_checking {
                 retries = if self.failures.affect_keys() { retries + 1 } else { 0 };
-                (last_check, is_paused) = (Instant::now(), false);
+                last_check = Instant::now();
+                is_paused = false;
                 self.begin_check();
             }
+
             let desired = self.updates.borrow_and_update().clone();
-            if self.sample_runs() && !is_paused {
+            let is_marker_outdated = self.sample_runs();
+            if is_marker_outdated && !is_paused {
                 self.enqueue(Task::CheckMarker);
             }
+
             let mut is_in_sync = false;
             if !is_paused && let Some(desired) = &desired {
                 let result = report_stall(&metrics, self.pass(desired)).await;
                 is_in_sync = result == Ok(true);
                 is_paused = result.as_ref().is_err_and(|error| !self.ready || error.kind.needs_connection());
-                if result != Ok(false) {
+
+                let was_interrupted = result == Ok(false);
+                if !was_interrupted {
                     self.record(Work::Keys, result.map(drop));
                 }
             }
             metrics.writing(is_in_sync && !self.failures.affect_keys());
+
             if !self.ready {
                 self.tasks.clear();
             }
@@ -260,6 +286,7 @@ impl Writer {
                 report_stall(&metrics, self.perform(task)).await;
                 continue;
             }
+
             let next_check = last_check + self.check_interval(retries);
             tokio::select! {
                 Ok(()) = self.updates.changed() => {}
@@ -274,6 +301,7 @@ impl Writer {
         if self.ready {
             return self.converge(desired).await;
         }
+
         self.store.metrics.writing(false);
         Box::pin(self.prepare()).await?;
         self.converge(&self.desired()).await
@@ -288,7 +316,10 @@ impl Writer {
         if self.ready && !self.failures.affect_keys() {
             return self.refresh;
         }
-        let base = (100_u64 << retries.min(10)).min(if self.failures.is_outage() { 2_000 } else { 5_000 });
+
+        let max_millis = if self.failures.is_outage() { 2_000 } else { 5_000 };
+        let base = (100_u64 << retries.min(10)).min(max_millis);
+
         // Add jitter, so that the hosts do not all reconnect at once after an etcd outage.
         let jitter = digest(&format!("{}{retries}", self.marker.own.instance)) % (base / 2 + 1);
         self.refresh.min(Duration::from_millis(base / 2 + jitter))
@@ -296,11 +327,15 @@ impl Writer {
 
     fn begin_check(&mut self) {
         self.ticks += 1;
+
         // etcd may have been restored during an outage.
         if self.ticks.is_multiple_of(self.full_read_ticks) || self.failures.is_outage() {
             self.suspects.extend(self.mirror.keys().cloned());
-            self.is_ledger_read &= self.ttl.is_some();
+            if self.ttl.is_none() {
+                self.is_ledger_read = false;
+            }
         }
+
         self.retry_one_rejected();
         self.tasks = Task::CHECK.into();
     }
@@ -323,6 +358,7 @@ impl Writer {
             Task::WriteLedger => Box::pin(self.write_ledger()).await,
             Task::ListMembers => Box::pin(self.store.refresh_endpoints()).await,
         };
+
         self.record(Work::Task(task), result);
     }
 
@@ -335,15 +371,18 @@ impl Writer {
 
     /// Removes this host's keys at shutdown, unless another registrator has taken over.
     async fn deregister(&mut self) {
-        if self.marker.withdraw(&mut self.store, self.ownership.lease).await {
+        let has_successor = self.marker.withdraw(&mut self.store, self.ownership.lease).await;
+        if has_successor {
             tracing::info!("leaving the keys in place because another registrator has taken over");
             return;
         }
+
         let count = self.count();
         let result = match self.ownership.lease {
             0 => self.delete_all().await,
             lease => self.store.revoke(lease).await,
         };
+
         match result {
             Ok(()) => tracing::info!(keys = count, "removed this host's keys"),
             Err(error) => {
@@ -355,6 +394,7 @@ impl Writer {
     async fn delete_all(&mut self) -> Result<(), CallError> {
         self.read_keys(&Entries::new()).await?;
         self.converge(&Entries::new()).await?;
+
         if self.marker.denied {
             Ok(())
         } else {
@@ -377,6 +417,7 @@ async fn report_stall<T>(metrics: &Metrics, work: impl Future<Output = T>) -> T 
     if let Ok(result) = timeout(STALL_TIME, &mut work).await {
         return result;
     }
+
     metrics.writing(false);
     tracing::warn!(seconds = STALL_TIME.as_secs(), "still waiting for etcd; the keys may be out of date");
     work.await

@@ -1,6 +1,9 @@
 //! Reads from etcd which keys belong to this host.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, LazyLock},
+};
 
 use super::{Task, Work, Writer};
 use crate::{
@@ -11,6 +14,7 @@ use crate::{
         ledger::Ledger,
         marker::{PREFIX, marker_key},
         ownership::leases,
+        predecessors::Predecessor,
         read::{KeyState, KeyStates},
         write::MAX_WRITE_DELAY,
     },
@@ -24,7 +28,9 @@ impl Writer {
         self.unscanned = self.prefixes();
         self.suspects.extend(self.mirror.keys().cloned());
         self.is_ledger_read = false;
-        self.predecessors.iter_mut().for_each(|all| all.is_searched = false);
+        if let Some(predecessors) = &mut self.predecessors {
+            predecessors.is_searched = false;
+        }
     }
 
     fn prefixes(&self) -> Vec<Prefix> {
@@ -39,8 +45,14 @@ impl Writer {
         if self.failures.of(Work::Renewal).is_some_and(|error| error.kind == Kind::Denied) {
             return self.change_lease().await;
         }
-        let owned = self.mirror.iter().filter(|(_, seen)| seen.owner == Owner::Mine);
-        let owned: BTreeSet<Arc<str>> = owned.map(|(key, _)| key.clone()).collect();
+
+        let owned: BTreeSet<Arc<str>> = self
+            .mirror
+            .iter()
+            .filter(|(_, seen)| seen.owner == Owner::Mine)
+            .map(|(key, _)| key.clone())
+            .collect();
+
         match self.store.lease_keys(self.ownership.lease).await {
             Ok(mut attached) => {
                 attached.remove(&*self.marker.key);
@@ -64,11 +76,11 @@ impl Writer {
     pub(super) async fn read_keys(&mut self, desired: &Entries) -> Result<(), CallError> {
         self.suspects.extend(self.conflicts.iter().cloned());
         self.suspects.extend(self.unconfirmed.keys().map(|(key, _)| key.clone()));
-        let found = self.store.get(self.suspects.iter().cloned().collect()).await?;
-        self.reclaim_overwritten(&found).await?;
+        let states = self.store.get(self.suspects.iter().cloned().collect()).await?;
+        self.reclaim_overwritten(&states).await?;
 
         self.suspects.clear();
-        self.update_mirror(found, desired);
+        self.update_mirror(states, desired);
         self.unconfirmed.retain(|_, sent| sent.elapsed() < MAX_WRITE_DELAY);
         Ok(())
     }
@@ -82,53 +94,74 @@ impl Writer {
                 Err(error) => result = Err(error),
             }
         }
+
         // Both apply only to the keys that exist at startup.
-        self.marker.follows_unrecorded &= result.is_err();
-        self.cleanup &= result.is_err();
+        if result.is_ok() {
+            self.marker.follows_unrecorded = false;
+            self.cleanup = false;
+        }
         result
     }
 
+    /// Returns whether a key counts as this host's because of its form. Without a lease and a ledger, nothing
+    /// else identifies the keys of an earlier registrator.
+    fn trusts_form(&self) -> bool {
+        // The keys of a rival, or of another sidecar on this host, have the same form.
+        if self.may_have_rival() || self.is_sidecar {
+            return false;
+        }
+
+        let lacks_lease_and_ledger = self.ttl.is_none() && self.marker.denied;
+        self.cleanup || self.marker.follows_unrecorded || lacks_lease_and_ledger
+    }
+
     async fn scan_prefix(&mut self, prefix: &Prefix, desired: &Entries) -> Result<(), CallError> {
-        // Without a lease and a ledger, only their form identifies the keys of an earlier registrator. The keys of another
-        // sidecar on this host have the same form.
-        let trusts_form = !self.may_have_rival()
-            && !self.is_sidecar
-            && (self.cleanup || self.marker.follows_unrecorded || (self.ttl.is_none() && self.marker.denied));
-        let (mut leased, mut unrecorded, mut targets) = (Vec::new(), Vec::new(), None::<BTreeSet<String>>);
-        let visit = |key: &str, state: KeyState| {
+        let trusts_form = self.trusts_form();
+        let targets: LazyLock<BTreeSet<String>, _> =
+            LazyLock::new(|| desired.values().map(|key| target_in(&key.value)).collect());
+        let mut leased = Vec::new();
+        let mut unrecorded = Vec::new();
+
+        let scan = self.store.scan_prefix(prefix.as_str(), |key, state| {
             if leases(self.ownership.id).contains(&state.lease) {
                 leased.push((key.into(), Some(state)));
-            } else if state.lease == 0 {
-                let has_form = self.ownership.has_default_form(key, &state.value);
-                let address = address_in(&state.value);
-                let looks_own = match desired.get(key) {
-                    Some(target) => has_form || address == address_in(&target.value),
-                    None => has_form && !points_elsewhere(&state.value, &self.rules),
-                };
-                let targets = targets
-                    .get_or_insert_with(|| desired.values().map(|key| target_in(&key.value)).collect());
-                if looks_own && trusts_form {
-                    unrecorded.push((key.into(), Some(state)));
-                } else if looks_own
-                    || address.is_some_and(|address| Some(&*address) == self.marker.own.address())
-                    || targets.contains(&target_in(&state.value))
-                {
-                    self.unclaimed.entry(key.into()).or_default();
-                }
+                return;
             }
-        };
-        self.store.scan_prefix(prefix.as_str(), visit).await?;
+            if state.lease != 0 {
+                return;
+            }
+
+            let has_form = self.ownership.has_default_form(key, &state.value);
+            let address = address_in(&state.value);
+            let looks_own = match desired.get(key) {
+                Some(target) => has_form || address == address_in(&target.value),
+                None => has_form && !points_elsewhere(&state.value, &self.rules),
+            };
+            if looks_own && trusts_form {
+                unrecorded.push((key.into(), Some(state)));
+                return;
+            }
+
+            let has_own_address = address.is_some() && address.as_deref() == self.marker.own.address();
+            if looks_own || has_own_address || targets.contains(&target_in(&state.value)) {
+                self.unclaimed.entry(key.into()).or_default();
+            }
+        });
+        scan.await?;
+
         self.update_mirror(leased, desired);
         self.adopt(unrecorded);
         Ok(())
     }
 
     pub(super) async fn read_ledger(&mut self) -> Result<(), CallError> {
-        if !self.is_ledger_read && !self.marker.denied && !self.may_have_rival() {
-            let found = self.ledger.load(&mut self.store, |key| self.ownership.covers(key)).await?;
-            self.adopt(found);
-            self.is_ledger_read = true;
+        if self.is_ledger_read || self.marker.denied || self.may_have_rival() {
+            return Ok(());
         }
+
+        let states = self.ledger.load(&mut self.store, |key| self.ownership.covers(key)).await?;
+        self.adopt(states);
+        self.is_ledger_read = true;
         Ok(())
     }
 
@@ -140,28 +173,46 @@ impl Writer {
             let exited = predecessors.exited(&mut self.store, &self.marker).await?;
             let is_undecided = predecessors.is_probing();
             for predecessor in exited {
-                let mut ledger = self.inherit(predecessor.id).await?;
-                // The marker is deleted last, so that a successor can finish an interrupted takeover.
-                if self.converge(desired).await? {
-                    self.write_ledger().await?;
-                    ledger.clear(&mut self.store).await?;
-                    self.store
-                        .swap(&marker_key(predecessor.id), predecessor.revision, None, 0)
-                        .await?;
-                    tracing::info!(
-                        host = predecessor.name,
-                        "took over the keys of this engine's previous registrator"
-                    );
-                }
+                self.take_over_from(&predecessor, desired).await?;
             }
             if is_undecided {
                 return Ok(());
             }
         }
+
+        self.report_unclaimed(desired);
+        Ok(())
+    }
+
+    async fn take_over_from(
+        &mut self,
+        predecessor: &Predecessor,
+        desired: &Entries,
+    ) -> Result<(), CallError> {
+        let mut ledger = self.inherit(predecessor.id).await?;
+        let is_in_sync = self.converge(desired).await?;
+        if !is_in_sync {
+            return Ok(());
+        }
+
+        // The marker is deleted last, so that a successor can finish an interrupted takeover.
+        self.write_ledger().await?;
+        ledger.clear(&mut self.store).await?;
+        self.store
+            .swap(&marker_key(predecessor.id), predecessor.revision, None, 0)
+            .await?;
+
+        tracing::info!(host = predecessor.name, "took over the keys of this engine's previous registrator");
+        Ok(())
+    }
+
+    fn report_unclaimed(&mut self, desired: &Entries) {
         self.unclaimed
             .retain(|key, _| !desired.contains_key(key) && !self.mirror.contains_key(key));
+
         for (key, is_reported) in &mut self.unclaimed {
-            if !std::mem::replace(is_reported, true) {
+            if !*is_reported {
+                *is_reported = true;
                 tracing::warn!(
                     "unclaimed: {} points to this host and never expires; delete the key if another \
                      registrator left it behind",
@@ -169,24 +220,27 @@ impl Writer {
                 );
             }
         }
-        Ok(())
     }
 
     /// Adopts the keys that the predecessor with this ID wrote, and returns the predecessor's ledger.
     async fn inherit(&mut self, id: i64) -> Result<Ledger, CallError> {
         let mut ledger = Ledger::new(id);
-        let mut found = ledger.load(&mut self.store, |key| self.ownership.covers(key)).await?;
+        let mut states = ledger.load(&mut self.store, |key| self.ownership.covers(key)).await?;
+
         for prefix in self.prefixes() {
-            let visit = |key: &str, state: KeyState| {
-                if leases(id).contains(&state.lease) {
-                    found.push((key.into(), Some(state)));
-                }
-            };
-            if !self.unscanned.contains(&prefix) {
-                self.store.scan_prefix(prefix.as_str(), visit).await?;
+            if self.unscanned.contains(&prefix) {
+                continue;
             }
+
+            let scan = self.store.scan_prefix(prefix.as_str(), |key, state| {
+                if leases(id).contains(&state.lease) {
+                    states.push((key.into(), Some(state)));
+                }
+            });
+            scan.await?;
         }
-        self.adopt(found);
+
+        self.adopt(states);
         self.adopt_dropped_outputs(id).await?;
         Ok(ledger)
     }
@@ -200,11 +254,13 @@ impl Writer {
                 // The lease is gone, or etcd refuses to list it.
                 Err(_) => continue,
             };
+
             keys.retain(|key| !self.ownership.covers(key) && !key.starts_with(PREFIX));
-            let mut found = self.store.get(Vec::from_iter(keys)).await?;
-            found.retain(|(_, state)| state.as_ref().is_some_and(|state| state.lease == lease));
-            self.adopt(found);
+            let mut states = self.store.get(Vec::from_iter(keys)).await?;
+            states.retain(|(_, state)| state.as_ref().is_some_and(|state| state.lease == lease));
+            self.adopt(states);
         }
+
         Ok(())
     }
 
@@ -214,9 +270,10 @@ impl Writer {
             let Some(KeyState { value, revision, lease }) = state else {
                 continue;
             };
+
+            let owner = self.ownership.of_proven(lease);
             self.unclaimed.remove(&key);
-            self.mirror
-                .insert(key, ObservedKey { value, revision, owner: self.ownership.of_proven(lease) });
+            self.mirror.insert(key, ObservedKey { value, revision, owner });
         }
     }
 
@@ -228,45 +285,65 @@ impl Writer {
 
     /// Updates the mirror from keys that were read, and determines the owner of each.
     pub(super) fn update_mirror(&mut self, states: KeyStates, desired: &Entries) {
-        for (key, found) in states {
-            let seen = self.mirror.get(&key).filter(|seen| seen.owner != Owner::Foreign);
-            let change = (key.clone(), found.as_ref().map(|state| state.value.clone()));
-            let is_known = seen.map(|seen| &seen.value) == change.1.as_ref();
-            // Neither the name nor the lease of an adopted key shows its owner.
-            if is_known
-                && seen.map(|seen| seen.revision) == found.as_ref().map(|state| state.revision)
-                && found.is_some()
-            {
-                continue;
-            }
-            let is_sent = self.unconfirmed.contains_key(&change);
-            if is_sent && !is_known {
-                self.log_change(&change, desired);
-            }
-            let Some(KeyState { value, revision, lease }) = found else {
-                self.mirror.remove(&key);
-                continue;
-            };
-            let target = desired.get(&key).map(|target| &*target.value);
-            let is_written = is_known || is_sent;
-            // A key is adopted only once, or two registrators would take it from each other forever.
-            let is_taken = lease != 0
-                && self.mirror.get(&key).is_some_and(|last| match last.owner {
-                    Owner::Mine => revision > last.revision,
-                    Owner::Left => false,
-                    Owner::Foreign => true,
-                });
-            let owner = match is_taken {
-                // A duplicate with another TTL uses this host's other lease.
-                true if leases(self.ownership.id).contains(&lease) => Owner::Mine,
-                true => Owner::Foreign,
-                false => self.ownership.of(&value, lease, is_written, target),
-            };
-            if target.is_none() && (owner == Owner::Foreign || (!is_written && self.may_have_rival())) {
-                self.mirror.remove(&key);
-            } else {
-                self.mirror.insert(key, ObservedKey { value, revision, owner });
-            }
+        for (key, state) in states {
+            self.update_key(key, state, desired);
         }
+    }
+
+    fn update_key(&mut self, key: Arc<str>, state: Option<KeyState>, desired: &Entries) {
+        let seen = self.mirror.get(&key).filter(|seen| seen.owner != Owner::Foreign);
+        let value = state.as_ref().map(|state| &state.value);
+        let is_known = seen.map(|seen| &seen.value) == value;
+
+        // An unchanged key keeps its owner, which neither the name nor the lease of an adopted key shows.
+        if is_known
+            && let (Some(seen), Some(state)) = (seen, &state)
+            && seen.revision == state.revision
+        {
+            return;
+        }
+
+        let change = (key.clone(), value.cloned());
+        let is_sent = self.unconfirmed.contains_key(&change);
+        if is_sent && !is_known {
+            self.log_change(&change, desired);
+        }
+
+        let Some(KeyState { value, revision, lease }) = state else {
+            self.mirror.remove(&key);
+            return;
+        };
+
+        let target = desired.get(&key).map(|target| &*target.value);
+        let is_written = is_known || is_sent;
+        let owner = if !self.is_taken(&key, revision, lease) {
+            self.ownership.of(&value, lease, is_written, target)
+        } else if leases(self.ownership.id).contains(&lease) {
+            // A duplicate with another TTL uses this host's other lease.
+            Owner::Mine
+        } else {
+            Owner::Foreign
+        };
+
+        let may_be_foreign = owner == Owner::Foreign || (!is_written && self.may_have_rival());
+        if target.is_none() && may_be_foreign {
+            self.mirror.remove(&key);
+        } else {
+            self.mirror.insert(key, ObservedKey { value, revision, owner });
+        }
+    }
+
+    /// Returns whether a key with a lease was foreign already, or was rewritten since this host held it. A key
+    /// is adopted only once, or two registrators would take it from each other forever.
+    fn is_taken(&self, key: &str, revision: i64, lease: i64) -> bool {
+        if lease == 0 {
+            return false;
+        }
+
+        self.mirror.get(key).is_some_and(|last| match last.owner {
+            Owner::Mine => revision > last.revision,
+            Owner::Left => false,
+            Owner::Foreign => true,
+        })
     }
 }

@@ -49,21 +49,27 @@ impl Failures {
     pub(super) fn record(&mut self, work: Work, result: Result<(), CallError>) {
         match result {
             Ok(()) => {
-                if self.0.remove(&work).is_some() && self.0.is_empty() {
+                let was_failing = self.0.remove(&work).is_some();
+                if was_failing && self.0.is_empty() {
                     tracing::info!("etcd calls succeed again");
                 }
             }
             Err(error) => {
-                let is_same_outage =
-                    |known: &CallError| error.kind.needs_connection() && known.message == error.message;
                 // The next check moves to the other lease, so no permission is missing.
                 let is_handled = work == Work::Renewal && error.kind == Kind::Denied;
-                if !is_handled && !self.0.values().any(|known| *known == error || is_same_outage(known)) {
+                if !is_handled && !self.has_cause_of(&error) {
                     tracing::warn!("{error}");
                 }
                 self.0.insert(work, error);
             }
         }
+    }
+
+    fn has_cause_of(&self, error: &CallError) -> bool {
+        self.0.values().any(|known| {
+            let is_same_outage = error.kind.needs_connection() && known.message == error.message;
+            known == error || is_same_outage
+        })
     }
 
     pub(super) fn of(&self, work: Work) -> Option<&CallError> {
