@@ -15,9 +15,12 @@ pub struct Key {
 
 impl Key {
     pub fn generate(file: &Path, flags: &[&str]) -> Self {
-        let (keygen, file) = (tree::tool("age").with_file_name("age-keygen"), file.display().to_string());
+        let keygen = tree::tool("age").with_file_name("age-keygen");
+        let file = file.display().to_string();
         succeeds(&tree::run(&keygen, &[flags, &["-o", &file]].concat()));
-        Self { recipient: succeeds(&tree::run(&keygen, &["-y", &file])).trim().to_owned(), file }
+
+        let recipient = succeeds(&tree::run(&keygen, &["-y", &file])).trim().to_owned();
+        Self { file, recipient }
     }
 
     pub fn private(&self) -> String {

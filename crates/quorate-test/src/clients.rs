@@ -54,12 +54,11 @@ impl Rotation {
     /// Waits until neither the user nor any member trusts the old CA.
     pub fn wait(&self, up: &Up) {
         up.wait("the end of the CA rotation", CHANGE_TIMEOUT, |status| {
-            !read(&self.dir, "ca.crt").contains(&self.old_ca)
-                && status
-                    .condition("CertificatesReady")
-                    .is_some_and(|condition| condition.reason != "Rotating")
-                && status.updated_members == status.size
-                && status.is("Ready")
+            let trusts_old_ca = read(&self.dir, "ca.crt").contains(&self.old_ca);
+            let is_rotated = status
+                .condition("CertificatesReady")
+                .is_some_and(|condition| condition.reason != "Rotating");
+            !trusts_old_ca && is_rotated && status.updated_members == status.size && status.is("Ready")
         });
     }
 }

@@ -23,8 +23,9 @@ impl Clock {
         let library = LIBRARY_DIRS
             .iter()
             .map(|dir| PathBuf::from(dir).join(LIBRARY))
-            .find(|item| item.exists());
-        let library = library.expect("this test needs libfaketime (Debian: faketime)");
+            .find(|path| path.exists())
+            .expect("this test needs libfaketime (Debian: faketime)");
+
         let clock = Self { library, temp_dir: tempfile::tempdir().unwrap() };
         clock.set(0);
         clock
@@ -33,9 +34,9 @@ impl Clock {
     /// Sets the offset from the real time, in seconds.
     pub fn set(&self, offset: i64) {
         // Replace the file atomically, because it can be read at any time.
-        let fresh = self.temp_dir.path().join("new");
-        fs::write(&fresh, format!("{offset:+}")).unwrap();
-        fs::rename(fresh, self.file()).unwrap();
+        let temp_file = self.temp_dir.path().join("new");
+        fs::write(&temp_file, format!("{offset:+}")).unwrap();
+        fs::rename(temp_file, self.file()).unwrap();
     }
 
     fn file(&self) -> PathBuf {

@@ -34,6 +34,7 @@ impl Cloud {
         let binary = tool(name);
         let port = free_port();
         let flags = flags.iter().map(|flag| flag.replace("PORT", &port.to_string()));
+
         let child = Command::new(binary)
             .args(flags)
             .envs(environment.iter().copied())
@@ -42,8 +43,8 @@ impl Cloud {
             .spawn()
             .unwrap();
         let cloud = Self { child, url: format!("http://{host}:{port}") };
-        let serves = || TcpStream::connect((host, port)).is_ok();
-        wait_until(&format!("{name} accepts connections"), serves);
+
+        wait_until(&format!("{name} accepts connections"), || TcpStream::connect((host, port)).is_ok());
         cloud
     }
 
@@ -61,8 +62,9 @@ impl Cloud {
 
     /// Starts versitygw with TLS, using tls.crt and tls.key in the directory `keys`.
     pub fn versitygw_under_tls(dir: &Path, keys: &Path) -> Self {
-        let [certificate, key] = [("cert", "crt"), ("key", "key")]
-            .map(|(flag, kind)| format!("--{flag}={}/tls.{kind}", keys.display()));
+        let certificate = format!("--cert={}/tls.crt", keys.display());
+        let key = format!("--key={}/tls.key", keys.display());
+
         let mut cloud = Self::versitygw_with(LOOPBACK, dir, &[&certificate, &key]);
         cloud.url = cloud.url.replace("http", "https");
         cloud
@@ -70,6 +72,7 @@ impl Cloud {
 
     fn versitygw_with(host: &str, dir: &Path, more: &[&str]) -> Self {
         fs::create_dir_all(dir.join("backups")).unwrap();
+
         let port = format!("{host}:PORT");
         let flags = [more, &["--port", &port, "posix", dir.to_str().unwrap()]].concat();
         Self::start(
@@ -82,7 +85,8 @@ impl Cloud {
 
     /// Starts MinIO without a bucket. Its built-in KMS has the key `backups`.
     pub fn minio(dir: &Path) -> Self {
-        let (key, dir) = (format!("backups:{}", BASE64.encode([7; 32])), dir.to_str().unwrap());
+        let key = format!("backups:{}", BASE64.encode([7; 32]));
+        let dir = dir.to_str().unwrap();
         let environment = [
             ("MINIO_ROOT_USER", "test"),
             ("MINIO_ROOT_PASSWORD", "testtest"),
@@ -97,6 +101,7 @@ impl Cloud {
             &["server", "--address=127.0.0.1:PORT", &format!("{dir}/data")],
             &environment,
         );
+
         wait_until("MinIO is ready", || {
             http_status(&format!("{}/minio/health/cluster", cloud.url)) == Some(200)
         });
@@ -105,14 +110,15 @@ impl Cloud {
 
     /// Runs MinIO's client, in which this server has the alias `store`.
     pub fn mc(&self, arguments: &str) -> String {
-        let (mut command, home) = (Command::new(tool("mc")), tempfile::tempdir().unwrap());
+        let home = tempfile::tempdir().unwrap();
+        let mut command = Command::new(tool("mc"));
         command
             .env("MC_HOST_store", self.url.replace("://", "://test:testtest@"))
-            .env("NO_PROXY", LOOPBACK);
-        command
+            .env("NO_PROXY", LOOPBACK)
             .env("MC_CONFIG_DIR", home.path())
             .arg("--quiet")
             .args(arguments.split(' '));
+
         output_text(&command.output().unwrap()).unwrap_or_else(|error| panic!("mc {arguments}: {error}"))
     }
 
@@ -133,10 +139,12 @@ impl Cloud {
     fn put_to_azurite(&self, path: &str, parameter: &str, headers: &str) {
         let time = Timestamp::now().strftime("%a, %d %b %Y %H:%M:%S GMT");
         let headers = format!("{headers}x-ms-date:{time}\nx-ms-version:2021-08-06\n");
+
         let resource = format!("/{ACCOUNT}/{ACCOUNT}/{path}\n{}", parameter.replace('=', ":"));
-        let signed = format!("PUT{}{headers}{resource}", "\n".repeat(12));
+        let string_to_sign = format!("PUT{}{headers}{resource}", "\n".repeat(12));
         let key = hmac::Key::new(hmac::HMAC_SHA256, &BASE64.decode(KEY).unwrap());
-        let signature = BASE64.encode(hmac::sign(&key, signed.as_bytes()));
+        let signature = BASE64.encode(hmac::sign(&key, string_to_sign.as_bytes()));
+
         let headers = format!("{headers}Authorization: SharedKey {ACCOUNT}:{signature}\n");
         self.put(&format!("/{ACCOUNT}/{path}?{parameter}"), &headers.replace('\n', "\r\n"));
     }
@@ -148,6 +156,7 @@ impl Cloud {
             "PUT {path} HTTP/1.1\r\nHost: {address}\r\nContent-Length: 0\r\nConnection: close\r\n{headers}\r\n"
         );
         stream.write_all(request.as_bytes()).unwrap();
+
         let mut response = String::new();
         stream.read_to_string(&mut response).unwrap();
         assert!(response.starts_with("HTTP/1.1 20"), "{response}");
@@ -181,6 +190,7 @@ pub fn settings(url: &str) -> Vec<(String, String)> {
         ("AWS_PROXY_URL", url),
         ("AWS_PROXY_EXCLUDES", host),
     ];
+
     settings.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec()
 }
 

@@ -45,6 +45,7 @@ pub fn parse(output: &str) -> Vec<Key> {
     struct GetResponse {
         kvs: Vec<Key>,
     }
+
     let response: GetResponse = serde_json::from_str(output).unwrap();
     response.kvs
 }
@@ -57,6 +58,6 @@ pub async fn client(dir: &Path) -> Client {
 
 /// Returns all keys.
 pub async fn all(client: &mut Client) -> Vec<Key> {
-    let found = client.get("", Some(GetOptions::new().with_prefix())).await.unwrap();
-    found.kvs().iter().map(Key::from).collect()
+    let response = client.get("", Some(GetOptions::new().with_prefix())).await.unwrap();
+    response.kvs().iter().map(Key::from).collect()
 }

@@ -33,16 +33,21 @@ impl Crd {
 
     /// Returns the errors that an API server would report when `new` is created, or when it replaces `old`.
     pub fn validate(&self, new: &Value, old: Option<&Value>) -> Vec<String> {
-        let mut known = self.schema.clone();
+        let mut full_schema = self.schema.clone();
         for (name, kind) in [("apiVersion", "string"), ("kind", "string"), ("metadata", "object")] {
-            known["properties"][name] = serde_json::json!({ "type": kind });
+            full_schema["properties"][name] = serde_json::json!({ "type": kind });
         }
-        let malformed = schema::check(&known, "", new);
-        if !malformed.is_empty() {
-            return malformed;
+
+        let schema_errors = schema::check(&full_schema, "", new);
+        if !schema_errors.is_empty() {
+            return schema_errors;
         }
-        let (new, old) = (schema::without_nulls(new), old.map(schema::without_nulls));
-        let verdict = self.validator.validate_compiled(&self.rules, &new, old.as_ref());
-        verdict.err().into_iter().flatten().map(|error| error.to_string()).collect()
+
+        let new = schema::without_nulls(new);
+        let old = old.map(schema::without_nulls);
+        match self.validator.validate_compiled(&self.rules, &new, old.as_ref()) {
+            Ok(()) => Vec::new(),
+            Err(errors) => errors.into_iter().map(|error| error.to_string()).collect(),
+        }
     }
 }

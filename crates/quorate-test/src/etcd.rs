@@ -25,30 +25,35 @@ pub struct Binary {
 
 /// Returns the newest etcd binary of a minor version, from `QUORATE_TEST_ETCD` or from the cache of `make test`.
 pub fn binary(minor: Minor) -> Binary {
-    let found = binaries();
-    found.iter().filter(|item| item.version.minor() == minor).max_by_key(|item| item.version).cloned().unwrap_or_else(|| {
+    let available = binaries();
+    let newest = available
+        .iter()
+        .filter(|binary| binary.version.minor() == minor)
+        .max_by_key(|binary| binary.version);
+
+    newest.cloned().unwrap_or_else(|| {
         panic!(
-            "no etcd {minor} binary (found {found:?}): run `make test` to fetch it, or set QUORATE_TEST_ETCD"
+            "no etcd {minor} binary (found {available:?}): run `make test` to fetch it, or set QUORATE_TEST_ETCD"
         )
     })
 }
 
 /// Returns the default etcd of the releases up to 7304d5e. Only long suites use it, so that `make test` need not fetch it.
 pub fn former_default() -> Binary {
-    let found = tree::output_text(&tree::run(&tree::path("scripts/etcd"), &["3.6.16"])).unwrap();
-    let path = PathBuf::from(found.trim());
+    let output = tree::output_text(&tree::run(&tree::path("scripts/etcd"), &["3.6.16"])).unwrap();
+    let path = PathBuf::from(output.trim());
     Binary { version: version_of(&path), path }
 }
 
 /// Returns all etcd binaries that are available to tests.
 pub fn binaries() -> &'static [Binary] {
-    static FOUND: OnceLock<Vec<Binary>> = OnceLock::new();
-    FOUND.get_or_init(|| {
-        let named = std::env::var_os("QUORATE_TEST_ETCD").filter(|value| !value.is_empty());
-        let paths: Vec<PathBuf> = match named {
-            Some(paths) => std::env::split_paths(&paths).collect(),
-            None => cached(),
+    static BINARIES: OnceLock<Vec<Binary>> = OnceLock::new();
+    BINARIES.get_or_init(|| {
+        let paths: Vec<PathBuf> = match std::env::var_os("QUORATE_TEST_ETCD") {
+            Some(paths) if !paths.is_empty() => std::env::split_paths(&paths).collect(),
+            _ => cached_etcd_paths(),
         };
+
         paths
             .into_iter()
             .map(|path| Binary { version: version_of(&path), path })
@@ -65,11 +70,11 @@ pub fn cached_programs() -> PathBuf {
     cache.join("quorate/bin")
 }
 
-fn cached() -> Vec<PathBuf> {
+fn cached_etcd_paths() -> Vec<PathBuf> {
     let dirs = std::fs::read_dir(cached_programs()).into_iter().flatten().flatten();
-    let named = dirs.filter(|dir| dir.file_name().to_string_lossy().starts_with("etcd-"));
-    let mut paths: Vec<_> = named
-        .map(|item| item.path().join("etcd"))
+    let mut paths: Vec<_> = dirs
+        .filter(|dir| dir.file_name().to_string_lossy().starts_with("etcd-"))
+        .map(|dir| dir.path().join("etcd"))
         .filter(|path| path.is_file())
         .collect();
     paths.sort();
@@ -79,10 +84,11 @@ fn cached() -> Vec<PathBuf> {
 fn version_of(path: &Path) -> EtcdVersion {
     let output = Command::new(path).arg("--version").output();
     let output = output.unwrap_or_else(|error| panic!("cannot run {}: {error}", path.display()));
+
     let text = String::from_utf8_lossy(&output.stdout);
     let version = text.lines().next().and_then(|line| line.strip_prefix("etcd Version: "));
     version
-        .and_then(|item| item.trim().parse().ok())
+        .and_then(|version| version.trim().parse().ok())
         .unwrap_or_else(|| panic!("unexpected output of {} --version: {text:?}", path.display()))
 }
 
@@ -110,6 +116,7 @@ pub fn http_status_within(url: &str, limit: Duration) -> Option<u16> {
     let mut stream = TcpStream::connect_timeout(&address.parse().ok()?, limit).ok()?;
     stream.set_read_timeout(Some(limit)).ok()?;
     write!(stream, "GET /{path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n").ok()?;
+
     let mut head = [0; 12];
     stream.read_exact(&mut head).ok()?;
     std::str::from_utf8(&head[9..]).ok()?.parse().ok()
@@ -119,11 +126,16 @@ pub fn http_status_within(url: &str, limit: Duration) -> Option<u16> {
 pub fn freeze(pid: i32) {
     kill_process(Pid::from_raw(pid).expect("a process"), Signal::STOP).expect("the signal is sent");
     wait_until("all threads stop", || {
-        let tasks = std::fs::read_dir(format!("/proc/{pid}/task")).expect("its threads").flatten();
-        tasks.map(|task| std::fs::read_to_string(task.path().join("stat"))).all(|stat| {
-            stat.is_ok_and(|stat| stat.rsplit(") ").next().is_some_and(|rest| rest.starts_with('T')))
-        })
+        let mut tasks = std::fs::read_dir(format!("/proc/{pid}/task")).expect("its threads").flatten();
+        tasks.all(|task| is_thread_stopped(&task.path()))
     });
+}
+
+fn is_thread_stopped(task_dir: &Path) -> bool {
+    let Ok(stat) = std::fs::read_to_string(task_dir.join("stat")) else {
+        return false;
+    };
+    stat.rsplit(") ").next().is_some_and(|fields| fields.starts_with('T'))
 }
 
 /// An etcd member, whose process may or may not be running.
@@ -143,6 +155,7 @@ impl Etcd {
     pub fn prepare(binary: &Binary, name: &str, parent: &Path) -> Self {
         let dir = parent.join(name);
         std::fs::create_dir_all(&dir).expect("the member directory is created");
+
         let url = || format!("http://127.0.0.1:{}", free_port());
         Self {
             name: name.to_owned(),
@@ -181,12 +194,14 @@ impl Etcd {
             "--bcrypt-cost=4".to_owned(),
         ];
         arguments.extend(extra.iter().map(|item| (*item).to_owned()));
+
         self.start_with(arguments);
     }
 
     /// Restarts the process with its previous flags. Its output is appended to [`Etcd::output_path`].
     pub fn restart(&mut self) {
         self.kill();
+
         let output = File::options()
             .create(true)
             .append(true)
@@ -220,6 +235,7 @@ impl Etcd {
             if http_status(&url) == Some(200) {
                 return start.elapsed();
             }
+
             let exited = self.child.as_mut().and_then(|child| child.try_wait().ok().flatten());
             if exited.is_some() || start.elapsed() > HANG_TIMEOUT {
                 panic!(
@@ -228,6 +244,7 @@ impl Etcd {
                     self.output()
                 );
             }
+
             std::thread::sleep(Duration::from_millis(20));
         }
     }
@@ -299,6 +316,7 @@ impl Cluster {
             .expect("a temporary directory");
         let names = (0..size).map(|index| format!("m{index}"));
         let mut members: Vec<_> = names.map(|name| Etcd::prepare(binary, &name, dir.path())).collect();
+
         let peers: Vec<_> = members.iter().map(Etcd::peer).collect();
         for member in &mut members {
             member.start("new", &peers, extra);
@@ -306,6 +324,7 @@ impl Cluster {
         for member in &mut members {
             member.wait_ready();
         }
+
         Self { members, binary: binary.clone(), temp_dir: dir }
     }
 

@@ -53,17 +53,18 @@ impl Gateway {
                 "--header",
                 "Accept:",
             ])
-            .args(["--write-out", "\n%{http_code}", "--data", &body.to_string()])
-            .args(
-                token
-                    .iter()
-                    .flat_map(|token| ["--header".into(), format!("Authorization: {token}")]),
-            );
+            .args(["--write-out", "\n%{http_code}", "--data", &body.to_string()]);
+
+        if let Some(token) = token {
+            curl.args(["--header", &format!("Authorization: {token}")]);
+        }
         if self.files.path().join("tls.crt").exists() {
             curl.args(["--cert", "tls.crt", "--key", "tls.key"]);
         }
+
         let host = self.server_name.as_deref().unwrap_or(address);
         curl.args(["--connect-to", &format!("::{address}"), &format!("https://{host}/v3/{path}")]);
+
         let output = String::from_utf8(curl.output().unwrap().stdout).unwrap();
         let (response, code) = output.rsplit_once('\n').unwrap();
         (code.parse().unwrap(), serde_json::from_str(response).unwrap_or_default())
@@ -95,9 +96,13 @@ impl Gateway {
 
     /// Returns a token whose raft index is far above that of earlier backups. No revision shows the difference.
     pub fn late_token(&self, address: &str, admin: &str, login: (&str, &str)) -> String {
-        // curl repeats the request for each number.
-        let list_alarms = || self.as_admin(address, admin, "maintenance/alarm?[1-500]", &json!({}));
-        thread::scope(|scope| (0..10).for_each(|_| drop(scope.spawn(list_alarms))));
+        thread::scope(|scope| {
+            for _ in 0..10 {
+                // curl repeats the request for each number.
+                scope.spawn(|| self.as_admin(address, admin, "maintenance/alarm?[1-500]", &json!({})));
+            }
+        });
+
         let token = self.log_in(address, login).unwrap();
         assert!(token.rsplit('.').next().unwrap().parse::<u64>().unwrap() > 5000);
         token
@@ -112,18 +117,21 @@ impl Gateway {
 
     /// Keeps calling every member without a login.
     pub fn keep_trying(&self, addresses: impl Fn() -> Vec<String> + Send + 'static) -> Anonymous {
-        let (gateway, stop) = (self.clone(), Arc::new(AtomicBool::new(false)));
-        let stopped = Arc::clone(&stop);
+        let gateway = self.clone();
+        let stop = Arc::new(AtomicBool::new(false));
+        let thread_stop = Arc::clone(&stop);
+
         let thread = thread::spawn(move || {
             let mut codes = Vec::new();
             let mut is_last = false;
             while !is_last {
-                is_last = stopped.load(Ordering::Relaxed);
+                is_last = thread_stop.load(Ordering::Relaxed);
                 codes.extend(addresses().iter().flat_map(|address| gateway.without_login(address)));
                 thread::sleep(MILLIS(200));
             }
             codes
         });
+
         Anonymous { stop, thread: Some(thread) }
     }
 }
@@ -155,10 +163,12 @@ impl Drop for Anonymous {
 
 /// Returns the files in a user's directory, by name.
 pub fn user_files(dir: &Path) -> BTreeMap<String, String> {
-    let names = fs::read_dir(dir)
-        .into_iter()
-        .flatten()
-        .map(|entry| entry.unwrap().file_name().into_string().unwrap());
-    let read = |name: String| Some((name.clone(), fs::read_to_string(dir.join(name)).ok()?));
-    names.filter_map(read).collect()
+    let mut files = BTreeMap::new();
+    for entry in fs::read_dir(dir).into_iter().flatten() {
+        let name = entry.unwrap().file_name().into_string().unwrap();
+        if let Ok(text) = fs::read_to_string(dir.join(&name)) {
+            files.insert(name, text);
+        }
+    }
+    files
 }

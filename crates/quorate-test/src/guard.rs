@@ -37,10 +37,12 @@ impl Guard {
     /// Allocates ports and directories for a member without starting it. The member advertises a host name
     /// and listens on an IP address.
     pub fn prepare(binary: &Binary, name: &str, parent: &Path) -> Self {
-        let url = || format!("http://localhost:{}", free_port());
-        let (volume, pod) = (parent.join(name).join("volume"), parent.join(name).join("pod"));
+        let volume = parent.join(name).join("volume");
+        let pod = parent.join(name).join("pod");
         fs::create_dir_all(&volume).unwrap();
         fs::create_dir_all(&pod).unwrap();
+
+        let url = || format!("http://localhost:{}", free_port());
         Self {
             assignment: Assignment {
                 name: MemberName(name.into()),
@@ -87,6 +89,7 @@ impl Guard {
             .stderr(log)
             .spawn()
             .unwrap();
+
         // If etcd rejects its flags, the guard can exit before the first request.
         wait_until("the guard responds", || self.state().is_some() || child.try_wait().unwrap().is_some());
         self.child = Some(child);
@@ -138,17 +141,21 @@ impl Guard {
     pub fn request(&self, description: &str, headers: &[&str], body: &str) -> Option<(u16, String)> {
         let mut stream = TcpStream::connect(&self.address).ok()?;
         stream.set_read_timeout(Some(SECONDS(15))).ok()?;
+
         let headers: String = headers.iter().map(|header| format!("{header}\r\n")).collect();
-        let (length, address) = (body.len(), &self.address);
+        let length = body.len();
+        let address = &self.address;
         write!(
             stream,
             "{description} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\nContent-Length: {length}\r\n{headers}\r\n{body}"
         )
         .ok()?;
+
         let mut response = String::new();
         stream.read_to_string(&mut response).ok()?;
         let (head, body) = response.split_once("\r\n\r\n")?;
-        Some((head.split(' ').nth(1)?.parse().ok()?, body.to_owned()))
+        let status = head.split(' ').nth(1)?.parse().ok()?;
+        Some((status, body.to_owned()))
     }
 
     /// Tells the guard to start etcd.
@@ -185,6 +192,7 @@ impl Guard {
             status = child.try_wait().unwrap();
             status.is_some()
         });
+
         assert_eq!(self.etcd(), None, "etcd must exit before its guard");
         status.unwrap()
     }
@@ -193,12 +201,15 @@ impl Guard {
     pub fn kill(&mut self) {
         self.signal(Signal::KILL);
         self.child.take().unwrap().wait().unwrap();
+
         wait_until("the guard's processes have exited", || {
+            let Some(pid) = self.etcd().and_then(Pid::from_raw) else {
+                return true;
+            };
+
             // A process may have exited since it was listed.
-            self.etcd()
-                .and_then(Pid::from_raw)
-                .map(|pid| kill_process(pid, Signal::KILL))
-                .is_none()
+            let _ = kill_process(pid, Signal::KILL);
+            false
         });
     }
 
@@ -221,10 +232,12 @@ impl Guard {
 
     /// Returns a client of the guard's etcd.
     pub fn client(&self) -> MemberClient {
-        let Assignment { client_url, peer_url, .. } = &self.assignment;
-        let (client_url, peer_url) = (client_url.clone(), peer_url.clone());
-        let metrics_url = Some(self.metrics_url.clone());
-        MemberClient::new(Endpoint { client_url, peer_url, metrics_url }, Http::new(), None)
+        let endpoint = Endpoint {
+            client_url: self.assignment.client_url.clone(),
+            peer_url: self.assignment.peer_url.clone(),
+            metrics_url: Some(self.metrics_url.clone()),
+        };
+        MemberClient::new(endpoint, Http::new(), None)
     }
 }
 
@@ -234,25 +247,29 @@ impl Drop for Guard {
             let _ = child.kill();
             let _ = child.wait();
         }
+
         // The killed guard may have left an orphaned child.
         std::thread::sleep(MILLIS(10));
-        for pid in processes_below(&self.volume) {
-            let _ = Pid::from_raw(pid).map(|pid| kill_process(pid, Signal::KILL));
+        for pid in processes_below(&self.volume).into_iter().filter_map(Pid::from_raw) {
+            let _ = kill_process(pid, Signal::KILL);
         }
     }
 }
 
 /// Returns the admission with which these members form or join one cluster.
 pub fn admission(state: ClusterState, guards: &[Guard]) -> Admission {
-    let peer =
-        |one: &Guard| Peer { name: one.assignment.name.0.clone(), url: one.assignment.peer_url.clone() };
-    Admission { state, initial_cluster: guards.iter().map(peer).collect(), token: "demo-1".into(), id: None }
+    let initial_cluster = guards
+        .iter()
+        .map(|guard| Peer { name: guard.assignment.name.0.clone(), url: guard.assignment.peer_url.clone() })
+        .collect();
+    Admission { state, initial_cluster, token: "demo-1".into(), id: None }
 }
 
 /// Starts three members and waits until they are ready.
 pub fn cluster(binary: &Binary, parent: &Path) -> (Vec<Guard>, Admission) {
     let mut guards: Vec<_> = ["a", "b", "c"].map(|name| Guard::prepare(binary, name, parent)).into();
     let admission = admission(ClusterState::New, &guards);
+
     for guard in &mut guards {
         guard.start();
         assert_eq!(guard.request_start(&admission).0, 200);
@@ -260,5 +277,6 @@ pub fn cluster(binary: &Binary, parent: &Path) -> (Vec<Guard>, Admission) {
     for guard in &guards {
         guard.wait_ready();
     }
+
     (guards, admission)
 }

@@ -54,13 +54,17 @@ impl History {
         let mut etcd = Etcd::prepare(&binary(minor), "source", dir.path());
         etcd.start("new", &[etcd.peer()], &[]);
         etcd.wait_ready();
-        let (runtime, member) = (runtime(), client(&etcd));
+
+        let runtime = runtime();
+        let member = client(&etcd);
         let report = || runtime.block_on(member.report());
         // Until then, etcd reports the storage version 3.5.
         wait_until("etcd has recorded its storage version", || {
             report().is_ok_and(|report| report.storage == Some(minor) || minor == Minor::V3_5)
         });
-        let (cluster_id, time) = (report().unwrap().cluster_id, "2026-01-01T00:00:00Z".parse().unwrap());
+
+        let cluster_id = report().unwrap().cluster_id;
+        let time = "2026-01-01T00:00:00Z".parse().unwrap();
         let location = BackupLocation::new(
             dir.path().join("store").to_str().unwrap(),
             Owner::named("demo"),
@@ -68,6 +72,7 @@ impl History {
             time,
         );
         let mut history = Self { dir, minor, location, revision: 1, keys: Keys::new() };
+
         history.apply(&changes);
         runtime.block_on(async {
             for &(id, ttl) in leases {
@@ -76,7 +81,9 @@ impl History {
             assert_eq!(member.replay(2, changes).await.unwrap(), 2);
             member.save_snapshot(&history.snapshot()).await.unwrap();
         });
-        let (bytes, mut sum) = (fs::read(history.snapshot()).unwrap(), Checksum::default());
+
+        let bytes = fs::read(history.snapshot()).unwrap();
+        let mut sum = Checksum::default();
         sum.add(&bytes);
         let manifest = json!({
             "format": 1, "time": time, "sha256": sum.of_all(), "size": bytes.len(), "revision": 2,
@@ -84,6 +91,7 @@ impl History {
         });
         fs::write(absolute(&history.location.manifest()), manifest.to_string()).unwrap();
         fs::create_dir(absolute(&SegmentName::dir(history.location.timeline_dir()))).unwrap();
+
         history
     }
 
@@ -97,13 +105,19 @@ impl History {
 
     /// Appends a segment with these revisions, and the TTLs of these leases.
     pub fn record(&mut self, leases: &[(i64, i64)], revisions: impl IntoIterator<Item = Vec<Change>>) {
-        let (first, start) = (self.revision + 1, self.location.time.as_millisecond());
-        let revisions = revisions.into_iter().map(|changes| {
-            self.apply(&changes);
-            Revision { revision: self.revision, time: start + self.revision, changes, late: false }
-        });
+        let first = self.revision + 1;
+        let start = self.location.time.as_millisecond();
+
         let leases = leases.iter().map(|&(id, time)| Lease { id, time }).collect();
-        let segment = Segment { revisions: revisions.collect(), leases };
+        let mut segment = Segment { revisions: Vec::new(), leases };
+        for changes in revisions {
+            self.apply(&changes);
+            let revision = self.revision;
+            segment
+                .revisions
+                .push(Revision { revision, time: start + revision, changes, late: false });
+        }
+
         let time = Timestamp::from_millisecond(start + self.revision).unwrap();
         let name =
             SegmentName { life: self.location.timeline_dir().into(), first, last: self.revision, time };
@@ -133,10 +147,12 @@ impl History {
         let restored = restore(&self.store(), Some(at), self.minor, &etcd, on_progress).unwrap();
         etcd.start("existing", &[etcd.peer()], flags);
         etcd.wait_ready();
+
         // Read the first revision, because leases may have expired since.
         let options = GetOptions::new().with_prefix().with_revision(restored.revision);
         let read = async { Client::connect([&etcd.client_url], None).await?.get("", Some(options)).await };
         let response = runtime().block_on(read).unwrap();
+
         let keys = response.kvs().iter().map(|kv| {
             let state =
                 (kv.value().into(), kv.create_revision(), kv.mod_revision(), kv.version(), kv.lease());
@@ -154,11 +170,14 @@ pub fn restore(
     member: &Etcd,
     on_progress: OnProgress<'_>,
 ) -> Result<Restored, RestoreError> {
-    let (url, at) = (from.display().to_string(), at.map(RecoveryTarget::Revision));
+    let url = from.display().to_string();
+    let at = at.map(RecoveryTarget::Revision);
     let source = Source { own: "_/demo".into(), url, cluster: None, at, seen: None };
-    let (binaries, name) =
-        (EtcdBinaries::locate(&binary(minor).path).unwrap(), MemberName(member.name.clone()));
+
+    let binaries = EtcdBinaries::locate(&binary(minor).path).unwrap();
+    let name = MemberName(member.name.clone());
     let seed = Seed { name: &name, peer_url: &member.peer_url, token: "restored", folder: &member.dir };
+
     runtime().block_on(async {
         Origin::find(&source, &[])
             .await?

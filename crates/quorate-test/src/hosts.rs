@@ -67,44 +67,34 @@ impl Hosts {
     }
 
     /// Creates the hosts with `script`, whose command `up` gets these environment variables.
-    pub fn create(
-        script: &'static str,
-        variables: &[(&str, &str)],
-        mut nets: Range<u8>,
-        count: usize,
-    ) -> Self {
+    pub fn create(script: &'static str, variables: &[(&str, &str)], nets: Range<u8>, count: usize) -> Self {
         assert!(rustix::process::geteuid().is_root(), "test hosts need root");
-        let free = |third| {
-            let lock = fs::File::create(format!("/run/quorate-test-net-{third}.lock")).unwrap();
-            lock.try_lock().ok().map(|()| (format!("10.9.{third}"), lock))
-        };
-        let (net, _net_lock) = nets.find_map(free).unwrap();
-        let (dir, binary) = (tempfile::tempdir().unwrap(), binary(Minor::V3_6));
-        let (shown, stop, load) = Default::default();
+
+        let (net, net_lock) = reserve_net(nets);
         let mut hosts = Self {
             script,
             net,
-            _net_lock,
+            _net_lock: net_lock,
             count,
             quorate: quorate_path(),
-            binary,
-            temp_dir: dir,
-            reported: shown,
-            stop,
+            binary: binary(Minor::V3_6),
+            temp_dir: tempfile::tempdir().unwrap(),
+            reported: Arc::default(),
+            stop: Arc::default(),
             follower: None,
-            load,
+            load: RefCell::default(),
         };
+
         // Remove the hosts that a killed test may have left behind.
         hosts.script(&["down"]);
-        succeeded(
-            hosts
-                .prepared(&["up", &count.to_string()])
-                .envs(variables.iter().copied())
-                .output()
-                .unwrap(),
-        );
-        let (dir, shown, stop) = (hosts.dir(), Arc::clone(&hosts.reported), Arc::clone(&hosts.stop));
-        hosts.follower = Some(std::thread::spawn(move || runtime().block_on(follow(&dir, &shown, &stop))));
+        let mut up = hosts.prepared(&["up", &count.to_string()]);
+        succeeded(up.envs(variables.iter().copied()).output().unwrap());
+
+        let dir = hosts.dir();
+        let reported = Arc::clone(&hosts.reported);
+        let stop = Arc::clone(&hosts.stop);
+        hosts.follower = Some(std::thread::spawn(move || runtime().block_on(follow(&dir, &reported, &stop))));
+
         hosts
     }
 
@@ -125,12 +115,14 @@ impl Hosts {
         for Binary { path, version } in binaries() {
             let install_path = format!("/usr/local/lib/quorate/etcd/{version}");
             script += &format!("mkdir -p {install_path}\n");
-            script.extend(
-                ["etcd", "etcdutl", "etcdctl"]
-                    .map(|name| link(&path.with_file_name(name), format!("{install_path}/{name}"))),
-            );
+            for name in ["etcd", "etcdutl", "etcdctl"] {
+                script += &link(&path.with_file_name(name), format!("{install_path}/{name}"));
+            }
         }
-        (1..=self.count).for_each(|host| _ = self.sh(host, &script));
+
+        for host in 1..=self.count {
+            self.sh(host, &script);
+        }
         self
     }
 
@@ -155,6 +147,7 @@ impl Hosts {
             "apiVersion: quorate.dev/v1alpha1\nkind: EtcdCluster\nmetadata: {{name: demo}}\nspec: {{{spec}{version}}}\n---\n\
              apiVersion: quorate.dev/v1alpha1\nkind: EtcdHosts\nhosts:\n{hosts}"
         );
+
         let path = self.temp_dir.path().join("cluster.yaml");
         fs::write(&path, text).unwrap();
         path.display().to_string()
@@ -246,7 +239,9 @@ impl Hosts {
 
     /// Runs etcdctl against the ready members.
     pub fn etcdctl(&self, arguments: &[&str]) -> String {
-        let urls = ready(&self.wait("a member is ready", |status| status.ready_members > 0)).join(",");
+        let status = self.wait("a member is ready", |status| status.ready_members > 0);
+        let urls = ready_urls(&status).join(",");
+
         let mut command = Command::new(self.binary.path.with_file_name("etcdctl"));
         if urls.starts_with("https") {
             command.current_dir(self.dir().join("tls")).args([
@@ -255,6 +250,7 @@ impl Hosts {
                 "--key=client.key",
             ]);
         }
+
         succeeded(command.args(["--endpoints", &urls]).args(arguments).output().unwrap())
     }
 
@@ -282,7 +278,9 @@ impl Hosts {
 
     /// Applies `off`, `on`, `cut` or `reconnect` to each of the hosts.
     pub fn switch(&self, verb: &str, hosts: &[usize]) {
-        hosts.iter().for_each(|host| _ = self.script(&[verb, &host.to_string()]));
+        for host in hosts {
+            self.script(&[verb, &host.to_string()]);
+        }
     }
 
     /// Boots a new host from a copy of the disk of a host that is off.
@@ -305,20 +303,21 @@ impl Hosts {
 
     /// Starts a plain etcd cluster that Quorate does not manage.
     pub fn start_unmanaged(&self, hosts: &[usize]) {
-        let all: Vec<_> = hosts.iter().map(|n| format!("m{n}=http://{}:2380", self.address(*n))).collect();
+        let peers: Vec<_> = hosts.iter().map(|n| format!("m{n}=http://{}:2380", self.address(*n))).collect();
         for n in hosts {
             self.sh(*n, &format!(
                 "setsid -f /usr/local/lib/quorate/etcd/{}/etcd --name m{n} --data-dir /var/lib/etcd --initial-cluster {} \
                  --listen-peer-urls http://0.0.0.0:2380 --initial-advertise-peer-urls http://{address}:2380 \
                  --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://{address}:2379 >>/var/log/etcd.log 2>&1",
                 self.binary.version,
-                all.join(","),
+                peers.join(","),
                 address = self.address(*n)
             ));
         }
-        hosts
-            .iter()
-            .for_each(|n| self.wait_on(*n, "grep -q 'ready to serve client requests' /var/log/etcd.log"));
+
+        for host in hosts {
+            self.wait_on(*host, "grep -q 'ready to serve client requests' /var/log/etcd.log");
+        }
     }
 
     /// Returns the host of the leading agent and its latest status, if an agent is leading.
@@ -326,12 +325,17 @@ impl Hosts {
         self.reported.lock().unwrap().clone()
     }
 
-    fn wait_shown(&self, description: &str, done: impl Fn(&ClusterStatus) -> bool) -> (usize, ClusterStatus) {
+    fn wait_for_report(
+        &self,
+        description: &str,
+        done: impl Fn(&ClusterStatus) -> bool,
+    ) -> (usize, ClusterStatus) {
         let start = Instant::now();
         self.reported.lock().unwrap().take();
+
         loop {
             match self.leader_status() {
-                Some(shown) if done(&shown.1) => return shown,
+                Some((host, status)) if done(&status) => return (host, status),
                 shown => assert!(
                     start.elapsed() < SECONDS(120),
                     "timed out waiting for: {description}\n{:#?}",
@@ -343,7 +347,7 @@ impl Hosts {
     }
 
     pub fn wait(&self, description: &str, done: impl Fn(&ClusterStatus) -> bool) -> ClusterStatus {
-        self.wait_shown(description, done).1
+        self.wait_for_report(description, done).1
     }
 
     /// Waits until the cluster has three members and is ready and not degraded. Returns the member names.
@@ -363,7 +367,7 @@ impl Hosts {
 
     /// Returns the host of the leading agent.
     pub fn engine(&self) -> usize {
-        self.wait_shown("an agent is leading", |_| true).0
+        self.wait_for_report("an agent is leading", |_| true).0
     }
 
     /// Returns the host of the etcd leader.
@@ -373,32 +377,28 @@ impl Hosts {
     }
 
     pub fn member_on(&self, host: usize) -> MemberStatus {
-        let on = |one: &MemberStatus| one.node == format!("host{host}");
-        self.wait("the host has a member", |status| status.members.iter().any(on))
-            .members
-            .into_iter()
-            .find(on)
-            .unwrap()
+        let is_on_host = |member: &MemberStatus| member.node == format!("host{host}");
+        let status = self.wait("the host has a member", |status| status.members.iter().any(is_on_host));
+        status.members.into_iter().find(is_on_host).unwrap()
     }
 
     /// Starts writing to the ready members. Until a member is ready, writes go to port 2379 of hosts 1 to 3.
     pub fn begin_load(&self, rate: u32) {
-        let (output, last) = (
-            Arc::clone(&self.reported),
-            Mutex::new([1, 2, 3].map(|n| format!("http://{}:2379", self.address(n))).to_vec()),
-        );
+        let reported = Arc::clone(&self.reported);
+        let last = Mutex::new([1, 2, 3].map(|n| format!("http://{}:2379", self.address(n))).to_vec());
         let endpoints = move || {
             let mut last = last.lock().unwrap();
-            if let Some((_, status)) =
-                output.lock().unwrap().as_ref().filter(|(_, status)| status.ready_members > 0)
+            if let Some((_, status)) = reported.lock().unwrap().as_ref()
+                && status.ready_members > 0
             {
-                *last = ready(status);
+                *last = ready_urls(status);
             }
             last.clone()
         };
         endpoints();
-        self.load
-            .replace(Some(Load::secured(Arc::new(endpoints), self.dir().join("tls"), rate)));
+
+        let load = Load::secured(Arc::new(endpoints), self.dir().join("tls"), rate);
+        self.load.replace(Some(load));
     }
 
     /// Starts counting the voters at the endpoints of the running load.
@@ -419,15 +419,35 @@ impl Drop for Hosts {
     fn drop(&mut self) {
         // Stop all clients first, because the addresses can be reused once the hosts are gone.
         self.stop.store(true, Ordering::Relaxed);
-        self.load.take().into_iter().for_each(Load::abandon);
-        let _ = self.follower.take().map(JoinHandle::join);
-        for host in (1..=self.count).filter(|_| std::thread::panicking()) {
-            let tail = "tail -n 25 /var/log/quorate.log || journalctl -n 40 -u 'quorate*'";
-            let log = self.try_script(&["exec", &host.to_string(), "sh", "-c", tail]);
-            eprintln!("--- host{host}\n{}", String::from_utf8_lossy(&log.stdout));
+        if let Some(load) = self.load.take() {
+            load.abandon();
         }
+        if let Some(follower) = self.follower.take() {
+            let _ = follower.join();
+        }
+
+        if std::thread::panicking() {
+            for host in 1..=self.count {
+                let tail = "tail -n 25 /var/log/quorate.log || journalctl -n 40 -u 'quorate*'";
+                let log = self.try_script(&["exec", &host.to_string(), "sh", "-c", tail]);
+                eprintln!("--- host{host}\n{}", String::from_utf8_lossy(&log.stdout));
+            }
+        }
+
         self.try_script(&["down"]);
     }
+}
+
+/// Returns the first network that no other test uses, and the lock that reserves it.
+fn reserve_net(nets: Range<u8>) -> (String, fs::File) {
+    for third in nets {
+        let lock = fs::File::create(format!("/run/quorate-test-net-{third}.lock")).unwrap();
+        if lock.try_lock().is_ok() {
+            return (format!("10.9.{third}"), lock);
+        }
+    }
+
+    panic!("all test networks are in use");
 }
 
 /// Returns the paths of all etcd binaries as a value for `--etcd`.
@@ -442,8 +462,8 @@ pub fn etcds() -> String {
 /// Asserts that a command succeeded, and returns its stdout.
 #[track_caller]
 pub fn succeeded(output: Output) -> String {
-    let [stdout, stderr] =
-        [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+    let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{}\n{stdout}{stderr}", output.status);
     stdout
 }
@@ -464,7 +484,7 @@ pub fn number(host: &str) -> usize {
     host.trim_start_matches("host").parse().unwrap()
 }
 
-fn ready(status: &ClusterStatus) -> Vec<String> {
+fn ready_urls(status: &ClusterStatus) -> Vec<String> {
     status
         .members
         .iter()
@@ -474,17 +494,24 @@ fn ready(status: &ClusterStatus) -> Vec<String> {
 }
 
 /// Polls the cluster status in the same way as `quorate status`.
-async fn follow(dir: &Path, shown: &Mutex<Option<(usize, ClusterStatus)>>, stop: &AtomicBool) {
+async fn follow(dir: &Path, reported: &Mutex<Option<(usize, ClusterStatus)>>, stop: &AtomicBool) {
     let mut admin = None;
     while !stop.load(Ordering::Relaxed) {
-        // Do not recreate an admin directory that was deleted.
-        admin = HostDir::at(dir).and_then(|host_dir| admin.or_else(|| Admin::open(host_dir).ok()));
-        let engine = match &admin {
+        admin = match HostDir::at(dir) {
+            Some(host_dir) => admin.or_else(|| Admin::open(host_dir).ok()),
+            // Do not recreate an admin directory that was deleted.
+            None => None,
+        };
+
+        let leader = match &admin {
             Some(admin) => admin.survey().await.ok().and_then(|survey| survey.engine.ok()),
             None => None,
         };
-        admin = admin.filter(|_| engine.is_some());
-        *shown.lock().unwrap() = engine.map(|(host, status)| (number(&host.name), status));
+        if leader.is_none() {
+            admin = None;
+        }
+
+        *reported.lock().unwrap() = leader.map(|(host, status)| (number(&host.name), status));
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -29,24 +29,26 @@ pub async fn engine(up: &Up, policy: Policy) -> Engine<ProcessPlatform> {
     let dir = ClusterDir::new(up.dir());
     let text = std::fs::read_to_string(dir.manifest()).unwrap();
     setup::prepare(&dir, &manifest::read(&text).unwrap()).unwrap();
+
     let platform = ProcessPlatform::new(dir, etcd_binaries(up).await, up.port).with_policy(policy);
     Engine::new(platform, policy, Arc::new(Metrics::default()), None)
 }
 
 /// Returns the etcd binaries of a cluster. They are cached, because a test can start hundreds of reconcilers.
 async fn etcd_binaries(up: &Up) -> Binaries {
-    static FOUND: Mutex<BTreeMap<Vec<PathBuf>, Binaries>> = Mutex::new(BTreeMap::new());
+    static CACHE: Mutex<BTreeMap<Vec<PathBuf>, Binaries>> = Mutex::new(BTreeMap::new());
+
     let paths: Vec<_> = std::iter::once(&up.binary)
         .chain(&up.others)
-        .map(|item| item.path.clone())
+        .map(|binary| binary.path.clone())
         .collect();
-    let known = FOUND.lock().unwrap().get(&paths).cloned();
-    if let Some(known) = known {
-        return known;
+    if let Some(binaries) = CACHE.lock().unwrap().get(&paths) {
+        return binaries.clone();
     }
-    let found = Binaries::find(&paths).await.unwrap();
-    FOUND.lock().unwrap().insert(paths, found.clone());
-    found
+
+    let binaries = Binaries::find(&paths).await.unwrap();
+    CACHE.lock().unwrap().insert(paths, binaries.clone());
+    binaries
 }
 
 /// What [`drive`] does after it has executed a step and before anything records the result.
@@ -68,6 +70,7 @@ pub async fn drive(
 ) -> World {
     let deadline = Instant::now() + limit;
     let mut operator = engine(up, policy).await;
+
     loop {
         operator.ensure().await.unwrap();
         let (world, _) = operator.observe().await.unwrap();
@@ -76,12 +79,14 @@ pub async fn drive(
             return world;
         }
         assert!(Instant::now() < deadline, "timed out after {limit:?}: {} in {world:#?}", decision.reason());
+
         let mut pause = Duration::from_millis(if decision.steps().is_empty() { 100 } else { 0 });
         for step in decision.steps() {
             let result = operator.execute(&world, step).await;
             if let Err(error) = &result {
                 pause = error.pause();
             }
+
             match then(&world, step, &result) {
                 AfterStep::Continue => {}
                 AfterStep::Crash => {
@@ -94,6 +99,7 @@ pub async fn drive(
                 break;
             }
         }
+
         tokio::time::sleep(pause).await;
     }
 }

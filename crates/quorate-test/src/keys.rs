@@ -10,29 +10,37 @@ pub fn assert_no_key_is_exposed(namespace: &Namespace, operator: &str) {
     let secrets = namespace.must(&["get", "secrets", "--output=json"], "");
     let secrets: serde_json::Value = serde_json::from_str(&secrets).unwrap();
     let secrets: Vec<Secret> = serde_json::from_value(secrets["items"].clone()).unwrap();
-    let about: Vec<_> = secrets.iter().map(|secret| secret.metadata.clone()).collect();
+    let metadata: Vec<_> = secrets.iter().map(|secret| secret.metadata.clone()).collect();
+
     let entries = secrets.into_iter().flat_map(|secret| secret.data.unwrap_or_default());
     let keys = entries.filter(|(name, _)| name.ends_with(".key"));
-    // Skip the PEM header line.
-    let line = |text: Vec<u8>| String::from_utf8(text).unwrap().lines().nth(1).map(str::to_owned);
-    let lines: Vec<_> = keys.filter_map(|(_, bytes)| line(bytes.0)).collect();
+    let lines: Vec<_> = keys.filter_map(|(_, pem)| first_line_after_header(pem.0)).collect();
     assert!(lines.len() > 3 && lines.iter().all(|line| line.len() > 40), "{}", lines.len());
     let canaries: Vec<_> = lines.iter().flat_map(|line| encoded(line)).chain(lines.clone()).collect();
 
     let output = |args: &[&str]| namespace.run(args, "").out;
     let objects =
         "pods,events,etcd,etcdmembers,services,configmaps,persistentvolumeclaims,poddisruptionbudgets";
-    let mut texts = vec![output(&["get", objects, "--output=json"]), serde_json::to_string(&about).unwrap()];
+    let mut texts =
+        vec![output(&["get", objects, "--output=json"]), serde_json::to_string(&metadata).unwrap()];
+
     // Any of the operator's Pods may have been the leader.
-    for (of, selector) in [(operator, "app.kubernetes.io/name=quorate"), (namespace.name(), "")] {
-        let pods = output(&["get", "pods", "--output=name", "--namespace", of, "--selector", selector]);
-        let log = |pod| output(&["logs", pod, "--namespace", of, "--all-containers", "--tail=-1"]);
-        texts.push(pods.lines().map(log).collect());
+    for (name, selector) in [(operator, "app.kubernetes.io/name=quorate"), (namespace.name(), "")] {
+        let pods = output(&["get", "pods", "--output=name", "--namespace", name, "--selector", selector]);
+        let logs = pods
+            .lines()
+            .map(|pod| output(&["logs", pod, "--namespace", name, "--all-containers", "--tail=-1"]));
+        texts.push(logs.collect());
     }
+
     for text in texts {
         assert!(!text.is_empty() && !text.contains("PRIVATE KEY"));
         assert!(!canaries.iter().any(|canary| text.contains(canary)), "a private key leaked");
     }
+}
+
+fn first_line_after_header(pem: Vec<u8>) -> Option<String> {
+    String::from_utf8(pem).unwrap().lines().nth(1).map(str::to_owned)
 }
 
 /// Returns the three base64 encodings that `text` can have inside a longer value, such as a Secret in a

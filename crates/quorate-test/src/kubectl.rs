@@ -52,6 +52,7 @@ impl Namespace {
             .spawn()
             .unwrap_or_else(|error| panic!("cannot start {}: {error}", self.binary.display()));
         child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
+
         let output = child.wait_with_output().unwrap();
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         CommandOutput { ok: output.status.success(), out: text(&output.stdout), err: text(&output.stderr) }
@@ -72,6 +73,7 @@ impl Namespace {
             if output.ok {
                 return output.out;
             }
+
             assert!(
                 start.elapsed() < WAIT_TIMEOUT,
                 "kubectl {} keeps failing: {}",
@@ -103,9 +105,10 @@ fn unique(prefix: &str) -> String {
 /// Returns the kubectl in `PATH`, or else the kubectl that was built with the test cluster.
 pub fn kubectl_path() -> PathBuf {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let built = std::env::home_dir().unwrap_or_default().join(".cache/quorate/bin");
+    let cache_dir = std::env::home_dir().unwrap_or_default().join(".cache/quorate/bin");
+
     std::env::split_paths(&path)
-        .chain([built])
+        .chain([cache_dir])
         .map(|dir| dir.join("kubectl"))
         .find(|binary| binary.is_file())
         .expect("kubectl is neither in PATH nor in ~/.cache/quorate/bin")

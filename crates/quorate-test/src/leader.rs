@@ -33,17 +33,18 @@ pub fn lead(up: &Up, name: &str) {
     if leader == name {
         return;
     }
+
     let id = up.member(name).unwrap().id.unwrap();
+    let id = MemberId(u64::from_str_radix(&id, 16).unwrap());
     let leader = up.member(&leader).unwrap();
     let endpoint = Endpoint { client_url: leader.client_url, peer_url: leader.peer_url, metrics_url: None };
+
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
         let client = MemberClient::new(endpoint, Http::new(), None);
-        client
-            .move_leader(MemberId(u64::from_str_radix(&id, 16).unwrap()))
-            .await
-            .unwrap();
+        client.move_leader(id).await.unwrap();
     });
+
     up.wait("the chosen member is the leader", crate::HANG_TIMEOUT, |status| {
         status.leader.as_deref() == Some(name)
     });

@@ -33,44 +33,51 @@ pub fn certificates(names: &str) -> TempDir {
            -addext 'subjectAltName={names}' -addext basicConstraints=CA:FALSE -out client.crt
          cp client.crt tls.crt; cp client.key tls.key"
     );
+
     succeeded(Command::new("sh").current_dir(&dir).args(["-ec", &script]).output().unwrap());
     dir
 }
 
 /// Returns the etcd flags that enable client TLS and peer TLS with the certificates in two directories.
 pub fn tls_flags(clients: &Path, peers: &Path) -> Vec<String> {
-    let files = [("cert", "tls.crt"), ("key", "tls.key"), ("trusted-ca", "ca.crt")];
-    let side = |(side, dir): (&str, &Path)| {
-        files.map(|(flag, file)| format!("--{side}{flag}-file={}", dir.join(file).display()))
-    };
-    [("", clients), ("peer-", peers)]
-        .into_iter()
-        .flat_map(side)
-        .chain(["--client-cert-auth".into(), "--peer-client-cert-auth".into()])
-        .collect()
+    let mut flags = Vec::new();
+    for (side, dir) in [("", clients), ("peer-", peers)] {
+        for (flag, file) in [("cert", "tls.crt"), ("key", "tls.key"), ("trusted-ca", "ca.crt")] {
+            flags.push(format!("--{side}{flag}-file={}", dir.join(file).display()));
+        }
+    }
+
+    flags.extend(["--client-cert-auth".into(), "--peer-client-cert-auth".into()]);
+    flags
 }
 
 /// etcdctl with preset flags.
 #[derive(Clone)]
-pub struct Etcdctl(PathBuf, String);
+pub struct Etcdctl {
+    binary: PathBuf,
+    flags: String,
+}
 
 impl Etcdctl {
     pub fn at(binary: &Binary, endpoints: &[String], flags: &str) -> Self {
-        Self(
-            binary.path.with_file_name("etcdctl"),
-            format!("--endpoints={} --dial-timeout=10s --command-timeout=10s {flags}", endpoints.join(",")),
-        )
+        Self {
+            binary: binary.path.with_file_name("etcdctl"),
+            flags: format!(
+                "--endpoints={} --dial-timeout=10s --command-timeout=10s {flags}",
+                endpoints.join(",")
+            ),
+        }
     }
 
-    pub fn command(&self, expected: &str) -> Command {
-        let mut command = Command::new(&self.0);
-        command.args(self.1.split_whitespace()).args(expected.split(' '));
+    pub fn command(&self, arguments: &str) -> Command {
+        let mut command = Command::new(&self.binary);
+        command.args(self.flags.split_whitespace()).args(arguments.split(' '));
         command
     }
 
     #[track_caller]
-    pub fn run(&self, expected: &str) -> String {
-        succeeded(self.command(expected).output().unwrap()).trim().to_owned()
+    pub fn run(&self, arguments: &str) -> String {
+        succeeded(self.command(arguments).output().unwrap()).trim().to_owned()
     }
 }
 
@@ -83,27 +90,30 @@ pub struct Watcher {
 
 impl Watcher {
     pub fn start(etcdctl: Etcdctl) -> Self {
-        let (events, lease) = (
-            NamedTempFile::new().unwrap(),
-            etcdctl.run("lease grant 10").split(' ').nth(1).unwrap().to_owned(),
-        );
-        let spawn = |expected: &str, to: Stdio| etcdctl.command(expected).stdout(to).spawn().unwrap();
+        let events = NamedTempFile::new().unwrap();
+        let lease = etcdctl.run("lease grant 10").split(' ').nth(1).unwrap().to_owned();
+
+        let spawn =
+            |arguments: &str, stdout: Stdio| etcdctl.command(arguments).stdout(stdout).spawn().unwrap();
         let children = [
             spawn(&format!("lease keep-alive {lease}"), Stdio::null()),
             spawn("watch --prefix load/ --rev=1", events.reopen().unwrap().into()),
         ];
+
         etcdctl.run(&format!("put leased yes --lease={lease}"));
         // etcdctl exits if it opens its watch while the member has no leader, as during a leadership transfer.
         etcdctl.run("put load/watched yes");
         wait_until("the watch is open", || {
             fs::read_to_string(events.path()).unwrap().contains("load/watched")
         });
+
         Self { etcdctl, events, children }
     }
 
     /// Asserts that the lease never expired and that the watch has seen every key.
     pub fn finish(mut self) {
         assert_eq!(self.etcdctl.run("get leased --print-value-only"), "yes");
+
         let keys = self.etcdctl.run("get --prefix load/ --keys-only");
         wait_until("the watch has seen every key", || {
             let seen = fs::read_to_string(self.events.path()).unwrap();
@@ -117,8 +127,10 @@ impl Watcher {
 
 impl Drop for Watcher {
     fn drop(&mut self) {
-        self.children
-            .iter_mut()
-            .for_each(|child| _ = child.kill().and_then(|()| child.wait()));
+        for child in &mut self.children {
+            if child.kill().is_ok() {
+                let _ = child.wait();
+            }
+        }
     }
 }

@@ -29,10 +29,12 @@ pub fn assert_contains_all(text: &str, expected: &[&str]) {
 pub fn undo(output: &str) -> Output {
     let line = output.lines().find_map(|line| line.strip_prefix("undo      ")).expect(output);
     let path = format!("{}:{}", quorate_path().parent().unwrap().display(), std::env::var("PATH").unwrap());
-    let mut shell = std::process::Command::new("bash");
-    shell
+
+    std::process::Command::new("bash")
         .args(["-c", &format!("{line} --yes")])
         .env("PATH", path)
-        .env_remove("QUORATE_DIR");
-    shell.current_dir("/").output().unwrap()
+        .env_remove("QUORATE_DIR")
+        .current_dir("/")
+        .output()
+        .unwrap()
 }

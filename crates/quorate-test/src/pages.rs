@@ -29,10 +29,15 @@ impl Block {
         if self.info != "console" {
             return self.text.clone();
         }
+
         let mut code = String::new();
         for line in self.text.split_inclusive('\n') {
-            let continued = code.ends_with("\\\n").then_some(line);
-            code.extend(continued.or(line.strip_prefix("$ ")));
+            let is_continuation = code.ends_with("\\\n");
+            if is_continuation {
+                code.push_str(line);
+            } else if let Some(command) = line.strip_prefix("$ ") {
+                code.push_str(command);
+            }
         }
         code
     }
@@ -76,6 +81,7 @@ impl Page {
         let mut open: Option<Block> = None;
         let mut above = "";
         let mut indent = "";
+
         for (number, line) in self.text.lines().enumerate() {
             match &mut open {
                 Some(block) if line.trim() == "```" => {
@@ -89,20 +95,21 @@ impl Page {
                 None => {
                     if let Some(info) = line.trim_start().strip_prefix("```") {
                         indent = &line[..line.len() - line.trim_start().len()];
-                        let reason = above.trim().strip_prefix("<!-- not run: ");
                         open = Some(Block {
                             info: info.trim().to_owned(),
                             text: String::new(),
                             line: number + 1,
-                            not_run: reason.and_then(|item| item.strip_suffix(" -->")).map(str::to_owned),
+                            not_run: not_run_reason(above),
                         });
                     }
                 }
             }
+
             if !line.trim().is_empty() {
                 above = line;
             }
         }
+
         assert!(open.is_none(), "{}: a block has no end: {open:?}", self.path.display());
         blocks
     }
@@ -129,14 +136,30 @@ impl Page {
             if title.len() == line.len() || !title.starts_with(' ') {
                 continue;
             }
-            let is_kept = |c: &char| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_');
-            let base: String = title.trim().to_lowercase().chars().filter(is_kept).collect();
-            let base = base.replace(' ', "-");
-            let before = anchors.iter().filter(|anchor| **anchor == base).count();
-            anchors.push(if before == 0 { base } else { format!("{base}-{before}") });
+
+            let base = slug(title);
+            let duplicates = anchors.iter().filter(|anchor| **anchor == base).count();
+            let anchor = if duplicates == 0 {
+                base
+            } else {
+                format!("{base}-{duplicates}")
+            };
+            anchors.push(anchor);
         }
+
         anchors
     }
+}
+
+fn not_run_reason(line: &str) -> Option<String> {
+    let reason = line.trim().strip_prefix("<!-- not run: ")?.strip_suffix(" -->")?;
+    Some(reason.to_owned())
+}
+
+fn slug(title: &str) -> String {
+    let mut slug = title.trim().to_lowercase();
+    slug.retain(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));
+    slug.replace(' ', "-")
 }
 
 /// Returns all pages under a directory of the repository, sorted by path.
@@ -148,11 +171,12 @@ pub fn all_under(dir: &str) -> Vec<Page> {
             let path = entry.path();
             if path.is_dir() {
                 dirs.push(path);
-            } else if path.extension().is_some_and(|item| item == "md") {
+            } else if path.extension().is_some_and(|extension| extension == "md") {
                 pages.push(Page::read(path.strip_prefix(ROOT).unwrap()));
             }
         }
     }
-    pages.sort_by(|one, other| one.path.cmp(&other.path));
+
+    pages.sort_by(|left, right| left.path.cmp(&right.path));
     pages
 }

@@ -32,15 +32,17 @@ impl PortRange {
         let next = NEXT.get_or_init(|| {
             AtomicU16::new((std::process::id().wrapping_mul(7_919) % u32::from(RANGES)) as u16)
         });
+
         for _ in 0..RANGES {
             let first = FIRST + next.fetch_add(1, Ordering::Relaxed) % RANGES * (WIDTH + 1);
-            let Ok(claim) = listen(first + WIDTH) else {
+            let Ok(reservation) = listen(first + WIDTH) else {
                 continue;
             };
             if (first..first + WIDTH).all(|port| listen(port).is_ok()) {
-                return Self { first, _reservation: claim };
+                return Self { first, _reservation: reservation };
             }
         }
+
         panic!("no free range of ports between {FIRST} and {}", FIRST + RANGES * (WIDTH + 1));
     }
 }
@@ -53,10 +55,10 @@ fn listen(port: u16) -> std::io::Result<TcpListener> {
 pub fn free_port() -> u16 {
     static RESERVED: OnceLock<PortRange> = OnceLock::new();
     static NEXT: AtomicU16 = AtomicU16::new(0);
-    let mine = RESERVED.get_or_init(PortRange::claim);
-    let ports = (0..WIDTH).map(|_| mine.first + NEXT.fetch_add(1, Ordering::Relaxed) % WIDTH);
-    ports
-        .into_iter()
+
+    let range = RESERVED.get_or_init(PortRange::claim);
+    (0..WIDTH)
+        .map(|_| range.first + NEXT.fetch_add(1, Ordering::Relaxed) % WIDTH)
         .find(|port| listen(*port).is_ok())
         .expect("a free port of the range")
 }

@@ -32,13 +32,8 @@ pub struct Prometheus {
 /// Returns a job of the example configuration.
 pub fn job(name: &str) -> Value {
     let example: Value = yaml::from_str(&tree::read("examples/monitoring/prometheus.yaml")).unwrap();
-    example["scrape_configs"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .find(|job| job["job_name"] == name)
-        .unwrap()
-        .clone()
+    let jobs = example["scrape_configs"].as_array().unwrap();
+    jobs.iter().find(|job| job["job_name"] == name).unwrap().clone()
 }
 
 /// Returns a job of the example configuration with other targets.
@@ -72,28 +67,34 @@ fn dashboard() -> Value {
 impl Prometheus {
     /// Starts the server, and waits until it has scraped `targets` targets twice.
     pub fn start(program: &Path, jobs: &[Value], rules: &Value, targets: usize) -> Self {
-        let (dir, address) = (tempfile::tempdir().unwrap(), format!("127.0.0.1:{}", free_port()));
+        let dir = tempfile::tempdir().unwrap();
+        let rules_file = dir.path().join("rules.yaml");
+        let address = format!("127.0.0.1:{}", free_port());
+
         let global = json!({"scrape_interval": "3s", "evaluation_interval": "3s"});
         let configuration = json!({"global": global, "rule_files": ["rules.yaml"], "scrape_configs": jobs});
         fs::write(dir.path().join("prometheus.yaml"), configuration.to_string()).unwrap();
-        fs::write(dir.path().join("rules.yaml"), "").unwrap();
+        fs::write(&rules_file, "").unwrap();
+
         let flags = [
             "--config.file=prometheus.yaml",
             "--storage.tsdb.path=data",
             "--web.enable-lifecycle",
             "--log.level=warn",
         ];
-        let mut command = Command::new(program);
-        command
+        let process = Command::new(program)
             .current_dir(&dir)
             .args(flags)
             .arg(format!("--web.listen-address={address}"))
-            .env("NO_PROXY", "*");
-        let (process, rules_file) =
-            (command.stdout(Stdio::null()).spawn().unwrap(), dir.path().join("rules.yaml"));
+            .env("NO_PROXY", "*")
+            .stdout(Stdio::null())
+            .spawn()
+            .unwrap();
         let server = Self { process, url: format!("http://{address}"), _dir: dir };
+
         wait_until("Prometheus is ready", || http_status(&format!("{}/-/ready", server.url)) == Some(200));
         server.wait_for(&format!("count(sum_over_time(up[1m]) >= 2) == {targets}"));
+
         // Before the first scrape, the alert for an absent operator would be pending.
         fs::write(rules_file, rules.to_string()).unwrap();
         server.request("-/reload", &["--request", "POST"]);
@@ -103,9 +104,10 @@ impl Prometheus {
     fn request(&self, path: &str, arguments: &[&str]) -> Value {
         let url = format!("{}/{path}", self.url);
         let flags = ["--silent", "--show-error", "--fail", "--noproxy", "*", &url];
-        let body = tree::output_text(&tree::run("curl".as_ref(), &[&flags, arguments].concat()));
-        serde_json::from_str(&body.unwrap_or_else(|error| panic!("{path} {arguments:?}: {error}")))
-            .unwrap_or_default()
+        let output = tree::run("curl".as_ref(), &[&flags, arguments].concat());
+
+        let body = tree::output_text(&output).unwrap_or_else(|error| panic!("{path} {arguments:?}: {error}"));
+        serde_json::from_str(&body).unwrap_or_default()
     }
 
     /// Returns the series that an expression selects now.
@@ -132,11 +134,15 @@ impl Prometheus {
     #[track_caller]
     pub fn assert_quiet(&self, description: &str) {
         sleep(SECONDS(30));
-        let [slow, alerts] = ["=~", "!~"].map(|matcher| {
+
+        let past_alerts = |matcher: &str| {
             let series = self.query(&format!("count_over_time(ALERTS{{alertname{matcher}'.*Slow.*'}}[1h])"));
             Vec::from_iter(series.iter().map(Value::to_string))
-        });
+        };
+        let slow = past_alerts("=~");
+        let alerts = past_alerts("!~");
         println!("{description}: latency alerts: {slow:?}");
+
         let failed = self.query("increase(grpc_server_handled_total{grpc_code!='OK'}[1h]) > 0");
         let failed: BTreeSet<_> = failed
             .iter()
@@ -197,13 +203,11 @@ impl Prometheus {
 
     /// Returns the titles of the tiles that have this color now.
     fn tiles(&self, color: &str) -> Vec<String> {
+        let dashboard = dashboard();
+        let panels = dashboard["panels"].as_array().unwrap();
+
         let mut titles = Vec::new();
-        for tile in dashboard()["panels"]
-            .as_array()
-            .unwrap()
-            .iter()
-            .filter(|panel| panel["type"] == "stat")
-        {
+        for tile in panels.iter().filter(|panel| panel["type"] == "stat") {
             let series = self.query(tile["targets"][0]["expr"].as_str().unwrap());
             let value = series.first().map(|first| first["value"][1].as_str().unwrap().parse().unwrap());
             if tile_color(tile, value) == color {
@@ -219,6 +223,7 @@ impl Prometheus {
         let mut all = queries(&dashboard());
         all.retain(|query| select(query));
         assert!(all.len() > 10, "{all:?}");
+
         all.retain(|query| {
             let query = query
                 .replace("$__rate_interval", "1m")

@@ -69,9 +69,11 @@ impl Watch {
             lowest(&stop, STATUS_INTERVAL, move || Some(read_status(&dir).ready_members))
         };
         let by_readyz = {
-            let (dir, mut urls) = (up.dir().join("members"), BTreeMap::new());
-            lowest(&stop, READY_INTERVAL, move || ready(&members(&dir, &mut urls)))
+            let dir = up.dir().join("members");
+            let mut cache = BTreeMap::new();
+            lowest(&stop, READY_INTERVAL, move || count_ready(&readyz_urls(&dir, &mut cache)))
         };
+
         Self { stop, by_status, by_readyz }
     }
 
@@ -88,11 +90,13 @@ fn lowest(
     interval: Duration,
     mut sample: impl FnMut() -> Option<i64> + Send + 'static,
 ) -> JoinHandle<i64> {
-    let stopped = Arc::clone(stop);
+    let stop = Arc::clone(stop);
     std::thread::spawn(move || {
         let mut lowest = i64::MAX;
-        while !stopped.load(Ordering::Relaxed) {
-            lowest = lowest.min(sample().unwrap_or(i64::MAX));
+        while !stop.load(Ordering::Relaxed) {
+            if let Some(count) = sample() {
+                lowest = lowest.min(count);
+            }
             std::thread::sleep(interval);
         }
         lowest
@@ -100,44 +104,54 @@ fn lowest(
 }
 
 /// Probes all members concurrently and counts the ready ones. Returns `None` if the machine stalled.
-fn ready(urls: &[String]) -> Option<i64> {
+fn count_ready(urls: &[String]) -> Option<i64> {
     std::thread::scope(|scope| {
         let responses: Vec<_> = urls.iter().map(|url| scope.spawn(|| reports_ready(url))).collect();
-        let mut stalled = Duration::ZERO;
+
+        let mut longest_pause = Duration::ZERO;
         while !responses.iter().all(std::thread::ScopedJoinHandle::is_finished) {
             let start = Instant::now();
             std::thread::sleep(Duration::from_millis(5));
-            stalled = stalled.max(start.elapsed());
+            longest_pause = longest_pause.max(start.elapsed());
         }
+
         let ready = responses.into_iter().map(|response| i64::from(response.join().unwrap())).sum();
-        (stalled < STALL_LIMIT).then_some(ready)
+        (longest_pause < STALL_LIMIT).then_some(ready)
     })
 }
 
 /// Returns whether a member reports ready within a few attempts. Reads fail on every member during a
 /// leadership transfer, and on a busy machine until the next election.
 fn reports_ready(url: &str) -> bool {
-    (0..TRIES).any(|number| {
-        if number > 0 {
+    for attempt in 0..TRIES {
+        if attempt > 0 {
             std::thread::sleep(RETRY_INTERVAL);
         }
-        http_status_within(url, RESPONSE_TIMEOUT) == Some(200)
-    })
+        if http_status_within(url, RESPONSE_TIMEOUT) == Some(200) {
+            return true;
+        }
+    }
+
+    false
 }
 
 /// Returns the `/readyz` URLs of the current members. The URLs are cached, because ports never change.
-fn members(dir: &Path, known: &mut BTreeMap<OsString, String>) -> Vec<String> {
+fn readyz_urls(dir: &Path, cache: &mut BTreeMap<OsString, String>) -> Vec<String> {
     let names = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.file_name());
-    let there = names.filter(|name| !name.to_string_lossy().starts_with('.'));
-    let url = |name: OsString| {
-        if let Some(url) = known.get(&name) {
-            return Some(url.clone());
-        }
-        let text = fs::read_to_string(dir.join(&name).join("member.yaml")).ok()?;
-        let file: MemberFile = yaml::from_str(&text).ok()?;
-        let url = format!("{}/readyz", file.ports.metrics_url());
-        known.insert(name, url.clone());
-        Some(url)
-    };
-    there.filter_map(url).collect()
+    names
+        .filter(|name| !name.to_string_lossy().starts_with('.'))
+        .filter_map(|name| readyz_url(dir, name, cache))
+        .collect()
+}
+
+fn readyz_url(dir: &Path, name: OsString, cache: &mut BTreeMap<OsString, String>) -> Option<String> {
+    if let Some(url) = cache.get(&name) {
+        return Some(url.clone());
+    }
+
+    let text = fs::read_to_string(dir.join(&name).join("member.yaml")).ok()?;
+    let file: MemberFile = yaml::from_str(&text).ok()?;
+    let url = format!("{}/readyz", file.ports.metrics_url());
+    cache.insert(name, url.clone());
+    Some(url)
 }

@@ -66,16 +66,19 @@ impl Secrets {
     pub async fn plant(&mut self, mut root: Client) {
         let [key, value, compared, password, name] = ["key", "value", "compared", "password", "name"]
             .map(|description| format!("{MARK}-{description}"));
+
         root.user_add(&name, &password, None).await.unwrap();
         root.user_change_password(&name, &password).await.unwrap();
         let login = root.auth_client().authenticate(name.clone(), password.clone()).await.unwrap();
         self.add(login.token().split('.').next().unwrap());
         root.auth_client().authenticate(password, name).await.unwrap_err();
+
         root.put(&*key, &*value, None).await.unwrap();
         root.put(&*key, &*value, Some(PutOptions::new().with_lease(404)))
             .await
             .unwrap_err();
         root.get(&*key, None).await.unwrap();
+
         let compare = [Compare::value(&*key, CompareOp::Equal, compared)];
         root.txn(Txn::new().when(compare).or_else([TxnOp::put(&*key, value, None)]))
             .await
@@ -87,19 +90,20 @@ impl Secrets {
     pub fn find(&self, text: &str) -> Option<String> {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, text).unwrap();
+
         let forms = Vec::from_iter(self.0.iter().flat_map(|secret| encodings(secret.as_bytes()))).join("\n");
-        let mut grep = Command::new("grep");
-        let output = grep
+        let output = Command::new("grep")
             .env("LC_ALL", "C")
             .args(["-aFm1", "-e", &forms])
             .arg(file.path())
             .output()
             .unwrap();
         assert!(matches!(output.status.code(), Some(0 | 1)), "{output:?}");
-        output
-            .status
-            .success()
-            .then(|| String::from_utf8_lossy(&output.stdout).into_owned())
+
+        if !output.status.success() {
+            return None;
+        }
+        Some(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 }
 
@@ -108,6 +112,7 @@ fn encodings(secret: &[u8]) -> Vec<String> {
     let hex: String = secret.iter().map(|byte| format!("{byte:02x}")).collect();
     let as_go_prints = Vec::from_iter(secret.iter().map(u8::to_string)).join(" ");
     let mut forms = vec![String::from_utf8_lossy(secret).into_owned(), hex.to_uppercase(), hex, as_go_prints];
+
     // Base64 encodes groups of three bytes, and the secret can begin anywhere in a group.
     for rest in (0..3).map(|skipped| &secret[skipped..]) {
         let groups = &rest[..rest.len() / 3 * 3];
@@ -129,18 +134,18 @@ impl Report {
     pub fn take(secrets: &Secrets, run: impl FnOnce(&[&str]) -> Output) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("report.tar.gz");
+
         let output = run(&["report", "--to", path.to_str().unwrap()]);
         let terminal = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         assert!(output.status.success(), "{terminal}");
         assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+
         let files = unpack(&path);
-        for (name, text) in files
-            .iter()
-            .map(|(name, text)| (&**name, text))
-            .chain([("terminal", &terminal)])
-        {
+        let texts = files.iter().map(|(name, text)| (name.as_str(), text));
+        for (name, text) in texts.chain([("terminal", &terminal)]) {
             assert_eq!(secrets.find(&format!("{name}\n{text}")), None, "{name} contains a secret");
         }
+
         Self { files, terminal }
     }
 
@@ -175,6 +180,7 @@ impl Report {
         }
         let is_slow = |line: &str| line.contains("apply request took too long") && line.contains(MARK);
         assert!(raw_log.lines().any(is_slow), "etcd did not log a slow request");
+
         assert_eq!(self.files.get("missing.txt"), None);
         self.assert_has("version.txt", env!("CARGO_PKG_VERSION"));
         self.assert_has("spec.yaml", "logLevel: debug");
@@ -192,15 +198,12 @@ fn unpack(path: &Path) -> BTreeMap<String, String> {
     let mut archive = tar::Archive::new(flate2::read::GzDecoder::new(File::open(path).unwrap()));
     let mut files = BTreeMap::new();
     for entry in archive.entries().unwrap() {
-        let (mut entry, mut text) = (entry.unwrap(), String::new());
+        let mut entry = entry.unwrap();
+        let mut text = String::new();
         entry.read_to_string(&mut text).unwrap();
-        let name = entry
-            .path()
-            .unwrap()
-            .strip_prefix("quorate-report")
-            .unwrap()
-            .display()
-            .to_string();
+
+        let path = entry.path().unwrap();
+        let name = path.strip_prefix("quorate-report").unwrap().display().to_string();
         files.insert(name, text);
     }
     files

@@ -24,18 +24,12 @@ impl RowCoverage {
 
     /// Records a failed call and returns its class.
     pub fn note(&mut self, failure: &Failure) -> Class {
-        let fits = |row: &Row| match row.sign {
-            ErrorPattern::Says(text) => failure.code.is_some() && failure.message == text,
-            ErrorPattern::Begins(text) => failure.code.is_some() && failure.message.starts_with(text),
-            _ => true,
-        };
-        let row = TABLE.iter().position(|row| {
-            row.scope.covers(failure.call)
-                && row.why == failure.why
-                && row.class == failure.class
-                && fits(row)
-        });
-        let requested = if failure.member == FOREIGN {
+        let index = TABLE
+            .iter()
+            .position(|row| matches_row(failure, row))
+            .expect("a row of the table");
+
+        let origin = if failure.member == FOREIGN {
             "another call, classed as"
         } else {
             "the call"
@@ -43,8 +37,9 @@ impl RowCoverage {
         let code = failure
             .code
             .map_or("no status from etcd".to_owned(), |code| format!("{code:?}"));
-        let words = format!("{requested} {}: {} ({code})", failure.call.name(), failure.message);
-        self.rows.entry(row.expect("a row of the table")).or_insert(words);
+        let description = format!("{origin} {}: {} ({code})", failure.call.name(), failure.message);
+
+        self.rows.entry(index).or_insert(description);
         failure.class
     }
 
@@ -57,6 +52,7 @@ impl RowCoverage {
             // This is a transport error, not a response from etcd.
             return Class::Ambiguous;
         }
+
         let response = RawError::Said { code: status.code(), message: status.message() };
         self.note(&Failure::new(call, FOREIGN, response, String::new()))
     }
@@ -72,14 +68,27 @@ impl RowCoverage {
                 (None, None) => missing.push(name),
             }
         }
+
         println!("etcd {}: {} of {} rows produced", self.minor, self.rows.len(), TABLE.len());
         assert!(missing.is_empty(), "etcd {}: rows that should have been produced: {missing:#?}", self.minor);
     }
 }
 
+fn matches_row(failure: &Failure, row: &Row) -> bool {
+    if !row.scope.covers(failure.call) || row.why != failure.why || row.class != failure.class {
+        return false;
+    }
+
+    match row.sign {
+        ErrorPattern::Says(text) => failure.code.is_some() && failure.message == text,
+        ErrorPattern::Begins(text) => failure.code.is_some() && failure.message.starts_with(text),
+        _ => true,
+    }
+}
+
 /// Returns the reason why the tests may fail to produce a row with a real etcd.
 fn reason_not_produced(row: &Row, minor: Minor) -> Option<&'static str> {
-    let read = row.scope == Scope::Reads;
+    let is_read = row.scope == Scope::Reads;
     match row.sign {
         ErrorPattern::Codes(_) | ErrorPattern::Otherwise => {
             Some("fallback for messages that no known version returns")
@@ -92,16 +101,16 @@ fn reason_not_produced(row: &Row, minor: Minor) -> Option<&'static str> {
         ErrorPattern::Says("server stopped") => {
             Some("needs a call in flight while the member stops, on a connection that outlives the member")
         }
-        ErrorPattern::Says("leader changed") if !read => Some("returned only for linearizable reads"),
+        ErrorPattern::Says("leader changed") if !is_read => Some("returned only for linearizable reads"),
         ErrorPattern::Says("leader changed") => Some("needs a read in flight during an election"),
-        ErrorPattern::Says("raft: stopped") if read => {
+        ErrorPattern::Says("raft: stopped") if is_read => {
             Some("needs a raft read in flight while the member stops")
         }
         ErrorPattern::Says("raft: stopped") => Some("needs a put in flight while the member is removed"),
-        ErrorPattern::Says("raft proposal dropped") if read => {
+        ErrorPattern::Says("raft proposal dropped") if is_read => {
             Some("alarm reads usually complete after the leadership transfer")
         }
-        ErrorPattern::Says("no leader") if read => Some("returned only for a promotion"),
+        ErrorPattern::Says("no leader") if is_read => Some("returned only for a promotion"),
         ErrorPattern::Says("no inflight downgrade job") if minor != Minor::V3_5 => {
             Some("returned only by 3.5")
         }

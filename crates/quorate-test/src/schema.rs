@@ -7,14 +7,15 @@ pub fn check(schema: &Value, path: &str, value: &Value) -> Vec<String> {
     if value.is_null() && (schema["nullable"] == true || schema.get("default").is_some()) {
         return Vec::new();
     }
-    let mut found = Vec::new();
+
     if schema["x-kubernetes-int-or-string"] == true {
-        if !value.is_i64() && !value.is_string() {
-            found.push(format!("{path}: not an integer or a string"));
+        if value.is_i64() || value.is_string() {
+            return Vec::new();
         }
-        return found;
+        return vec![format!("{path}: not an integer or a string")];
     }
-    let fits = match schema["type"].as_str() {
+
+    let has_type = match schema["type"].as_str() {
         Some("object") => value.is_object(),
         Some("array") => value.is_array(),
         Some("string") => value.is_string(),
@@ -22,36 +23,52 @@ pub fn check(schema: &Value, path: &str, value: &Value) -> Vec<String> {
         Some("integer") => value.is_i64(),
         other => panic!("{path}: unsupported schema type {other:?}"),
     };
-    if !fits {
+    if !has_type {
         return vec![format!("{path}: not of type {}", schema["type"])];
     }
-    let mut bound = |key: &str, size: usize| {
-        if schema[key].as_u64().is_some_and(|limit| size as u64 > limit) {
-            found.push(format!("{path}: exceeds {key}"));
-        }
+
+    let mut errors = check_bounds(schema, path, value);
+    errors.extend(check_fields(schema, path, value));
+    for (index, item) in value.as_array().into_iter().flatten().enumerate() {
+        errors.extend(check(&schema["items"], &format!("{path}[{index}]"), item));
+    }
+    errors
+}
+
+fn check_bounds(schema: &Value, path: &str, value: &Value) -> Vec<String> {
+    let (key, size) = match value {
+        Value::String(text) => ("maxLength", text.chars().count()),
+        Value::Array(items) => ("maxItems", items.len()),
+        Value::Object(fields) => ("maxProperties", fields.len()),
+        _ => return Vec::new(),
     };
-    bound("maxLength", value.as_str().map_or(0, |text| text.chars().count()));
-    bound("maxItems", value.as_array().map_or(0, Vec::len));
-    bound("maxProperties", value.as_object().map_or(0, |fields| fields.len()));
+
+    match schema[key].as_u64() {
+        Some(limit) if size as u64 > limit => vec![format!("{path}: exceeds {key}")],
+        _ => Vec::new(),
+    }
+}
+
+fn check_fields(schema: &Value, path: &str, value: &Value) -> Vec<String> {
+    let mut errors = Vec::new();
     for required in schema["required"].as_array().into_iter().flatten().filter_map(Value::as_str) {
         if value.get(required).is_none() {
-            found.push(format!("{path}.{required}: required"));
+            errors.push(format!("{path}.{required}: required"));
         }
     }
+
     for (name, field) in value.as_object().into_iter().flatten() {
         let path = format!("{path}.{name}");
         let properties = &schema["properties"];
         match (properties.get(name), schema.get("additionalProperties")) {
-            (Some(schema), _) | (None, Some(schema)) => found.extend(check(schema, &path, field)),
+            (Some(schema), _) | (None, Some(schema)) => errors.extend(check(schema, &path, field)),
             // Objects without listed properties, such as metadata, are not checked.
             (None, None) if schema.get("properties").is_none() => {}
-            (None, None) => found.push(format!("{path}: unknown")),
+            (None, None) => errors.push(format!("{path}: unknown")),
         }
     }
-    for (index, item) in value.as_array().into_iter().flatten().enumerate() {
-        found.extend(check(&schema["items"], &format!("{path}[{index}]"), item));
-    }
-    found
+
+    errors
 }
 
 /// Returns the value without null fields, which CEL treats as absent.

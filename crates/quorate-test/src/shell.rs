@@ -4,7 +4,7 @@ use std::{
     ffi::OsString,
     fs::{self, File},
     path::{Path, PathBuf},
-    process::{Command, Stdio},
+    process::{Child, Command, ExitStatus, Stdio},
     time::{Duration, Instant},
 };
 
@@ -33,36 +33,15 @@ impl Shell {
     /// Runs the page's `sh run` blocks, then kills every process that they started.
     pub fn run(&self, page: &Page) {
         let blocks = page.blocks();
-        let (script, log) = (self.dir.join("page.sh"), self.dir.join("page.log"));
+        let script = self.dir.join("page.sh");
+        let log = self.dir.join("page.log");
         fs::write(&script, self.script(&blocks)).unwrap();
-        let output = File::create(&log).unwrap();
-        let mut path = self.path_dirs.clone();
-        path.extend(std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()));
-        let mut child = Command::new("setsid");
-        child
-            .args(["--wait", "bash", "-euo", "pipefail"])
-            .arg(&script)
-            .current_dir(&self.dir);
-        child.env("PATH", std::env::join_paths(path).unwrap());
-        let etcdctl = ["ETCDCTL_ENDPOINTS", "ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY"];
-        for name in ["QUORATE_DIR", "QUORATE_ETCD", "RUST_LOG"].into_iter().chain(etcdctl) {
-            child.env_remove(name);
-        }
-        child.envs(self.variables.iter().map(|(name, value)| (name, value)));
-        child.stdin(Stdio::null()).stdout(output.try_clone().unwrap()).stderr(output);
-        let mut child = child.spawn().unwrap();
-        let start = Instant::now();
-        let status = loop {
-            if let Some(status) = child.try_wait().unwrap() {
-                break Some(status);
-            }
-            if start.elapsed() > self.limit {
-                break None;
-            }
-            std::thread::sleep(Duration::from_millis(50));
-        };
+
+        let mut child = self.spawn(&script, &log);
+        let status = self.wait(&mut child);
         self.kill_all();
         let _ = child.wait();
+
         let transcript = fs::read_to_string(&log).unwrap_or_default();
         let name = page.path.display();
         assert!(
@@ -70,6 +49,44 @@ impl Shell {
             "{name}: exit status {status:?}\n{transcript}"
         );
         self.compare(page, &blocks, &transcript);
+    }
+
+    fn spawn(&self, script: &Path, log: &Path) -> Child {
+        let output = File::create(log).unwrap();
+        let mut command = Command::new("setsid");
+        command
+            .args(["--wait", "bash", "-euo", "pipefail"])
+            .arg(script)
+            .current_dir(&self.dir)
+            .stdin(Stdio::null())
+            .stdout(output.try_clone().unwrap())
+            .stderr(output);
+
+        let mut path = self.path_dirs.clone();
+        path.extend(std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()));
+        command.env("PATH", std::env::join_paths(path).unwrap());
+
+        let etcdctl = ["ETCDCTL_ENDPOINTS", "ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY"];
+        for name in ["QUORATE_DIR", "QUORATE_ETCD", "RUST_LOG"].into_iter().chain(etcdctl) {
+            command.env_remove(name);
+        }
+        command.envs(self.variables.iter().map(|(name, value)| (name, value)));
+
+        command.spawn().unwrap()
+    }
+
+    /// Waits for the shell to exit. Returns `None` on a timeout.
+    fn wait(&self, child: &mut Child) -> Option<ExitStatus> {
+        let start = Instant::now();
+        loop {
+            if let Some(status) = child.try_wait().unwrap() {
+                return Some(status);
+            }
+            if start.elapsed() > self.limit {
+                return None;
+            }
+            std::thread::sleep(Duration::from_millis(50));
+        }
     }
 
     /// Joins the blocks into one script. Each block first prints its line number to delimit its output.
@@ -95,6 +112,7 @@ impl Shell {
         if let Some(group) = pid.trim().parse().ok().and_then(Pid::from_raw) {
             let _ = kill_process_group(group, Signal::KILL);
         }
+
         for pid in crate::up::processes_below(&self.dir) {
             if let Some(pid) = Pid::from_raw(pid) {
                 let _ = rustix::process::kill_process(pid, Signal::KILL);
@@ -103,23 +121,17 @@ impl Shell {
     }
 
     fn compare(&self, page: &Page, blocks: &[Block], transcript: &str) {
-        let mut compared = blocks.iter();
-        while let Some(block) = compared.next() {
-            if block.info != "sh run" {
+        for (block, shown) in blocks.iter().zip(blocks.iter().skip(1)) {
+            if block.info != "sh run" || shown.info != "text output" {
                 continue;
             }
-            let Some(shown) = compared.clone().next().filter(|next| next.info == "text output") else {
-                continue;
-            };
+
             let begin = format!("{MARK}{}\n", block.line);
             let printed = transcript.split(&begin).nth(1).unwrap().split(MARK).next().unwrap();
             let lines: Vec<String> = printed.lines().map(normalize_spaces).collect();
-            for expected in self
-                .replaced(&shown.text)
-                .lines()
-                .map(normalize_spaces)
-                .filter(|item| !item.is_empty())
-            {
+
+            let patterns = self.replaced(&shown.text);
+            for expected in patterns.lines().map(normalize_spaces).filter(|line| !line.is_empty()) {
                 let found = lines.iter().any(|line| matches_pattern(line, &expected));
                 assert!(found, "{}:{}: {expected:?} is not in\n{printed}", page.path.display(), shown.line);
             }
@@ -134,20 +146,21 @@ fn normalize_spaces(line: &str) -> String {
 /// Returns whether a line contains the parts of a pattern in order. `…` matches any text.
 fn matches_pattern(line: &str, expected: &str) -> bool {
     let mut rest = line;
-    expected.split('…').map(str::trim).all(|part| match rest.find(part) {
-        Some(at) => {
-            rest = &rest[at + part.len()..];
-            true
-        }
-        None => false,
-    })
+    for part in expected.split('…').map(str::trim) {
+        let Some((_, after)) = rest.split_once(part) else {
+            return false;
+        };
+        rest = after;
+    }
+
+    true
 }
 
 /// Creates a directory of symlinks to binaries, under the names that the page uses.
-pub fn link_binaries(dir: &Path, all: &[(&str, &Path)]) -> PathBuf {
+pub fn link_binaries(dir: &Path, links: &[(&str, &Path)]) -> PathBuf {
     let binaries = dir.join("programs");
     fs::create_dir_all(&binaries).unwrap();
-    for (name, binary) in all {
+    for (name, binary) in links {
         std::os::unix::fs::symlink(binary, binaries.join(name)).unwrap();
     }
     binaries

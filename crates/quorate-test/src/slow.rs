@@ -21,6 +21,7 @@ impl Fault {
             .process_group(0)
             .spawn()
             .unwrap();
+
         let mut line = String::new();
         BufReader::new(child.stdout.take().unwrap()).read_line(&mut line).unwrap();
         assert_eq!(line, "ready\n", "{command:?} failed");
@@ -63,12 +64,14 @@ impl Drop for Fault {
 
 /// Writes a script to `dir` that runs `program` and its children with a delay in each fsync. Returns its path.
 pub fn with_slow_fsync(program: &Path, millis: u32, dir: &Path) -> PathBuf {
-    let (wrapper, calls) = (dir.join("quorate"), "fsync,fdatasync");
+    let calls = "fsync,fdatasync";
     let script = format!(
         "#!/bin/sh\nexec strace -D -f -qq --seccomp-bpf -A -o '{}' --trace={calls} --inject={calls}:delay_enter={millis}ms '{}' \"$@\"\n",
         dir.join("trace").display(),
         program.display()
     );
+
+    let wrapper = dir.join("quorate");
     fs::write(&wrapper, script).unwrap();
     fs::set_permissions(&wrapper, fs::Permissions::from_mode(0o755)).unwrap();
     wrapper

@@ -10,40 +10,51 @@ use proc_macro2::{Delimiter, TokenStream, TokenTree};
 /// Returns the Rust files below a directory.
 pub fn files(dir: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
-    let all = entries.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] });
-    all.filter(|path| path.extension().is_some_and(|extension| extension == "rs"))
+    entries
+        .flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] })
+        .filter(|path| path.extension().is_some_and(|extension| extension == "rs"))
         .collect()
 }
 
 /// Returns the segments of every path with at least two segments, also inside macro calls. A braced `use` yields
 /// one path per item.
 pub fn paths(source: &str) -> Vec<Vec<String>> {
-    let mut found = Vec::new();
-    collect(source.parse().unwrap(), &[], &mut found);
-    found.retain(|path| path.len() > 1);
-    found
+    let mut paths = Vec::new();
+    collect(source.parse().unwrap(), &[], &mut paths);
+    paths.retain(|path| path.len() > 1);
+    paths
 }
 
-fn collect(tokens: TokenStream, prefix: &[String], found: &mut Vec<Vec<String>>) {
-    let (mut path, mut colons) = (prefix.to_vec(), 0);
+fn collect(tokens: TokenStream, prefix: &[String], paths: &mut Vec<Vec<String>>) {
+    let mut path = prefix.to_vec();
+    let mut colons = 0;
+
     for token in tokens {
         if matches!(&token, TokenTree::Punct(punct) if punct.as_char() == ':') {
             colons += 1;
             continue;
         }
-        let continues = std::mem::take(&mut colons) == 2;
+
+        let continues = colons == 2;
+        colons = 0;
         if !continues && path.len() > prefix.len() {
-            found.push(std::mem::replace(&mut path, prefix.to_vec()));
+            paths.push(path);
+            path = prefix.to_vec();
         }
+
         match token {
             TokenTree::Ident(name) => path.push(name.to_string()),
             TokenTree::Punct(punct) if continues && punct.as_char() == '*' => path.push("*".to_owned()),
             TokenTree::Group(group) if continues && group.delimiter() == Delimiter::Brace => {
-                collect(group.stream(), &std::mem::replace(&mut path, prefix.to_vec()), found);
+                collect(group.stream(), &path, paths);
+                path = prefix.to_vec();
             }
-            TokenTree::Group(group) => collect(group.stream(), &[], found),
+            TokenTree::Group(group) => collect(group.stream(), &[], paths),
             _ => {}
         }
     }
-    found.extend((path.len() > prefix.len()).then_some(path));
+
+    if path.len() > prefix.len() {
+        paths.push(path);
+    }
 }

@@ -26,13 +26,8 @@ impl Hosts {
         let mut hosts = Self::create("scripts/systemd-hosts", &[("DEBIAN", release)], 140..200, count);
         if let Some(package) = package() {
             let files = hosts.temp_dir.path().join("package");
-            succeeded(
-                Command::new("dpkg-deb")
-                    .arg("--extract")
-                    .args([&package, &files])
-                    .output()
-                    .unwrap(),
-            );
+            let output = Command::new("dpkg-deb").arg("--extract").args([&package, &files]).output();
+            succeeded(output.unwrap());
             hosts.quorate = files.join("usr/bin/quorate");
         }
         hosts
@@ -48,6 +43,8 @@ impl Hosts {
     /// Runs `systemctl reboot` on the hosts at once, and waits until they have booted.
     pub fn reboot(&self, hosts: &[usize]) {
         let hosts: Vec<_> = hosts.iter().map(usize::to_string).collect();
-        self.script(&Vec::from_iter(["reboot"].into_iter().chain(hosts.iter().map(String::as_str))));
+        let mut arguments = vec!["reboot"];
+        arguments.extend(hosts.iter().map(String::as_str));
+        self.script(&arguments);
     }
 }

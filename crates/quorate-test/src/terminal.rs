@@ -37,23 +37,36 @@ grep() { command grep "$@" || [ $? = 1 ]; }
 
 /// Splits a page at its headings, and returns each part with its name.
 pub fn sections(page: &Page) -> Vec<(String, Page)> {
-    let is_heading = |line: &str| line.starts_with('#') && line.trim_start_matches('#').starts_with(' ');
     let lines: Vec<_> = page.text.lines().collect();
     let headings = page.prose().into_iter().filter(|(_, line)| is_heading(line));
     let starts: Vec<_> = headings.map(|(number, _)| number - 1).chain([lines.len()]).collect();
     let stem = page.path.strip_prefix("docs").unwrap().with_extension("");
-    let part = |(anchor, range): (String, &[usize])| {
+
+    let mut sections = Vec::new();
+    for (anchor, range) in page.anchors().into_iter().zip(starts.windows(2)) {
         // The padding keeps the line numbers.
         let text = "\n".repeat(range[0]) + &lines[range[0]..range[1]].join("\n");
-        (format!("{}#{anchor}", stem.display()), Page { path: page.path.clone(), text })
-    };
-    page.anchors().into_iter().zip(starts.windows(2)).map(part).collect()
+        let name = format!("{}#{anchor}", stem.display());
+        sections.push((name, Page { path: page.path.clone(), text }));
+    }
+    sections
+}
+
+fn is_heading(line: &str) -> bool {
+    line.starts_with('#') && line.trim_start_matches('#').starts_with(' ')
+}
+
+fn ends_word(c: char) -> bool {
+    !c.is_alphanumeric() && c != '_' && c != '-'
 }
 
 fn section(name: &str) -> Page {
     let page = Page::read(format!("docs/{}.md", name.split('#').next().unwrap()));
-    let found = sections(&page).into_iter().find(|(found, _)| found == name);
-    found.unwrap_or_else(|| panic!("the manual has no section {name}")).1
+    let (_, section) = sections(&page)
+        .into_iter()
+        .find(|(candidate, _)| candidate == name)
+        .unwrap_or_else(|| panic!("the manual has no section {name}"));
+    section
 }
 
 /// An administrator's shell. When dropped, it asserts that no command block of a used section was left out.
@@ -85,6 +98,7 @@ impl Terminal {
         for name in ["etcd", "etcdctl", "etcdutl"] {
             link_binaries(dir.path(), &[(name, &etcd.with_file_name(name))]);
         }
+
         fs::write(dir.path().join("variables"), "").unwrap();
         Self { dir, programs, placeholders: RefCell::default(), used: RefCell::default() }
     }
@@ -108,7 +122,8 @@ impl Terminal {
     /// Runs the commands in the notes that Helm has printed, with their indentation.
     pub fn paste_notes(&self, output: &str) -> String {
         let notes = output.split_once("NOTES:").unwrap().1;
-        self.sh(&String::from_iter(notes.split_inclusive('\n').filter(|line| line.starts_with("  "))))
+        let commands: String = notes.split_inclusive('\n').filter(|line| line.starts_with("  ")).collect();
+        self.sh(&commands)
     }
 
     /// Replaces a word, such as `MEMBER`, in all later steps.
@@ -150,46 +165,57 @@ impl Terminal {
 
     /// Returns a piece of code, and the output that the page shows for it.
     fn find(&self, name: &str, text: &str) -> (String, String) {
-        let (page, mut used) = (section(name), self.used.borrow_mut());
-        let (blocks, location) = (page.blocks(), |block: &Block| (page.path.clone(), block.line));
+        let page = section(name);
+        let blocks = page.blocks();
+        let location = |block: &Block| (page.path.clone(), block.line);
+
+        let mut used = self.used.borrow_mut();
         for block in blocks.iter().filter(|block| block.is_run()) {
             used.entry(location(block)).or_default();
         }
+
         if let Some(at) = blocks.iter().position(|block| block.text.contains(text)) {
             used.insert(location(&blocks[at]), true);
             let shown = blocks.get(at + 1).filter(|next| next.info == "text output");
             return (blocks[at].code(), shown.map(|block| block.text.clone()).unwrap_or_default());
         }
+
         let mut inline = page
             .prose()
             .into_iter()
             .flat_map(|(_, line)| line.split('`').skip(1).step_by(2));
-        let code = inline.find(|code| code.contains(text));
-        (code.unwrap_or_else(|| panic!("{name} has no code with {text:?}")).to_owned(), String::new())
+        let Some(code) = inline.find(|code| code.contains(text)) else {
+            panic!("{name} has no code with {text:?}");
+        };
+        (code.to_owned(), String::new())
     }
 
     fn fill(&self, code: &str) -> String {
         let placeholders = self.placeholders.borrow();
-        let ends_word = |c: char| !c.is_alphanumeric() && c != '_' && c != '-';
-        let fill = |part: &str| {
+        let mut result = String::new();
+        for part in code.split_inclusive(ends_word) {
             let (word, end) = part.split_at(part.trim_end_matches(ends_word).len());
-            [placeholders.get(word).map_or(word, String::as_str), end].concat()
-        };
-        code.split_inclusive(ends_word).map(fill).collect()
+            result.push_str(placeholders.get(word).map_or(word, String::as_str));
+            result.push_str(end);
+        }
+        result
     }
 
     fn execute(&self, name: &str, code: &str, shown: &str) -> String {
-        let (code, start) = (self.fill(code), Instant::now());
+        let code = self.fill(code);
+        let start = Instant::now();
         println!("{name}$ {}", code.trim());
+
         let text = format!("```sh run{PRELUDE}{code}\n```\n```text output\n{shown}```\n");
-        Shell {
+        let shell = Shell {
             dir: self.dir.path().to_owned(),
             path_dirs: vec![self.programs.clone()],
             replacements: vec![],
             limit: SECONDS(420),
             variables: vec![],
-        }
-        .run(&Page { path: name.into(), text });
+        };
+        shell.run(&Page { path: name.into(), text });
+
         // The first two lines mark the beginning of the block.
         let log = fs::read_to_string(self.path("page.log")).unwrap();
         let output: String = log.split_inclusive('\n').skip(2).collect();

@@ -58,6 +58,7 @@ impl Up {
             temp_dir: tempfile::tempdir().unwrap(),
             child: None,
         };
+
         fs::create_dir_all(up.dir()).unwrap();
         up.write_manifest(&format!("{{size: {size}, version: {}}}", binary.version));
         up
@@ -67,16 +68,17 @@ impl Up {
     pub fn without_root(mut self) -> Self {
         if rustix::process::geteuid().is_root() {
             let (quorate, login) = workstation::wrap_shared(&self.quorate, self.temp_dir.path());
-            (self.quorate, self._login) = (quorate, Some(login));
+            self.quorate = quorate;
+            self._login = Some(login);
         }
         self
     }
 
     /// Replaces the manifest. `spec` is flow-style YAML. TLS is disabled unless `spec` has a `tls` field.
     pub fn write_manifest(&self, spec: &str) {
-        match spec.strip_suffix('}').filter(|spec| !spec.contains("tls: ")) {
-            Some(spec) => self.write_spec(&format!("{spec}, {TLS_DISABLED}}}")),
-            None => self.write_spec(spec),
+        match spec.strip_suffix('}') {
+            Some(spec) if !spec.contains("tls: ") => self.write_spec(&format!("{spec}, {TLS_DISABLED}}}")),
+            _ => self.write_spec(spec),
         }
     }
 
@@ -201,8 +203,12 @@ impl Up {
     }
 
     pub fn followers(&self) -> Vec<String> {
-        let all = self.status().members.into_iter().filter(|member| member.role == "voter");
-        all.map(|item| item.name).collect()
+        self.status()
+            .members
+            .into_iter()
+            .filter(|member| member.role == "voter")
+            .map(|member| member.name)
+            .collect()
     }
 
     /// Waits until the status satisfies `done`, and returns the elapsed time. On a timeout, panics with the
@@ -219,6 +225,7 @@ impl Up {
             if done(&status) {
                 return start.elapsed();
             }
+
             assert!(
                 start.elapsed() < limit,
                 "timed out after {limit:?} waiting for: {description}\nstatus:\n{}\noutput of `up`:\n{}",
@@ -274,11 +281,7 @@ impl Up {
 
     /// Returns the PIDs of the cluster's etcd processes.
     pub fn processes(&self) -> Vec<i32> {
-        let is_member = |pid: &i32| {
-            fs::read_to_string(format!("/proc/{pid}/cmdline"))
-                .is_ok_and(|flags| !flags.is_empty() && !flags.contains("--name=trial\0"))
-        };
-        processes_below(&self.dir()).into_iter().filter(is_member).collect()
+        processes_below(&self.dir()).into_iter().filter(|pid| is_member(*pid)).collect()
     }
 }
 
@@ -293,6 +296,12 @@ impl Drop for Up {
     }
 }
 
+/// Returns whether an etcd process is still running, and is not a trial.
+fn is_member(pid: i32) -> bool {
+    fs::read_to_string(format!("/proc/{pid}/cmdline"))
+        .is_ok_and(|flags| !flags.is_empty() && !flags.contains("--name=trial\0"))
+}
+
 /// Returns the `quorate` binary that cargo built, unless `QUORATE_BENCH_PROGRAM` names another one.
 pub fn quorate_path() -> PathBuf {
     std::env::var_os("QUORATE_BENCH_PROGRAM").map_or_else(built_quorate, PathBuf::from)
@@ -300,13 +309,15 @@ pub fn quorate_path() -> PathBuf {
 
 /// Finds `quorate` in the build directory of the running test. Cargo compiles the path only into the binary's own package.
 pub(crate) fn built_quorate() -> PathBuf {
-    std::env::var_os("CARGO_BIN_EXE_quorate").map(PathBuf::from).unwrap_or_else(|| {
-        let test = std::env::current_exe().unwrap();
-        test.ancestors()
-            .map(|dir| dir.join("quorate"))
-            .find(|path| path.is_file())
-            .expect("cargo has built quorate")
-    })
+    if let Some(path) = std::env::var_os("CARGO_BIN_EXE_quorate") {
+        return path.into();
+    }
+
+    let test = std::env::current_exe().unwrap();
+    test.ancestors()
+        .map(|dir| dir.join("quorate"))
+        .find(|path| path.is_file())
+        .expect("cargo has built quorate")
 }
 
 /// Returns the `quorate` binary of an earlier release, which `scripts/test` builds.
@@ -340,23 +351,34 @@ pub fn read_status(dir: &Path) -> ClusterStatus {
     if text.is_empty() {
         return ClusterStatus::default();
     }
-    let mut read = STATUS_CACHE.lock().unwrap_or_else(PoisonError::into_inner);
-    if let Some((_, status)) = read.get(dir).filter(|(known, _)| *known == text) {
+
+    let mut cache = STATUS_CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some((cached_text, status)) = cache.get(dir)
+        && *cached_text == text
+    {
         return status.clone();
     }
+
     let status: ClusterStatus = quorate_util::yaml::from_str(&text).unwrap();
-    read.insert(dir.to_owned(), (text, status.clone()));
+    cache.insert(dir.to_owned(), (text, status.clone()));
     status
 }
 
 /// Returns the PIDs of the processes whose `--data-dir` is under `dir`.
 pub fn processes_below(dir: &Path) -> Vec<i32> {
     let flag = format!("--data-dir={}", dir.display());
-    let all = fs::read_dir("/proc").unwrap().flatten();
-    all.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
-        .filter(|pid: &i32| {
-            fs::read(format!("/proc/{pid}/cmdline"))
-                .is_ok_and(|line| line.split(|byte| *byte == 0).any(|word| word.starts_with(flag.as_bytes())))
-        })
+    let entries = fs::read_dir("/proc").unwrap().flatten();
+    entries
+        .filter_map(|entry| entry.file_name().to_str()?.parse().ok())
+        .filter(|pid| has_argument_with_prefix(*pid, &flag))
         .collect()
+}
+
+fn has_argument_with_prefix(pid: i32, prefix: &str) -> bool {
+    let Ok(command_line) = fs::read(format!("/proc/{pid}/cmdline")) else {
+        return false;
+    };
+    command_line
+        .split(|byte| *byte == 0)
+        .any(|argument| argument.starts_with(prefix.as_bytes()))
 }

@@ -21,11 +21,11 @@ pub fn many(count: usize) -> String {
 
 /// Returns users that both Quorate and the API server reject, each with a fragment of the error.
 pub fn refused() -> [(String, &'static str); 13] {
-    let some = "{prefix: /a/, may: Read}";
+    let access = "{prefix: /a/, may: Read}";
     [
-        (user("root", some), "are reserved"),
-        (user("quorate-operator", some), "are reserved"),
-        (user("demo-bcdfg", some), "are reserved"),
+        (user("root", access), "are reserved"),
+        (user("quorate-operator", access), "are reserved"),
+        (user("demo-bcdfg", access), "are reserved"),
         (user("a", "{prefix: /a/, may: Read}, {prefix: /a/b, may: Write}"), "begins with another"),
         (user("a", "{from: m, to: a, may: Read}"), "the key range is empty"),
         (user("a", "{from: m, may: Read}"), "either prefix, or both from and to"),

@@ -2,6 +2,7 @@
 
 use std::{
     fmt,
+    path::Path,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -40,36 +41,11 @@ impl VoterWatch {
     pub fn begin(load: &Load) -> Self {
         let (endpoints, tls) = load.target();
         let stop = Arc::new(AtomicBool::new(false));
-        let stopped = Arc::clone(&stop);
-        let sample = async move {
-            let (mut samples, mut connection) = (Vec::new(), None);
-            for turn in (0..).take_while(|_| !stopped.load(Ordering::Relaxed)) {
-                tokio::time::sleep(INTERVAL).await;
-                let urls = endpoints();
-                // A member that is about to leave may never report its own removal.
-                connection.take_if(|(url, _)| !urls.contains(url));
-                if let Some(url) = urls.get(turn % urls.len().max(1)).filter(|_| connection.is_none()) {
-                    connection = connect_with(url, &tls).await.map(|client| (url.clone(), client));
-                }
-                let Some((_, client)) = &mut connection else {
-                    continue;
-                };
-                match tokio::time::timeout(TIMEOUT, client.member_list()).await {
-                    Ok(Ok(list)) => {
-                        let voters = list.members().iter().filter(|member| !member.is_learner()).count();
-                        samples.push((Instant::now(), voters));
-                    }
-                    _ => connection = None,
-                }
-            }
-            samples
-        };
-        let thread = std::thread::spawn(|| {
-            tokio::runtime::Builder::new_current_thread()
-                .enable_all()
-                .build()
-                .unwrap()
-                .block_on(sample)
+        let thread_stop = Arc::clone(&stop);
+
+        let thread = std::thread::spawn(move || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+            runtime.block_on(sample(&*endpoints, &tls, &thread_stop))
         });
         Self { stop, thread }
     }
@@ -79,6 +55,7 @@ impl VoterWatch {
         self.stop.store(true, Ordering::Relaxed);
         let mut changes = self.thread.join().unwrap();
         changes.dedup_by_key(|(_, voters)| *voters);
+
         let even = changes
             .windows(2)
             .filter(|pair| pair[0].1 % 2 == 0)
@@ -90,4 +67,38 @@ impl VoterWatch {
             .expect("a member has listed the voters");
         Voters { fewest, even: even.collect() }
     }
+}
+
+/// Counts the voters at every interval until `stop` is set.
+async fn sample(endpoints: impl Fn() -> Vec<String>, tls: &Path, stop: &AtomicBool) -> Vec<(Instant, usize)> {
+    let mut samples = Vec::new();
+    let mut connection = None;
+
+    for turn in 0.. {
+        if stop.load(Ordering::Relaxed) {
+            break;
+        }
+        tokio::time::sleep(INTERVAL).await;
+
+        // A member that is about to leave may never report its own removal.
+        let urls = endpoints();
+        connection = connection.filter(|(url, _)| urls.contains(url));
+        if connection.is_none() && !urls.is_empty() {
+            let url = &urls[turn % urls.len()];
+            connection = connect_with(url, tls).await.map(|client| (url.clone(), client));
+        }
+        let Some((_, client)) = &mut connection else {
+            continue;
+        };
+
+        match tokio::time::timeout(TIMEOUT, client.member_list()).await {
+            Ok(Ok(list)) => {
+                let voters = list.members().iter().filter(|member| !member.is_learner()).count();
+                samples.push((Instant::now(), voters));
+            }
+            _ => connection = None,
+        }
+    }
+
+    samples
 }

@@ -19,6 +19,7 @@ pub(crate) fn wrap_shared(quorate: &Path, home: &Path) -> (PathBuf, Fault) {
     let mut shell = Command::new(tree::path("scripts/workstation"));
     shell.arg(home).arg("sh");
     let login = Fault::between(shell, "printf %s $$ >login.pid", ":");
+
     let pid = std::fs::read_to_string(home.join("login.pid")).unwrap();
     let enter = format!("nsenter --target {pid} --mount --user --preserve-credentials");
     let command = format!("{enter} env -C {home:?} HOME={home:?} TMPDIR={home:?}/tmp {quorate:?}");
@@ -27,18 +28,21 @@ pub(crate) fn wrap_shared(quorate: &Path, home: &Path) -> (PathBuf, Fault) {
 
 fn write_wrapper(dir: &Path, command: &str) -> PathBuf {
     let wrapper = dir.join("workstation-quorate");
-    if !wrapper.exists() {
-        let script = format!("#!/bin/sh\nexec {command} \"$@\"\n");
-        // A file that this process writes cannot be executed while another thread's child still has it open.
-        let write = r#"printf %s "$0" >"$1"; chmod +x "$1""#;
-        assert!(
-            Command::new("sh")
-                .args(["-ec", write, &script])
-                .arg(&wrapper)
-                .status()
-                .unwrap()
-                .success()
-        );
+    if wrapper.exists() {
+        return wrapper;
     }
+
+    let script = format!("#!/bin/sh\nexec {command} \"$@\"\n");
+    // A file that this process writes cannot be executed while another thread's child still has it open.
+    let write = r#"printf %s "$0" >"$1"; chmod +x "$1""#;
+    assert!(
+        Command::new("sh")
+            .args(["-ec", write, &script])
+            .arg(&wrapper)
+            .status()
+            .unwrap()
+            .success()
+    );
+
     wrapper
 }

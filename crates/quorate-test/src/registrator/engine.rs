@@ -109,8 +109,8 @@ impl Run {
 
 /// Derives a container ID of 64 hexadecimal digits from a name.
 pub fn id_of(name: &str) -> String {
-    let mixed = quorate_registrator::layout::key::digest(name);
-    format!("{mixed:016x}").repeat(4)
+    let hash = quorate_registrator::layout::key::digest(name);
+    format!("{hash:016x}").repeat(4)
 }
 
 impl Engine {
@@ -153,6 +153,7 @@ impl Engine {
     pub fn serve(&self) {
         let _ = std::fs::remove_file(&self.path);
         let listener = UnixListener::bind(&self.path).unwrap();
+
         let router = Router::new()
             .route("/version", get(version))
             .route("/events", get(events))
@@ -161,6 +162,7 @@ impl Engine {
             .route("/networks/{id}", get(network))
             .fallback(forbidden)
             .with_state(self.clone());
+
         let task = tokio::spawn(async move { axum::serve(listener, router).await.unwrap() });
         *self.serving.lock().unwrap() = Some(task);
     }
@@ -209,6 +211,7 @@ impl Engine {
         if self.silent.load(Ordering::Relaxed) {
             return;
         }
+
         let line = json!({"Type": kind, "Action": action, "Actor": {"ID": id, "Attributes": attributes}, "scope": "local",
             "time": 1, "timeNano": 1});
         let line = Bytes::from(format!("{line}\n"));
@@ -241,28 +244,30 @@ impl Engine {
             // No two engines start a container at the same time.
             quorate_registrator::layout::key::digest(&self.host()) % 1_000_000_000
         );
+
         let mut ports = json!({});
         let mut exposed = json!({});
         for (port, host_port) in &run.ports {
             ports[port] = json!([{"HostIp": "0.0.0.0", "HostPort": host_port.to_string()}]);
             exposed[port] = json!({});
         }
+
         let mut labels = json!({});
         for (key, value) in &run.labels {
             labels[key] = json!(value);
         }
+
         let mut state = json!({"Status": "running", "Running": true, "Paused": false, "Restarting": false,
             "Dead": false, "Pid": 1, "ExitCode": 0, "StartedAt": started});
         if let Some(health) = &run.health {
             state["Health"] = json!({"Status": health, "FailingStreak": 0, "Log": []});
         }
+
+        let (network, ip) = &run.network;
         let mut networks = json!({});
-        networks[&run.network.0] = json!({"IPAddress": run.network.1, "NetworkID": run.network.0});
-        let mode = if run.network.0 == "bridge" {
-            "default"
-        } else {
-            &run.network.0
-        };
+        networks[network] = json!({"IPAddress": ip, "NetworkID": network});
+        let mode = if network == "bridge" { "default" } else { network };
+
         let container = json!({
             "Id": run.id, "Name": format!("/{}", run.name), "Image": "sha256:abc", "Created": "2026-11-22T00:00:00Z",
             "State": state,
@@ -280,11 +285,13 @@ impl Engine {
         }
     }
 
-    /// Makes inspections of a container fail, or succeed again if `broken` is `None`.
-    pub fn fail_inspect(&self, id: &str, broken: Option<InspectFailure>) {
+    /// Makes inspections of a container fail, or succeed again if `failure` is `None`.
+    pub fn fail_inspect(&self, id: &str, failure: Option<InspectFailure>) {
         let mut inner = self.lock();
-        inner.broken.remove(id);
-        inner.broken.extend(broken.map(|broken| (id.to_owned(), broken)));
+        match failure {
+            Some(failure) => inner.broken.insert(id.to_owned(), failure),
+            None => inner.broken.remove(id),
+        };
     }
 
     fn exit(&self, id: &str, code: i64) {
@@ -338,6 +345,7 @@ async fn version(State(engine): State<Engine>) -> Json {
     if let Some(reply) = engine.lock().version.clone() {
         return Json(reply);
     }
+
     let kind = engine.lock().kind.clone().unwrap_or_default();
     Json(json!({
         "Components": [{"Name": kind, "Version": "29.3.1"}], "Version": "29.3.1", "ApiVersion": "1.52", "MinAPIVersion": "1.44",
@@ -348,11 +356,13 @@ async fn version(State(engine): State<Engine>) -> Json {
 async fn events(State(engine): State<Engine>, uri: Uri) -> Response {
     count(&engine, "events");
     assert!(uri.query().unwrap_or_default().contains("filters"), "the events request has no filter");
+
     let (sender, receiver) = mpsc::unbounded_channel();
     let mut inner = engine.lock();
     inner.streams += 1;
     inner.listeners.push(sender);
     drop(inner);
+
     let stream = futures::stream::unfold(receiver, |mut receiver| async {
         receiver.recv().await.map(|chunk| (chunk, receiver))
     });
@@ -362,36 +372,53 @@ async fn events(State(engine): State<Engine>, uri: Uri) -> Response {
 /// Lists the running containers. Like Podman, omits paused containers unless the request asks for them.
 async fn list(State(engine): State<Engine>, uri: Uri) -> Json {
     count(&engine, "list");
+
     let inner = engine.lock();
-    let is_requested = |state: &str| uri.query().unwrap_or_default().contains(state);
-    let running = inner.containers.values().filter(|container| {
-        container["State"]["Running"] == json!(true)
-            && (container["State"]["Paused"] != json!(true) || is_requested("paused"))
+    let includes_paused = uri.query().unwrap_or_default().contains("paused");
+    let containers = inner.containers.values().filter(|container| {
+        let is_running = container["State"]["Running"] == json!(true);
+        let is_paused = container["State"]["Paused"] == json!(true);
+        is_running && (!is_paused || includes_paused)
     });
-    let all: Vec<Value> = running
-        .map(|item| {
-            let ports = item["NetworkSettings"]["Ports"].as_object().unwrap().iter().map(|(port, bindings)| {
-                let (number, protocol) = port.split_once('/').unwrap();
-                let public = bindings[0]["HostPort"].as_str().and_then(|port| port.parse::<u16>().ok());
-                json!({"IP": "0.0.0.0", "PrivatePort": number.parse::<u16>().unwrap(), "PublicPort": public, "Type": protocol})
-            });
-            let health = item["State"]["Health"]["Status"].as_str().map(|health| format!(" ({health})"));
-            json!({
-                "Id": item["Id"], "Names": [item["Name"]], "Image": item["Config"]["Image"], "ImageID": "sha256:abc",
-                "Command": "/web", "Created": 1, "Labels": item["Config"]["Labels"], "State": item["State"]["Status"],
-                "Status": format!("Up 3 minutes{}", health.unwrap_or_default()), "Ports": ports.collect::<Vec<_>>(),
-                "HostConfig": {"NetworkMode": item["HostConfig"]["NetworkMode"]},
-                "NetworkSettings": {"Networks": item["NetworkSettings"]["Networks"]}, "Mounts": [],
-            })
-        })
-        .collect();
-    Json(json!(all))
+
+    Json(containers.map(summary).collect())
+}
+
+/// Converts an inspected container into its entry in the list.
+fn summary(item: &Value) -> Value {
+    let ports = item["NetworkSettings"]["Ports"].as_object().unwrap();
+    let ports: Vec<Value> = ports.iter().map(|(port, bindings)| port_summary(port, bindings)).collect();
+    let health = item["State"]["Health"]["Status"].as_str().map(|health| format!(" ({health})"));
+
+    json!({
+        "Id": item["Id"],
+        "Names": [item["Name"]],
+        "Image": item["Config"]["Image"],
+        "ImageID": "sha256:abc",
+        "Command": "/web",
+        "Created": 1,
+        "Labels": item["Config"]["Labels"],
+        "State": item["State"]["Status"],
+        "Status": format!("Up 3 minutes{}", health.unwrap_or_default()),
+        "Ports": ports,
+        "HostConfig": {"NetworkMode": item["HostConfig"]["NetworkMode"]},
+        "NetworkSettings": {"Networks": item["NetworkSettings"]["Networks"]},
+        "Mounts": [],
+    })
+}
+
+fn port_summary(port: &str, bindings: &Value) -> Value {
+    let (number, protocol) = port.split_once('/').unwrap();
+    let private: u16 = number.parse().unwrap();
+    let public = bindings[0]["HostPort"].as_str().and_then(|port| port.parse::<u16>().ok());
+    json!({"IP": "0.0.0.0", "PrivatePort": private, "PublicPort": public, "Type": protocol})
 }
 
 async fn inspect(State(engine): State<Engine>, Path(id): Path<String>) -> Response {
     count(&engine, "inspect");
-    let broken = engine.lock().broken.get(&id).copied();
-    match broken {
+
+    let failure = engine.lock().broken.get(&id).copied();
+    match failure {
         None => {}
         Some(InspectFailure::Hangs) => return std::future::pending().await,
         Some(InspectFailure::Fails) => {
@@ -405,6 +432,7 @@ async fn inspect(State(engine): State<Engine>, Path(id): Path<String>) -> Respon
         }
         Some(InspectFailure::Truncated) => return r#"{"Config": {"Env": ["A=hidden-word"#.into_response(),
     }
+
     match engine.lock().containers.get(&id) {
         Some(container) => Json(container.clone()).into_response(),
         None => (StatusCode::NOT_FOUND, Json(json!({"message": format!("No such container: {id}")})))
@@ -414,23 +442,16 @@ async fn inspect(State(engine): State<Engine>, Path(id): Path<String>) -> Respon
 
 /// Returns a network that the test has set, or else one whose driver name is the same as its ID.
 async fn network(State(engine): State<Engine>, Path(id): Path<String>) -> Json {
-    Json(
-        engine
-            .lock()
-            .networks
-            .get(&id)
-            .cloned()
-            .unwrap_or_else(|| json!({"Id": id, "Driver": id})),
-    )
+    let network = engine.lock().networks.get(&id).cloned();
+    Json(network.unwrap_or_else(|| json!({"Id": id, "Driver": id})))
 }
 
 async fn forbidden(State(engine): State<Engine>, request: Request) -> StatusCode {
-    let allowed = request.method() == Method::GET && request.uri().path() == "/_ping";
-    if !allowed {
-        engine
-            .lock()
-            .forbidden
-            .push(format!("{} {}", request.method(), request.uri().path()));
+    if request.method() == Method::GET && request.uri().path() == "/_ping" {
+        return StatusCode::OK;
     }
-    if allowed { StatusCode::OK } else { StatusCode::FORBIDDEN }
+
+    let description = format!("{} {}", request.method(), request.uri().path());
+    engine.lock().forbidden.push(description);
+    StatusCode::FORBIDDEN
 }

@@ -30,6 +30,7 @@ impl RegistratorProcess {
         let number = std::fs::read_dir(dir).unwrap().count();
         let log = dir.join(format!("registrator-{number}.log"));
         let output = File::create(&log).unwrap();
+
         let child = Command::new(binary)
             .args(["-ip=10.9.17.201", "-host-name=host1"])
             .args(arguments)
@@ -41,6 +42,7 @@ impl RegistratorProcess {
             .stderr(output)
             .spawn()
             .unwrap();
+
         Self { child, log }
     }
 
@@ -78,6 +80,7 @@ impl RegistratorProcess {
             if let Some(status) = self.child.try_wait().unwrap() {
                 return status;
             }
+
             assert!(start.elapsed() < HANG_TIMEOUT, "the registrator did not exit; log:\n{}", self.log());
             std::thread::sleep(Duration::from_millis(5));
         }
@@ -89,10 +92,10 @@ impl RegistratorProcess {
     }
 
     /// Returns a field of `/proc/PID/status`, in KiB.
-    pub fn memory(&self, line: &str) -> u64 {
+    pub fn memory(&self, field: &str) -> u64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap();
-        let found = status.lines().find_map(|item| item.strip_prefix(line)).unwrap();
-        found.trim_start_matches(':').trim().trim_end_matches(" kB").parse().unwrap()
+        let value = status.lines().find_map(|line| line.strip_prefix(field)).unwrap();
+        value.trim_start_matches(':').trim().trim_end_matches(" kB").parse().unwrap()
     }
 }
 

@@ -43,8 +43,8 @@ impl Registry {
     /// Returns the keys and values under a prefix.
     pub async fn all(&self, prefix: &str) -> BTreeMap<String, String> {
         let options = GetOptions::new().with_prefix();
-        let found = self.client.kv_client().get(prefix, Some(options)).await.unwrap();
-        found
+        let response = self.client.kv_client().get(prefix, Some(options)).await.unwrap();
+        response
             .kvs()
             .iter()
             .map(|kv| (kv.key_str().unwrap().into(), kv.value_str().unwrap().into()))
@@ -56,8 +56,8 @@ impl Registry {
     }
 
     pub async fn value(&self, key: &str) -> Option<String> {
-        let found = self.client.kv_client().get(key, None).await.unwrap();
-        found.kvs().first().map(|kv| kv.value_str().unwrap().to_owned())
+        let response = self.client.kv_client().get(key, None).await.unwrap();
+        response.kvs().first().map(|kv| kv.value_str().unwrap().to_owned())
     }
 
     pub async fn lease_of(&self, key: &str) -> i64 {
@@ -75,14 +75,8 @@ impl Registry {
 
     /// Returns etcd's current revision, which increases with every write.
     pub async fn revision(&self) -> i64 {
-        self.client
-            .kv_client()
-            .get("x", None)
-            .await
-            .unwrap()
-            .header()
-            .unwrap()
-            .revision()
+        let response = self.client.kv_client().get("x", None).await.unwrap();
+        response.header().unwrap().revision()
     }
 
     /// Returns the numbers of keys that a prefix has had at the revisions since `first`.
@@ -98,8 +92,9 @@ impl Registry {
     pub async fn watch(&self, prefix: &str) -> Watcher {
         let options = WatchOptions::new().with_prefix();
         let mut stream = self.client.watch_client().watch(prefix, Some(options)).await.unwrap();
+
         let changes: Arc<Mutex<Vec<Change>>> = Arc::default();
-        let seen = Arc::clone(&changes);
+        let task_changes = Arc::clone(&changes);
         let task = tokio::spawn(async move {
             while let Ok(Some(response)) = stream.message().await {
                 let at = Instant::now();
@@ -107,14 +102,17 @@ impl Registry {
                     let Some(kv) = event.kv() else {
                         continue;
                     };
-                    let value =
-                        (event.event_type() == EventType::Put).then(|| kv.value_str().unwrap().to_owned());
-                    seen.lock()
-                        .unwrap()
-                        .push(Change { key: kv.key_str().unwrap().to_owned(), value, at });
+
+                    let key = kv.key_str().unwrap().to_owned();
+                    let value = match event.event_type() {
+                        EventType::Put => Some(kv.value_str().unwrap().to_owned()),
+                        EventType::Delete => None,
+                    };
+                    task_changes.lock().unwrap().push(Change { key, value, at });
                 }
             }
         });
+
         Watcher { changes, task }
     }
 }
