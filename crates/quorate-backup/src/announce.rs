@@ -23,29 +23,27 @@ pub async fn announce(
     cluster_id: ClusterId,
     provenance: Provenance,
 ) -> Result<(), StoreError> {
-    if !provenance.is_successor()
-        || store
-            .timelines_of(owner)
-            .await?
-            .iter()
-            .any(|(id, _)| id.cluster_id == cluster_id)
-    {
+    if !provenance.is_successor() {
         return Ok(());
     }
+
+    let directories = store.timelines_of(owner).await?;
+    if directories.iter().any(|(id, _)| id.cluster_id == cluster_id) {
+        return Ok(());
+    }
+
     let mut existing = timeline_ends(store, owner).await?;
     // The first backup may just have begun.
     existing.retain(|timeline| timeline.id.cluster_id != cluster_id);
     let header = new_header(&existing, cluster_id.into(), provenance, Timestamp::now());
-    if header
-        .declaration
-        .as_ref()
-        .is_some_and(|declaration| declaration.intent == Intent::Independent)
+    if let Some(declaration) = &header.declaration
+        && declaration.intent == Intent::Independent
     {
         return Ok(());
     }
-    store
-        .begin_timeline(&format!("{}/{cluster_id}", owner_directory(store.prefix(), owner)), &header)
-        .await
+
+    let directory = format!("{}/{cluster_id}", owner_directory(store.prefix(), owner));
+    store.begin_timeline(&directory, &header).await
 }
 
 /// Returns the warning for a restore that could not be announced.

@@ -13,7 +13,7 @@ use crate::{
     restore::check_version,
     store::{Store, StoreError},
     temporary_etcd::EtcdBinaries,
-    timeline::{Backup, StoredTimeline},
+    timeline::StoredTimeline,
     verify::{VerifyError, compare},
 };
 
@@ -26,6 +26,20 @@ pub struct Finding {
     pub revisions: Option<(i64, i64)>,
     /// Whether a restore would succeed.
     pub verdict: Verdict,
+}
+
+impl Finding {
+    fn for_backup(location: &BackupLocation, revision: Option<i64>, verdict: Verdict) -> Self {
+        Self {
+            backup: Some(location.clone()),
+            revisions: revision.map(|revision| (revision, revision)),
+            verdict,
+        }
+    }
+
+    fn for_log(first: i64, last: i64, verdict: Verdict) -> Self {
+        Self { backup: None, revisions: Some((first, last)), verdict }
+    }
 }
 
 /// Whether a part of a store can be restored.
@@ -118,94 +132,92 @@ impl Audit<'_> {
         on_backup: &dyn Fn(&BackupLocation),
         on_progress: OnProgress<'_>,
     ) -> Report {
-        let Report { mut findings, mut changed, mut objects, mut lacks_scratch_space } = Report::default();
-        let unreachable = match timeline.reach(None) {
-            Some(choice) => choice.shortfall,
-            None => Some("the timeline has no usable backup".to_owned()),
-        };
-        let unreachable =
-            unreachable.map(|reason| Verdict::Fails(format!("the latest data cannot be restored: {reason}")));
-        findings.extend(unreachable.map(|verdict| Finding { backup: None, revisions: None, verdict }));
+        let mut report = Report::default();
+        report.findings.extend(unreachable_end(timeline));
+
         let mut next = None::<NextBackup>;
         for backup in timeline.backups.iter().rev() {
-            let (Backup { place: location, manifest, .. }, details) = (backup, timeline.details(backup));
-            let of_backup = |revision: Option<i64>, verdict| Finding {
-                backup: Some(location.clone()),
-                revisions: revision.map(|revision| (revision, revision)),
-                verdict,
-            };
-            let manifest = match manifest {
+            let location = &backup.place;
+            let details = timeline.details(backup);
+            let manifest = match &backup.manifest {
                 Ok(manifest) if !manifest.bad => manifest,
                 Ok(manifest) => {
-                    findings.push(of_backup(Some(manifest.revision), Verdict::Rejected));
+                    report.findings.push(Finding::for_backup(
+                        location,
+                        Some(manifest.revision),
+                        Verdict::Rejected,
+                    ));
                     continue;
                 }
                 Err(_) if details.archived => continue,
                 Err(damage) => {
-                    findings.push(of_backup(None, Verdict::Fails(damage.clone())));
+                    report
+                        .findings
+                        .push(Finding::for_backup(location, None, Verdict::Fails(damage.clone())));
                     continue;
                 }
             };
+
             on_backup(location);
-            let (reported, mut checked) = (findings.len(), Vec::new());
-            // A full disk or a wrong key says nothing about the store.
-            let (verdict, is_damaged) = match self.backup(location, manifest, on_progress).await {
+            let mut check = BackupCheck::default();
+            let verdict = match self.restore_backup(location, manifest, on_progress).await {
                 Ok((verdict, recent)) => {
+                    check.objects.push((location.snapshot(), false));
+
                     let stretch = Stretch::new(timeline, manifest.revision, next);
-                    // Retention deletes the change log after a kept backup.
-                    findings.extend(stretch.gap(timeline).filter(|_| details.hold.is_none()));
                     next = Some(NextBackup { revision: manifest.revision, logged: details.facts.logged });
+                    // Retention deletes the change log after a kept backup.
+                    if details.hold.is_none() {
+                        check.findings.extend(stretch.gap(timeline));
+                    }
+
                     let replayed = self.replay(&stretch, recent, on_progress).await;
-                    let unusable = match &replayed {
-                        Err(ReplayError::Store(error)) => {
-                            self.store.unusable_segment(error, &stretch.chain.segments)
-                        }
-                        _ => None,
-                    };
-                    let is_damaged = unusable.map(|_| true).or(replayed.is_ok().then_some(false));
-                    let read = stretch.chain.segments.iter().take_while(|name| Some(*name) != unusable);
-                    checked.push((location.snapshot(), false));
-                    checked.extend(read.filter(|_| is_damaged.is_some()).map(|name| (name.key(), false)));
-                    let is_archived =
-                        matches!(&replayed, Err(ReplayError::Store(error)) if error.is_archived());
-                    checked.extend(unusable.filter(|_| !is_archived).map(|name| (name.key(), true)));
-                    findings.extend(stretch.findings(replayed, unusable));
-                    (verdict, is_damaged)
+                    check.add_replay(self.store, &stretch, replayed);
+                    verdict
                 }
                 Err(
                     error @ (VerifyError::Differs { .. } | VerifyError::Store(StoreError::Damaged { .. })),
                 ) => {
-                    checked.push((location.snapshot(), true));
-                    (error.into(), Some(true))
+                    check.objects.push((location.snapshot(), true));
+                    check.is_damaged = Some(true);
+                    error.into()
                 }
-                Err(error) => (error.into(), None),
+                Err(error) => error.into(),
             };
-            findings.push(of_backup(Some(manifest.revision), verdict));
-            if findings
-                .iter()
-                .skip(reported)
-                .any(|finding| matches!(finding.verdict, Verdict::Fails(_)))
-            {
+            check
+                .findings
+                .push(Finding::for_backup(location, Some(manifest.revision), verdict));
+
+            if check.has_failure() {
                 // Retention deletes a backup before its change log.
                 if self.store.is_deleted(location).await {
-                    findings.truncate(reported);
                     continue;
                 }
+
                 let size = self.store.secrets(location).await.map_or(0, |secrets| secrets.plain_size);
-                lacks_scratch_space |= is_damaged.is_none() && self.lacks_space(size + WAL_BYTES);
+                if check.is_damaged.is_none() {
+                    report.lacks_scratch_space |= self.lacks_space(size + WAL_BYTES);
+                }
             }
-            objects.extend(checked.into_iter().filter(|(key, now)| *now != timeline.damaged.contains(key)));
-            changed.extend(
-                is_damaged
-                    .filter(|now| *now != details.failed_audit)
-                    .map(|now| (location.clone(), now)),
-            );
+
+            check
+                .objects
+                .retain(|(key, is_damaged)| *is_damaged != timeline.damaged.contains(key));
+            report.objects.extend(check.objects);
+            report.findings.extend(check.findings);
+            if let Some(is_damaged) = check.is_damaged
+                && is_damaged != details.failed_audit
+            {
+                report.changed.push((location.clone(), is_damaged));
+            }
+
             if self.latest {
                 break;
             }
         }
-        findings.reverse();
-        Report { findings, changed, objects, lacks_scratch_space }
+
+        report.findings.reverse();
+        report
     }
 
     /// Returns whether the emptied scratch directory is too small for a test restore that writes this many bytes.
@@ -214,18 +226,21 @@ impl Audit<'_> {
     }
 
     /// Restores a backup, and leaves its snapshot in the scratch directory. Also returns its digests.
-    async fn backup(
+    async fn restore_backup(
         &self,
         location: &BackupLocation,
         manifest: &Manifest,
         on_progress: OnProgress<'_>,
     ) -> Result<(Verdict, Digests), VerifyError> {
-        let (file, dir) = (self.scratch.join("snapshot.db"), self.scratch.join("restored"));
+        let file = self.scratch.join("snapshot.db");
+        let dir = self.scratch.join("restored");
         files::create_empty_dir(self.scratch)?;
         files::create_empty_dir(&dir)?;
+
         let secrets = self.store.secrets(location).await?;
         check_free_space(self.scratch, secrets.plain_size)?;
         self.store.fetch(location, manifest, &file, on_progress).await?;
+
         on_progress("verifying", 0, 0);
         check_version(self.programs, &file).await?;
         let verdict = match compare(manifest, secrets.hash_kv, self.programs, &file, &dir).await {
@@ -233,6 +248,7 @@ impl Audit<'_> {
             Ok(_) | Err(VerifyError::Compacted(_)) => Verdict::Restores,
             Err(error) => return Err(error),
         };
+
         files::remove_dir(&dir)?;
         Ok((verdict, secrets.recent))
     }
@@ -247,11 +263,64 @@ impl Audit<'_> {
         if stretch.end == stretch.base {
             return Ok(());
         }
-        let (file, work) = (self.scratch.join("snapshot.db"), self.scratch.join("replay"));
+
+        let file = self.scratch.join("snapshot.db");
+        let work = self.scratch.join("replay");
         let log = (self.store, &stretch.chain.segments[..], recent);
-        replay(log, stretch.end, self.programs, (&file, &work), on_progress)
-            .await
-            .map(drop)
+        replay(log, stretch.end, self.programs, (&file, &work), on_progress).await?;
+        Ok(())
+    }
+}
+
+/// Returns a finding if no restore reaches the latest data of a timeline.
+fn unreachable_end(timeline: &StoredTimeline) -> Option<Finding> {
+    let reason = match timeline.reach(None) {
+        Some(choice) => choice.shortfall?,
+        None => "the timeline has no usable backup".to_owned(),
+    };
+
+    let verdict = Verdict::Fails(format!("the latest data cannot be restored: {reason}"));
+    Some(Finding { backup: None, revisions: None, verdict })
+}
+
+/// The result of checking one backup and the change log after it.
+#[derive(Default)]
+struct BackupCheck {
+    /// The findings, newest first.
+    findings: Vec<Finding>,
+    /// The keys of the snapshot and the segments that were read, and whether each is damaged.
+    objects: Vec<(String, bool)>,
+    /// `None` after a failure that says nothing about the store, such as a full disk or a wrong key.
+    is_damaged: Option<bool>,
+}
+
+impl BackupCheck {
+    fn has_failure(&self) -> bool {
+        self.findings.iter().any(|finding| matches!(finding.verdict, Verdict::Fails(_)))
+    }
+
+    fn add_replay(&mut self, store: &Store, stretch: &Stretch, replayed: Result<(), ReplayError>) {
+        let segments = &stretch.chain.segments;
+        let unusable = match &replayed {
+            Err(ReplayError::Store(error)) => store.unusable_segment(error, segments),
+            _ => None,
+        };
+
+        let is_conclusive = replayed.is_ok() || unusable.is_some();
+        if is_conclusive {
+            self.is_damaged = Some(unusable.is_some());
+            let intact = segments.iter().take_while(|name| Some(*name) != unusable);
+            self.objects.extend(intact.map(|name| (name.key(), false)));
+        }
+
+        let is_archived = matches!(&replayed, Err(ReplayError::Store(error)) if error.is_archived());
+        if let Some(name) = unusable
+            && !is_archived
+        {
+            self.objects.push((name.key(), true));
+        }
+
+        self.findings.extend(stretch.findings(replayed, unusable));
     }
 }
 
@@ -275,9 +344,17 @@ struct Stretch {
 impl Stretch {
     fn new(timeline: &StoredTimeline, base: i64, next: Option<NextBackup>) -> Self {
         let limit = next.map_or(i64::MAX, |next| next.revision);
-        let before = |name: &&SegmentName| name.first <= limit && base < limit;
-        let chain = chain(timeline.log.segments.iter().filter(before).cloned().collect(), base, None);
-        Self { base, end: chain.segments.last().map_or(base, |name| name.last.min(limit)), chain, next }
+        let segments = timeline
+            .log
+            .segments
+            .iter()
+            .filter(|name| name.first <= limit && base < limit)
+            .cloned()
+            .collect();
+
+        let chain = chain(segments, base, None);
+        let end = chain.segments.last().map_or(base, |name| name.last.min(limit));
+        Self { base, end, chain, next }
     }
 
     /// Reports the revisions before the next backup that were recorded and are lost.
@@ -286,14 +363,18 @@ impl Stretch {
         let log = &timeline.log;
         let continues = log.segments.iter().any(|name| name.first == revision + 1)
             || log.marks.iter().any(|mark| mark.revision == revision);
+
         let last = match self.chain.gap {
             Some(Gap::Until(first, _)) => first - 1,
             _ if continues && logged >= Some(self.base) => revision,
             _ => logged?.min(revision),
         };
+        if last <= self.end {
+            return None;
+        }
+
         let reason = "they are missing, so the changes from there to the next backup cannot be restored";
-        let verdict = Verdict::Fails(reason.to_owned());
-        (last > self.end).then_some(Finding { backup: None, revisions: Some((self.end + 1, last)), verdict })
+        Some(Finding::for_log(self.end + 1, last, Verdict::Fails(reason.to_owned())))
     }
 
     /// Reports the result of the replay, the later revisions first. `unusable` is the segment at which it stopped.
@@ -306,11 +387,16 @@ impl Stretch {
             Err(ReplayError::Store(error)) => error.into(),
             Err(error) => Verdict::Fails(error.to_string()),
         };
+
         let intact = unusable.map_or(self.base, |name| self.base.max(name.first - 1));
-        let parts = [(intact + 1, self.end, verdict), (self.base + 1, intact, Verdict::Restores)];
-        let parts = parts.into_iter().filter(|(first, last, _)| first <= last);
-        parts
-            .map(|(first, last, verdict)| Finding { backup: None, revisions: Some((first, last)), verdict })
-            .collect()
+        let mut findings = Vec::new();
+        if intact < self.end {
+            findings.push(Finding::for_log(intact + 1, self.end, verdict));
+        }
+        if self.base < intact {
+            findings.push(Finding::for_log(self.base + 1, intact, Verdict::Restores));
+        }
+
+        findings
     }
 }

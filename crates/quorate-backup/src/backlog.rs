@@ -32,14 +32,17 @@ impl BacklogMeter {
     pub fn backlog(&self) -> Option<Backlog> {
         let tally = self.0.lock();
         let base = tally.base?;
-        let (mut until, mut bytes) = (base.revision, 0_u64);
+
+        let mut until = base.revision;
+        let mut bytes = 0_u64;
         for (&last, &(first, size)) in tally.segments.range(base.revision.saturating_add(1)..) {
             // A segment can overlap the backup, or the segment of another recorder.
             let revisions = last.abs_diff(first).saturating_add(1);
-            bytes =
-                bytes.saturating_add(size.saturating_mul(revisions.min(last.abs_diff(until))) / revisions);
+            let new_revisions = revisions.min(last.abs_diff(until));
+            bytes = bytes.saturating_add(size.saturating_mul(new_revisions) / revisions);
             until = last;
         }
+
         Some(Backlog { base, until, bytes: Some(bytes) })
     }
 
@@ -47,6 +50,7 @@ impl BacklogMeter {
     pub fn rebase(&self, manifest: &Manifest) {
         let mut tally = self.0.lock();
         tally.base = Some(Base { revision: manifest.revision, time: manifest.time, bytes: manifest.size });
+
         // Any other backup may yet fail its verification.
         if manifest.verified.is_some() {
             tally.segments.retain(|last, _| *last > manifest.revision);
@@ -58,6 +62,7 @@ impl BacklogMeter {
         if self.0.lock().timeline != Some(timeline.id) {
             *self.0.lock() = Tally { timeline: Some(timeline.id), ..Tally::default() };
         }
+
         if let Some((_, manifest)) = timeline.usable().next_back() {
             self.rebase(manifest);
         }

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use jiff::Timestamp;
 use quorate_plan::{
     ClusterId, EtcdVersion,
     backups::{Restorable, StoreCheck, VerifiedBackup},
@@ -80,13 +81,15 @@ impl From<StoreCheck> for Checked {
 
 /// Tells the store of the cluster's last restore, and checks what a restore after a total loss would do.
 pub async fn announce_and_check(store: &Store, owner: &Owner, request: &CheckRequest) -> Checked {
-    let checked = async {
-        announce(store, owner, request.cluster_id, request.provenance).await?;
-        Ok::<_, StoreError>(judge(store, owner, request, load(store, owner, request.cluster_id).await?))
-    };
-    checked
+    try_check(store, owner, request)
         .await
         .unwrap_or_else(|error| StoreCheck::failed(request.expected.clone(), &error).into())
+}
+
+async fn try_check(store: &Store, owner: &Owner, request: &CheckRequest) -> Result<Checked, StoreError> {
+    announce(store, owner, request.cluster_id, request.provenance).await?;
+    let timelines = load(store, owner, request.cluster_id).await?;
+    Ok(evaluate(store, owner, request, timelines))
 }
 
 /// Checks what can be restored of the cluster with this ID. `expected` is the location of its newest known backup.
@@ -101,73 +104,75 @@ pub async fn check_store(
 }
 
 /// Derives the result from the timelines of the cluster's name, of which the cluster's own is the last.
-fn judge(
+fn evaluate(
     store: &Store,
     owner: &Owner,
     request: &CheckRequest,
     mut timelines: Vec<StoredTimeline>,
 ) -> Checked {
-    let lost = lost(store, owner, request, timelines.last());
-    let damage = timelines.last().and_then(|own| {
-        let (backup, _) = own
-            .usable()
-            .next_back()
-            .filter(|(backup, _)| own.details(backup).failed_audit)?;
-        let path = store.address(&backup.place);
-        Some(format!(
-            "a restore or `quorate backup verify` found damage in backup {path} or in the change log after it"
-        ))
-    });
+    let loss = describe_loss(store, owner, request, timelines.last());
+    let damage = timelines.last().and_then(|own| describe_damage(store, own));
+
     timelines.iter_mut().for_each(StoredTimeline::exclude_damaged);
     let own = timelines.last();
-    let newest = own.and_then(|own| {
-        let (backup, manifest) = own.usable().rfind(|(backup, _)| backup.is_verified())?;
-        let restorable =
-            own.ranges()
-                .pop()
-                .filter(|_| damage.is_none())
-                .map(|Range { from, until }| Restorable {
-                    timeline: own.id.to_string(),
-                    from: format!("{:.3}", from.time),
-                    until: format!("{:.3}", until.time),
-                    from_revision: from.revision,
-                    until_revision: until.revision,
-                    checked: format!("{:.0}", own.loaded),
-                    other_timelines: unrelated(&timelines, own).into_iter().take(MAX_LISTED).collect(),
-                });
-        Some(VerifiedBackup {
-            place: store.address(&backup.place),
-            revision: manifest.revision,
-            bytes: manifest.size.cast_signed(),
-            time: format!("{:.3}", manifest.time),
-            restorable: restorable.map(Box::new),
-        })
-    });
-    let (mut choice, mut refusal) = (None, None);
-    match own.map(|own| (own, dry_run(&timelines, own, request.version))) {
-        None | Some((_, Ok(()))) => {}
-        Some((own, Err(None | Some(Refusal::Ambiguous(_))))) => {
-            choice = Some(describe_choice(&timelines, own));
+    let newest = own.and_then(|own| newest_verified(store, &timelines, own, damage.is_some()));
+
+    let mut ambiguity = None;
+    let mut refusal = None;
+    if let Some(own) = own {
+        match dry_run(&timelines, own, request.version) {
+            Ok(()) => {}
+            Err(None | Some(Refusal::Ambiguous(_))) => ambiguity = Some(describe_choice(&timelines, own)),
+            Err(Some(other)) => refusal = Some(describe_refusal(&other)),
         }
-        Some((_, Err(Some(Refusal::Unreachable { why, .. })))) => {
-            refusal = Some(format!("the latest data cannot be restored: {why}"));
-        }
-        Some((_, Err(Some(Refusal::Version { backup, cluster })))) => {
-            refusal = Some(format!(
-                "the last backup was taken with etcd {backup}, which etcd {cluster} cannot read"
-            ));
-        }
-        Some((_, Err(Some(other)))) => refusal = Some(format!("a restore would be refused: {other}")),
     }
+
     // Before its first backup, a restored cluster has no `BackedUp` condition.
-    let is_reported = lost.is_some() || own.is_some_and(|own| !own.is_empty());
-    let curable = lost.or(damage).or(refusal).map(|problem| format!("{problem}; {ADVICE}"));
+    let is_reported = loss.is_some() || own.is_some_and(|own| !own.is_empty());
+    let curable = loss.or(damage).or(refusal).map(|problem| format!("{problem}; {ADVICE}"));
+
     // The recorder also builds on a backup whose verification was interrupted.
     let is_unverified = newest.is_none() && own.is_some_and(|own| !own.log.segments.is_empty());
     // A backup of a superseded cluster would make the restore of its successor ambiguous.
-    let needs_backup = (curable.is_some() || is_unverified) && choice.is_none();
-    let problem = choice.or(curable).filter(|_| is_reported);
+    let needs_backup = (curable.is_some() || is_unverified) && ambiguity.is_none();
+
+    let problem = if is_reported { ambiguity.or(curable) } else { None };
     Checked { status: StoreCheck { expected: request.expected.clone(), newest, problem }, needs_backup }
+}
+
+fn newest_verified(
+    store: &Store,
+    timelines: &[StoredTimeline],
+    own: &StoredTimeline,
+    is_damaged: bool,
+) -> Option<VerifiedBackup> {
+    let (backup, manifest) = own.usable().rfind(|(backup, _)| backup.is_verified())?;
+    let restorable = if is_damaged {
+        None
+    } else {
+        restorable_range(timelines, own)
+    };
+
+    Some(VerifiedBackup {
+        place: store.address(&backup.place),
+        revision: manifest.revision,
+        bytes: manifest.size.cast_signed(),
+        time: format!("{:.3}", manifest.time),
+        restorable: restorable.map(Box::new),
+    })
+}
+
+fn restorable_range(timelines: &[StoredTimeline], own: &StoredTimeline) -> Option<Restorable> {
+    let Range { from, until } = own.ranges().pop()?;
+    Some(Restorable {
+        timeline: own.id.to_string(),
+        from: format!("{:.3}", from.time),
+        until: format!("{:.3}", until.time),
+        from_revision: from.revision,
+        until_revision: until.revision,
+        checked: format!("{:.0}", own.loaded),
+        other_timelines: unrelated(timelines, own).into_iter().take(MAX_LISTED).collect(),
+    })
 }
 
 /// Selects as a restore after a total loss would. Fails without a refusal if that restore would use another history.
@@ -181,18 +186,41 @@ fn dry_run(
     if head(timelines, &selection)?.id != own.id {
         return Err(None);
     }
-    Ok(select(timelines, None, &selection).map(drop)?)
+
+    select(timelines, None, &selection)?;
+    Ok(())
+}
+
+/// Describes the damage that is recorded for the newest usable backup.
+fn describe_damage(store: &Store, own: &StoredTimeline) -> Option<String> {
+    let (backup, _) = own.usable().next_back()?;
+    if !own.details(backup).failed_audit {
+        return None;
+    }
+
+    let path = store.address(&backup.place);
+    Some(format!(
+        "a restore or `quorate backup verify` found damage in backup {path} or in the change log after it"
+    ))
+}
+
+fn describe_refusal(refusal: &Refusal) -> String {
+    match refusal {
+        Refusal::Unreachable { why, .. } => format!("the latest data cannot be restored: {why}"),
+        Refusal::Version { backup, cluster } => {
+            format!("the last backup was taken with etcd {backup}, which etcd {cluster} cannot read")
+        }
+        other => format!("a restore would be refused: {other}"),
+    }
 }
 
 fn describe_choice(timelines: &[StoredTimeline], own: &StoredTimeline) -> String {
-    let problem = match is_superseded(timelines, own) {
-        true => {
-            "a restore would not use this cluster's last backup, because another cluster has superseded it"
-        }
-        false => {
-            "a restore needs a choice, because the backup store has several histories with this cluster's name"
-        }
+    let problem = if is_superseded(timelines, own) {
+        "a restore would not use this cluster's last backup, because another cluster has superseded it"
+    } else {
+        "a restore needs a choice, because the backup store has several histories with this cluster's name"
     };
+
     format!(
         "{problem}; compare them with `quorate backup list`, and run `quorate backup choose` for the cluster that is \
          to continue (this one has timeline {})",
@@ -201,33 +229,47 @@ fn describe_choice(timelines: &[StoredTimeline], own: &StoredTimeline) -> String
 }
 
 /// Describes the loss of the expected backup, unless a later one has taken its place.
-fn lost(
+fn describe_loss(
     store: &Store,
     owner: &Owner,
     request: &CheckRequest,
     own: Option<&StoredTimeline>,
 ) -> Option<String> {
     let path = request.expected.as_deref()?;
-    let time = BackupLocation::of_dir(path)
-        .filter(|known| known.cluster_id == request.cluster_id)?
-        .time;
-    let directory = store.named(&owner_directory(store.prefix(), owner));
-    let verified = || {
-        own.into_iter()
-            .flat_map(|own| &own.backups)
-            .filter(|backup| backup.is_verified())
-    };
-    if !path.starts_with(&format!("{directory}/")) {
-        return verified()
-            .next()
-            .is_none()
-            .then(|| format!("{directory} has no verified backup of this cluster"));
+    let expected = BackupLocation::of_dir(path)?;
+    if expected.cluster_id != request.cluster_id {
+        return None;
     }
+
+    let mut verified = own
+        .into_iter()
+        .flat_map(|own| &own.backups)
+        .filter(|backup| backup.is_verified());
+
+    let directory = store.named(&owner_directory(store.prefix(), owner));
+    let is_in_this_store = path.starts_with(&format!("{directory}/"));
+    if !is_in_this_store {
+        return match verified.next() {
+            Some(_) => None,
+            None => Some(format!("{directory} has no verified backup of this cluster")),
+        };
+    }
+
     let now = own.map(|own| own.loaded).unwrap_or_default();
-    let replaces =
-        |other| other == time || (!is_future(other, now) && (other > time || is_future(time, now)));
-    let is_present = verified().any(|backup| replaces(backup.place.time));
-    (!is_present).then(|| format!("backup {path} is missing from the backup store or is damaged or archived"))
+    if verified.any(|backup| is_same_or_newer(backup.place.time, expected.time, now)) {
+        return None;
+    }
+
+    Some(format!("backup {path} is missing from the backup store or is damaged or archived"))
+}
+
+/// Compares the times of two backups. A time in the future comes from a wrong clock, and counts as the older one.
+fn is_same_or_newer(time: Timestamp, expected: Timestamp, now: Timestamp) -> bool {
+    if time == expected {
+        return true;
+    }
+
+    !is_future(time, now) && (time > expected || is_future(expected, now))
 }
 
 /// Loads the ends of the other timelines, and then the newest timeline of a cluster ID. Returns nothing without that one.
@@ -236,26 +278,35 @@ async fn load(
     owner: &Owner,
     cluster_id: ClusterId,
 ) -> Result<Vec<StoredTimeline>, StoreError> {
-    let (mut directories, mut timelines) = (store.timelines_of(owner).await?, Vec::new());
+    let mut directories = store.timelines_of(owner).await?;
     let Some(position) = directories.iter().rposition(|(id, _)| id.cluster_id == cluster_id) else {
-        return Ok(timelines);
+        return Ok(Vec::new());
     };
+
     let mut own = store.timeline(directories.remove(position), usize::MAX).await?;
     let newest = own.backups.len().saturating_sub(1);
     store.inspect(&mut own, newest..).await?;
     store.sample_log(&mut own).await?;
+
     // A cluster without a backup of its own is restored from any point of its parent.
-    let parent = own.header.filter(|_| own.is_empty()).and_then(|header| header.lineage.parent);
+    let parent = match own.header {
+        Some(header) if own.is_empty() => header.lineage.parent,
+        _ => None,
+    };
+
+    let mut timelines = Vec::new();
     for directory in directories {
         let Some(parent) = parent.filter(|parent| parent.timeline == directory.0) else {
             timelines.push(store.timeline_end(directory).await?);
             continue;
         };
+
         let mut timeline = store.timeline(directory, usize::MAX).await?;
         let base = timeline.base_point(Some(RecoveryTarget::Revision(parent.revision)));
         store.load_log(&mut timeline, base, None).await?;
         timelines.push(timeline);
     }
+
     timelines.push(own);
     Ok(timelines)
 }
@@ -266,20 +317,24 @@ async fn load(
 /// Returns an error if the backup store cannot be read.
 pub async fn catalog(
     store: &Store,
-    of: Option<&Owner>,
+    owner: Option<&Owner>,
 ) -> Result<BTreeMap<Owner, Vec<StoredTimeline>>, StoreError> {
     let mut clusters = BTreeMap::new();
-    if let Some(owner) = of {
+    if let Some(owner) = owner {
         clusters.insert(owner.clone(), store.timelines_of(owner).await?);
     }
+
     if clusters.values().all(Vec::is_empty) {
         let locations = store.discover().await?;
-        for group in locations.chunk_by(|one, other| one.owner == other.owner) {
-            if let Some(first) = group.first().filter(|first| of.is_none_or(|of| *of == first.owner)) {
+        for group in locations.chunk_by(|a, b| a.owner == b.owner) {
+            if let Some(first) = group.first()
+                && owner.is_none_or(|owner| *owner == first.owner)
+            {
                 clusters.insert(first.owner.clone(), store.timelines_beside(group).await?);
             }
         }
     }
+
     let mut inventory = BTreeMap::new();
     for (owner, directories) in clusters {
         let mut timelines = Vec::new();
@@ -289,14 +344,13 @@ pub async fn catalog(
             store.load_log(&mut timeline, None, None).await?;
             timelines.push(timeline);
         }
+
         timelines.sort_by_key(|timeline| timeline.started());
-        inventory.extend(
-            timelines
-                .iter()
-                .any(|timeline| !timeline.is_empty())
-                .then_some((owner, timelines)),
-        );
+        if timelines.iter().any(|timeline| !timeline.is_empty()) {
+            inventory.insert(owner, timelines);
+        }
     }
+
     Ok(inventory)
 }
 

@@ -36,9 +36,8 @@ pub async fn newest_timeline(
     owner: &Owner,
     cluster_id: ClusterId,
 ) -> Result<Option<TimelineId>, StoreError> {
-    Ok(store
-        .timelines_of(owner)
-        .await?
+    let directories = store.timelines_of(owner).await?;
+    Ok(directories
         .into_iter()
         .map(|(id, _)| id)
         .rfind(|id| id.cluster_id == cluster_id))
@@ -57,19 +56,22 @@ pub async fn choose_timeline(
     let mut timelines = timeline_ends(store, owner).await?;
     let chosen = timelines
         .iter_mut()
-        .find(|timeline| timeline.id == id && timeline.usable().next().is_some());
-    let chosen = chosen.ok_or(ChooseError::NotFound(id))?;
+        .find(|timeline| timeline.id == id && timeline.usable().next().is_some())
+        .ok_or(ChooseError::NotFound(id))?;
+
     // An earlier choice may have gone against this timeline.
     store.set_aside(&chosen.directory, false).await?;
     *chosen = store.timeline_end((id, chosen.directory.clone())).await?;
     if chosen.intent() == Some(Intent::Drill) {
         return Err(ChooseError::Drill(id));
     }
+
     let rivals = rivals(timelines, id);
     // The last rivals count only once the first ones are drills.
     for rival in rivals.iter().rev() {
         store.set_aside(&rival.directory, true).await?;
     }
+
     Ok(rivals
         .iter()
         .map(|rival| format!("{} ({})", rival.id, rival.declared_origin()))

@@ -20,6 +20,7 @@ pub fn lineage_in_message(message: &str) -> Lineage {
         let (_, rest) = message.rsplit_once(&format!(". {label}: timeline "))?;
         rest.split('.').next()
     };
+
     Lineage {
         parent: note("parent").and_then(|text| text.replace(" at revision ", "@").parse().ok()),
         replaces: note("replaces").and_then(|text| text.parse().ok()),
@@ -80,10 +81,9 @@ impl Origin {
         seen: Option<i64>,
         on_progress: OnProgress<'_>,
     ) -> Result<Restored, RestoreError> {
-        Ok(self
-            .restore_with_parent(binaries, seed, seen, async { ClientAccess::default() }, on_progress)
-            .await?
-            .0)
+        let access = async { ClientAccess::default() };
+        let (restored, _) = self.restore_with_parent(binaries, seed, seen, access, on_progress).await?;
+        Ok(restored)
     }
 }
 

@@ -31,7 +31,7 @@ pub(crate) struct Sender<'m> {
     pub confirmed: bool,
 }
 
-enum Opinion {
+enum Comparison {
     Same,
     Differs,
     /// The members have compacted their histories to different revisions.
@@ -50,30 +50,45 @@ pub(crate) async fn choose<'m>(
     first: &'m MemberClient,
     others: &'m [MemberClient],
 ) -> Result<Sender<'m>, Failure> {
-    let (mut member, mut witnesses, mut disputed, mut attempt) = (first, others, false, 1);
+    let mut member = first;
+    let mut witnesses = others;
+    let mut is_disputed = false;
+    let mut attempt = 1;
+
     loop {
         let hash_kv = current_hash(member).await.ok();
-        let (mut differs, mut incomparable, mut busy) = (false, false, hash_kv.is_none());
-        for witness in witnesses {
-            let Some(expected) = hash_kv.filter(|_| !busy) else {
-                break;
-            };
-            match opinion(witness, expected).await {
-                Opinion::Same => return Ok(Sender { member, hash_kv, confirmed: true }),
-                Opinion::Differs => differs = true,
-                Opinion::Incomparable => incomparable = true,
-                Opinion::Busy => busy = true,
-                Opinion::Unreachable => {}
+        let mut is_busy = hash_kv.is_none();
+        let mut is_incomparable = false;
+        if let Some(expected) = hash_kv {
+            for witness in witnesses {
+                match compare(witness, expected).await {
+                    Comparison::Same => return Ok(Sender { member, hash_kv, confirmed: true }),
+                    Comparison::Differs => is_disputed = true,
+                    Comparison::Incomparable => is_incomparable = true,
+                    Comparison::Unreachable => {}
+                    Comparison::Busy => {
+                        is_busy = true;
+                        break;
+                    }
+                }
             }
         }
-        disputed |= differs;
+
+        if is_incomparable && !is_busy && attempt < ATTEMPTS {
+            attempt += 1;
+            tokio::time::sleep(RETRY_INTERVAL).await;
+            continue;
+        }
+        if !is_disputed {
+            return Ok(Sender { member, hash_kv, confirmed: false });
+        }
+
+        // This member may be the corrupt one, so look for two others that agree.
         match witnesses {
-            _ if incomparable && !busy && attempt < ATTEMPTS => {
-                attempt += 1;
-                tokio::time::sleep(RETRY_INTERVAL).await;
+            [next, rest @ ..] if !is_busy && !rest.is_empty() => {
+                member = next;
+                witnesses = rest;
             }
-            _ if !disputed => return Ok(Sender { member, hash_kv, confirmed: false }),
-            [next, rest @ ..] if !busy && !rest.is_empty() => (member, witnesses) = (next, rest),
             _ => return Err(first.disputed_data()),
         }
     }
@@ -87,28 +102,32 @@ async fn current_hash(member: &MemberClient) -> Result<HashKv, Failure> {
     Ok(HashKv { revision, hash, compacted })
 }
 
-async fn opinion(witness: &MemberClient, expected: HashKv) -> Opinion {
+async fn compare(witness: &MemberClient, expected: HashKv) -> Comparison {
     let prepared = async {
         retry_on_timeout(|| witness.revision()).await?;
         retry_on_timeout(|| witness.read_database()).await
     };
     if prepared.await.is_err() {
-        return Opinion::Unreachable;
+        return Comparison::Unreachable;
     }
+
     // The revision of the last compaction cannot be requested by its number.
-    let found = match expected.revision == expected.compacted {
-        true => witness.current_hash_kv().await,
-        false => witness.hash_kv(expected.revision).await.map(|found| (expected.revision, found)),
+    let response = if expected.revision == expected.compacted {
+        witness.current_hash_kv().await
+    } else {
+        witness.hash_kv(expected.revision).await.map(|hash| (expected.revision, hash))
     };
-    match found {
-        Ok((revision, (_, compacted)))
-            if (revision, compacted) != (expected.revision, expected.compacted) =>
-        {
-            Opinion::Incomparable
-        }
-        Ok((_, (hash, _))) if hash == expected.hash => Opinion::Same,
-        Ok(_) => Opinion::Differs,
-        Err(failure) if failure.is_out_of_range() => Opinion::Incomparable,
-        Err(_) => Opinion::Busy,
+    let (revision, (hash, compacted)) = match response {
+        Ok(response) => response,
+        Err(failure) if failure.is_out_of_range() => return Comparison::Incomparable,
+        Err(_) => return Comparison::Busy,
+    };
+
+    if revision != expected.revision || compacted != expected.compacted {
+        Comparison::Incomparable
+    } else if hash == expected.hash {
+        Comparison::Same
+    } else {
+        Comparison::Differs
     }
 }

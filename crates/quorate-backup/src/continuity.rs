@@ -33,7 +33,7 @@ pub(crate) enum Position {
     New(ClusterId),
 }
 
-enum Verdict {
+enum Comparison {
     Same,
     Unknown,
     /// The histories differ after this revision, which is 0 if no shared revision was found.
@@ -48,38 +48,44 @@ pub(crate) async fn locate<E: From<Failure> + From<StoreError>>(
 ) -> Result<Position, E> {
     let member = history.member;
     let (cluster_id, _) = retry_on_timeout(|| member.revision()).await?;
-    let all = store.timelines_of(owner).await?;
-    let owned = || all.iter().rev().filter(|(id, _)| id.cluster_id == cluster_id);
-    let Some(&(newest, _)) = owned().next() else {
+    let directories = store.timelines_of(owner).await?;
+    let own: Vec<_> = directories.iter().filter(|(id, _)| id.cluster_id == cluster_id).collect();
+    let Some(&&(newest, _)) = own.last() else {
         return Ok(Position::New(cluster_id));
     };
+
     let mut others = Vec::new();
-    for directory in all.iter().filter(|(id, _)| id.cluster_id != cluster_id) {
+    for directory in directories.iter().filter(|(id, _)| id.cluster_id != cluster_id) {
         others.push(store.timeline(directory.clone(), 0).await?);
     }
+
     let mut parent = Branch { timeline: newest, revision: 0 };
-    for directory in owned() {
+    for directory in own.into_iter().rev() {
         let mut timeline = store.timeline(directory.clone(), 2).await?;
         let oldest = timeline.usable().next();
         let after =
             oldest.map(|(backup, manifest)| Point { revision: manifest.revision, time: backup.place.time });
         store.load_log(&mut timeline, after, None).await?;
+
         // A cluster that was declared to have ended is back, as after a restore was undone. A new timeline records that.
         let is_revived = is_superseded(&others, &timeline);
         match compare::<E>(store, &timeline, history).await? {
-            Verdict::Same if is_revived => {
+            Comparison::Same if is_revived => {
                 let end = timeline.ranges().pop().map_or(0, |range| range.until.revision);
                 parent = Branch { timeline: timeline.id, revision: end };
                 break;
             }
-            Verdict::Same => return Ok(Position::On(timeline)),
-            Verdict::Unknown if timeline.id == newest && !is_revived => return Ok(Position::After(timeline)),
-            Verdict::Differs(revision) if revision > parent.revision => {
+            Comparison::Same => return Ok(Position::On(timeline)),
+            Comparison::Unknown if timeline.id == newest && !is_revived => {
+                return Ok(Position::After(timeline));
+            }
+            Comparison::Differs(revision) if revision > parent.revision => {
                 parent = Branch { timeline: timeline.id, revision };
             }
-            Verdict::Unknown | Verdict::Differs(_) => {}
+            Comparison::Unknown | Comparison::Differs(_) => {}
         }
     }
+
     let next = TimelineId { number: newest.number.saturating_add(1), ..newest };
     Ok(Position::Branched(next, Lineage { parent: Some(parent), replaces: Some(newest) }))
 }
@@ -89,80 +95,128 @@ enum Source<'t> {
     Segment(&'t SegmentName),
 }
 
+impl Source<'_> {
+    /// A backup of format 1 has no digests.
+    fn has_digests(&self) -> bool {
+        !matches!(self, Self::Backup(recent) if recent.is_empty())
+    }
+}
+
+/// Returns the backups and segments of a timeline with their last revisions, oldest first.
+fn sources(timeline: &Timeline) -> Vec<(i64, Source<'_>)> {
+    let backups = timeline
+        .usable()
+        .map(|(backup, manifest)| (manifest.revision, Source::Backup(&backup.recent)));
+    let segments = timeline.log.segments.iter().map(|name| (name.last, Source::Segment(name)));
+
+    let mut sources: Vec<_> = backups.chain(segments).collect();
+    sources.sort_by_key(|(last, _)| *last);
+    sources
+}
+
 /// Compares the end of a timeline with a member's history. If they differ, goes back until they agree.
 async fn compare<E: From<Failure> + From<StoreError>>(
     store: &Store,
     timeline: &Timeline,
     history: &mut HistoryReader<'_>,
-) -> Result<Verdict, E> {
+) -> Result<Comparison, E> {
     let member = history.member;
     // Read after the store was listed, so that a concurrent recorder cannot be ahead of this revision.
     let (_, current) = retry_on_timeout(|| member.revision()).await?;
-    let backups = timeline
-        .usable()
-        .map(|(backup, manifest)| (manifest.revision, Source::Backup(&backup.recent)));
-    let segments = timeline.log.segments.iter().map(|name| (name.last, Source::Segment(name)));
-    let mut sources: Vec<_> = backups.chain(segments).collect();
-    sources.sort_by_key(|(last, _)| *last);
-    let Some(end) = sources.last().map(|(last, _)| *last) else {
-        return Ok(Verdict::Unknown);
+    let mut sources = sources(timeline);
+    let Some(&(end, _)) = sources.last() else {
+        return Ok(Comparison::Unknown);
     };
-    // A backup of format 1 has no digests.
-    let mut comparable = sources
-        .iter()
-        .any(|(last, source)| *last == end && !matches!(source, Source::Backup(recent) if recent.is_empty()));
-    let mut differs = (current < end).then_some(current + 1);
+
+    let mut is_comparable = sources.iter().any(|(last, source)| *last == end && source.has_digests());
+    let mut divergence = (current < end).then_some(current + 1);
     sources.retain(|(_, source)| !matches!(source, Source::Segment(name) if name.first > current + 1));
-    let (mut stored, mut actual) = (Digests::new(), Digests::new());
+
+    let mut stored = Digests::new();
+    let mut actual = Digests::new();
     while !sources.is_empty() {
-        let mut window = Digests::new();
-        for _ in 0..SOURCES {
-            let digests = match sources.pop() {
-                Some((_, Source::Backup(recent))) => recent.clone(),
-                Some((_, Source::Segment(name))) => match store.segment_outline(name).await {
-                    Ok(stored) => stored.digests,
-                    Err(error) if error.is_unusable_object() => {
-                        // Only a new backup gets past such a segment.
-                        comparable &=
-                            timeline.base_point(None).is_some_and(|base| base.revision >= name.last);
-                        continue;
-                    }
-                    Err(error) => return Err(error.into()),
-                },
-                None => break,
-            };
-            // Two clusters that wrote to the same timeline contradict each other.
-            differs = differs.into_iter().chain(digests::first_difference(&window, &digests)).min();
-            window.extend(digests);
-            if window.len() >= WINDOW {
-                break;
-            }
+        let Window { digests: mut window, conflict, needs_backup } =
+            read_window(store, timeline, &mut sources).await?;
+        divergence = earliest(divergence, conflict);
+        if needs_backup {
+            is_comparable = false;
         }
+
         window.retain(|revision, _| *revision <= current);
         let (Some(&first), Some(&last)) = (window.keys().next(), window.keys().next_back()) else {
             continue;
         };
-        let found = history.digests(first, last).await?;
-        let (difference, compacted) =
-            (digests::first_difference(&window, &found), !found.contains_key(&first));
-        differs = differs.into_iter().chain(difference).min();
+
+        let live = history.digests(first, last).await?;
+        let difference = digests::first_difference(&window, &live);
+        let is_compacted = !live.contains_key(&first);
+
+        divergence = earliest(divergence, difference);
         stored.extend(window);
-        actual.extend(found);
-        if difference.is_none() || compacted {
+        actual.extend(live);
+        if difference.is_none() || is_compacted {
             break;
         }
     }
-    let shared = |before| {
-        actual
-            .range(..before)
+
+    if let Some(divergence) = divergence {
+        let last_shared = actual
+            .range(..divergence)
             .map(|(revision, _)| *revision)
-            .rfind(|item| stored.contains_key(item))
-    };
-    Ok(match differs {
-        Some(revision) => Verdict::Differs(shared(revision).unwrap_or(0)),
-        None if comparable && actual.contains_key(&stored.keys().next_back().copied().unwrap_or(end)) => {
-            Verdict::Same
+            .rfind(|revision| stored.contains_key(revision));
+        return Ok(Comparison::Differs(last_shared.unwrap_or(0)));
+    }
+
+    let last_stored = stored.keys().next_back().copied().unwrap_or(end);
+    if is_comparable && actual.contains_key(&last_stored) {
+        Ok(Comparison::Same)
+    } else {
+        Ok(Comparison::Unknown)
+    }
+}
+
+/// The stored revisions that are compared at once.
+#[derive(Default)]
+struct Window {
+    digests: Digests,
+    /// The first revision at which the sources contradict each other, because two clusters wrote to the timeline.
+    conflict: Option<i64>,
+    /// Whether a segment is unusable, and only a new backup gets past it.
+    needs_backup: bool,
+}
+
+/// Fills a window from the newest sources, and removes those from `sources`.
+async fn read_window(
+    store: &Store,
+    timeline: &Timeline,
+    sources: &mut Vec<(i64, Source<'_>)>,
+) -> Result<Window, StoreError> {
+    let mut window = Window::default();
+    for _ in 0..SOURCES {
+        let digests = match sources.pop() {
+            Some((_, Source::Backup(recent))) => recent.clone(),
+            Some((_, Source::Segment(name))) => match store.segment_outline(name).await {
+                Ok(stored) => stored.digests,
+                Err(error) if error.is_unusable_object() => {
+                    window.needs_backup |=
+                        timeline.base_point(None).is_none_or(|base| base.revision < name.last);
+                    continue;
+                }
+                Err(error) => return Err(error),
+            },
+            None => break,
+        };
+
+        window.conflict = earliest(window.conflict, digests::first_difference(&window.digests, &digests));
+        window.digests.extend(digests);
+        if window.digests.len() >= WINDOW {
+            break;
         }
-        None => Verdict::Unknown,
-    })
+    }
+
+    Ok(window)
+}
+
+fn earliest(a: Option<i64>, b: Option<i64>) -> Option<i64> {
+    a.into_iter().chain(b).min()
 }

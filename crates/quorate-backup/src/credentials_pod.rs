@@ -67,16 +67,20 @@ impl Request {
             let origin = origin.unlock(pod::identities()?).await?;
             credentials = origin.credentials(&Owner::named(&self.source.own).name).await?;
         }
-        self.part.of(&credentials.unwrap_or_default()).ok_or(TransferError::Invalid)
+
+        self.part
+            .encrypt(&credentials.unwrap_or_default())
+            .ok_or(TransferError::Invalid)
     }
 }
 
 impl Part {
     /// Encrypts the hash of all the credentials, followed by this part of them.
-    fn of(&self, credentials: &ClusterCredentials) -> Option<String> {
-        let all = serde_json::to_vec(credentials).ok()?;
-        let mut plain = digest(&SHA256, &all).as_ref().to_vec();
-        plain.extend(all.iter().skip(self.offset).take(PART_SIZE));
+    fn encrypt(&self, credentials: &ClusterCredentials) -> Option<String> {
+        let json = serde_json::to_vec(credentials).ok()?;
+        let mut plain = digest(&SHA256, &json).as_ref().to_vec();
+        plain.extend(json.iter().skip(self.offset).take(PART_SIZE));
+
         let recipient: x25519::Recipient = self.recipient.parse().ok()?;
         Some(STANDARD.encode(age::encrypt(&recipient, &plain).ok()?))
     }
@@ -105,22 +109,22 @@ impl Receiver {
     /// # Errors
     /// Fails and starts over if the message is invalid, or if the parts are from different credentials.
     pub fn receive(&mut self, message: &str) -> Result<Option<ClusterCredentials>, TransferError> {
-        let mut all = std::mem::take(&mut self.received);
-        let plain = STANDARD
-            .decode(message)
-            .ok()
-            .and_then(|sealed| age::decrypt(&self.key, &sealed).ok());
-        let parts = plain.as_ref().and_then(|plain| plain.split_at_checked(SHA256_OUTPUT_LEN));
-        let (hash, part) = parts.ok_or(TransferError::Invalid)?;
-        all.extend(part);
-        if digest(&SHA256, &all).as_ref() == hash {
+        let mut json = std::mem::take(&mut self.received);
+
+        let sealed = STANDARD.decode(message).map_err(|_| TransferError::Invalid)?;
+        let plain = age::decrypt(&self.key, &sealed).map_err(|_| TransferError::Invalid)?;
+        let (hash, part) = plain.split_at_checked(SHA256_OUTPUT_LEN).ok_or(TransferError::Invalid)?;
+        json.extend(part);
+
+        if digest(&SHA256, &json).as_ref() == hash {
             // The parser's error could quote a secret.
-            return serde_json::from_slice(&all).ok().map(Some).ok_or(TransferError::Invalid);
+            return serde_json::from_slice(&json).map(Some).map_err(|_| TransferError::Invalid);
         }
         if part.len() < PART_SIZE {
             return Err(TransferError::Invalid);
         }
-        self.received = all;
+
+        self.received = json;
         Ok(None)
     }
 }
@@ -130,10 +134,13 @@ impl Receiver {
 /// # Errors
 /// See [`Origin::select`].
 pub async fn select_in_pod(source: &Source, selection: &Selection) -> Result<Option<Origin>, SelectError> {
-    match Origin::select(source, selection, &pod::settings().map_err(RestoreError::from)?).await {
+    let settings = pod::settings().map_err(RestoreError::from)?;
+    let may_start_empty = selection.optional && selection.timeline.is_none();
+
+    match Origin::select(source, selection, &settings).await {
         // The kubelet has mounted the PVC, so a missing directory on it shows that there is no backup.
         Err(SelectError::Refused(url, Refusal::NoDirectory))
-            if selection.optional && selection.timeline.is_none() && url.starts_with(pod::VOLUME) =>
+            if may_start_empty && url.starts_with(pod::VOLUME) =>
         {
             Ok(None)
         }
@@ -160,7 +167,7 @@ mod tests {
         for (size, parts) in [(0, 1), (exact, 1), (exact + 1, 2), (4 * PART_SIZE, 5)] {
             let (sent, mut receiver) = (credentials("a", size), Receiver::default());
             for part in 1..=parts {
-                let message = receiver.next_part().of(&sent).unwrap();
+                let message = receiver.next_part().encrypt(&sent).unwrap();
                 assert!(message.len() <= 4096 && Receiver::default().receive(&message).is_err());
                 assert_eq!(receiver.receive(&message).unwrap(), (part == parts).then(|| sent.clone()));
             }
@@ -172,7 +179,7 @@ mod tests {
         let mut receiver = Receiver::default();
         let mut send = |text| {
             receiver
-                .receive(&receiver.next_part().of(&credentials(text, PART_SIZE)).unwrap())
+                .receive(&receiver.next_part().encrypt(&credentials(text, PART_SIZE)).unwrap())
                 .ok()
         };
         assert_eq!(

@@ -34,10 +34,11 @@ impl Encoding {
     /// # Errors
     /// Returns an error if the list is empty or has an invalid recipient.
     pub fn new(compressed: bool, recipients: Option<&[String]>) -> Result<Self, KeyError> {
-        Ok(Self {
-            compressed,
-            recipients: recipients.map(Recipient::parse_all).transpose()?.unwrap_or_default(),
-        })
+        let recipients = match recipients {
+            Some(recipients) => Recipient::parse_all(recipients)?,
+            None => Vec::new(),
+        };
+        Ok(Self { compressed, recipients })
     }
 
     pub(crate) fn encrypts(&self) -> bool {
@@ -46,8 +47,14 @@ impl Encoding {
 
     /// Returns the names of the transformations, in the order in which they are applied.
     pub(crate) fn names(&self) -> Vec<String> {
-        let used = [self.compressed.then_some(ZSTD), self.encrypts().then_some(AGE)];
-        used.into_iter().flatten().map(str::to_owned).collect()
+        let mut names = Vec::new();
+        if self.compressed {
+            names.push(ZSTD.to_owned());
+        }
+        if self.encrypts() {
+            names.push(AGE.to_owned());
+        }
+        names
     }
 
     pub(crate) fn uncompressed(&self) -> Self {
@@ -56,28 +63,36 @@ impl Encoding {
 
     /// If the encoding encrypts, adds a recipient and returns its private key, which is never stored.
     pub(crate) fn add_temporary_key(&mut self) -> Identities {
-        let (recipient, identities) = self.recipients.first().map(Recipient::generate_alike).unzip();
-        self.recipients.extend(recipient);
-        identities.unwrap_or_default()
+        let Some(first) = self.recipients.first() else {
+            return Identities::default();
+        };
+
+        let (recipient, identities) = first.generate_alike();
+        self.recipients.push(recipient);
+        identities
     }
 
-    pub(crate) fn encode(&self, mut input: impl Read, mut output: impl Write) -> io::Result<()> {
-        let mut compress = |output: &mut dyn Write| {
-            if !self.compressed {
-                return io::copy(&mut input, output).map(drop);
-            }
-            let mut encoder = zstd::Encoder::new(output, LEVEL)?;
-            encoder.include_checksum(true)?;
-            io::copy(&mut input, &mut encoder)?;
-            encoder.finish().map(drop)
-        };
+    pub(crate) fn encode(&self, input: impl Read, mut output: impl Write) -> io::Result<()> {
         if !self.encrypts() {
-            return compress(&mut output);
+            return self.compress(input, &mut output);
         }
-        let encryptor = Encryptor::with_recipients(self.recipients.iter().map(Recipient::as_dyn));
-        let mut encrypted = encryptor.map_err(io::Error::other)?.wrap_output(output)?;
-        compress(&mut encrypted)?;
+
+        let recipients = self.recipients.iter().map(Recipient::as_dyn);
+        let encryptor = Encryptor::with_recipients(recipients).map_err(io::Error::other)?;
+        let mut encrypted = encryptor.wrap_output(output)?;
+        self.compress(input, &mut encrypted)?;
         encrypted.finish().map(drop)
+    }
+
+    fn compress(&self, mut input: impl Read, output: &mut dyn Write) -> io::Result<()> {
+        if !self.compressed {
+            return io::copy(&mut input, output).map(drop);
+        }
+
+        let mut encoder = zstd::Encoder::new(output, LEVEL)?;
+        encoder.include_checksum(true)?;
+        io::copy(&mut input, &mut encoder)?;
+        encoder.finish().map(drop)
     }
 }
 
@@ -117,12 +132,11 @@ pub(crate) fn foreign_form(start: &[u8]) -> Option<String> {
         (0, b"BZh", "bzip2", "bunzip2"),
         (257, b"ustar", "tar", "tar -xf"),
     ];
-    let mut found = forms
+
+    let (.., form, tool) = forms
         .iter()
-        .filter(|(at, magic, ..)| start.get(*at..).is_some_and(|rest| rest.starts_with(magic)));
-    found.next().map(|(.., form, tool)| {
-        format!("it is a {form} file; unpack it with `{tool}`, and restore the result")
-    })
+        .find(|(offset, magic, ..)| start.get(*offset..).is_some_and(|rest| rest.starts_with(magic)))?;
+    Some(format!("it is a {form} file; unpack it with `{tool}`, and restore the result"))
 }
 
 /// Decrypts and decompresses, as far as the data needs it.
@@ -132,10 +146,12 @@ pub(crate) fn decode(
     mut output: impl Write,
 ) -> Result<(), DecodeError> {
     let damaged = |error: io::Error| DecodeError::Damaged(error.to_string());
+
     let (armored, mut input) = starts_with(ARMOR_MAGIC, Box::new(input)).map_err(damaged)?;
     if armored {
         input = Box::new(ArmoredReader::new(input));
     }
+
     let (encrypted, mut input) = starts_with(AGE_MAGIC, input).map_err(damaged)?;
     if encrypted {
         let decrypted =
@@ -146,14 +162,17 @@ pub(crate) fn decode(
             error => DecodeError::Damaged(error.to_string()),
         })?);
     }
+
     let (compressed, mut input) = starts_with(ZSTD_MAGIC, input).map_err(damaged)?;
     if compressed {
         input = Box::new(zstd::Decoder::new(input).map_err(damaged)?);
     }
+
     let mut part = vec![0; worker::CHUNK_SIZE];
     while let count @ 1.. = input.read(&mut part).map_err(damaged)? {
         output.write_all(part.get(..count).unwrap_or_default())?;
     }
+
     Ok(())
 }
 

@@ -21,21 +21,22 @@ pub(crate) async fn expire(
     oldest: Timestamp,
 ) -> Result<(), StoreError> {
     let newest = timeline.backups.iter().rposition(Backup::is_verified).unwrap_or_default();
-    let earlier = timeline.backups.iter().zip(timeline.taken_by()).take(newest);
-    let expired = earlier.map(|(backup, taken)| {
-        let is_over = |expires| expires <= now || taken < oldest;
-        timeline
-            .details(backup)
-            .facts
-            .expires
-            .is_some_and(is_over)
-            .then(|| backup.place.clone())
-    });
-    let expired: Vec<_> = expired.collect();
-    let Some(first) = expired.iter().position(Option::is_some) else {
+    let mut positions = Vec::new();
+    let mut expired = Vec::new();
+    for (position, (backup, taken)) in
+        timeline.backups.iter().zip(timeline.taken_by()).take(newest).enumerate()
+    {
+        if let Some(expires) = timeline.details(backup).facts.expires
+            && (expires <= now || taken < oldest)
+        {
+            positions.push(position);
+            expired.push(backup.place.clone());
+        }
+    }
+    let (Some(&first), Some(&last)) = (positions.first(), positions.last()) else {
         return Ok(());
     };
-    let last = expired.iter().rposition(Option::is_some).unwrap_or(first);
+
     let base = timeline
         .backups
         .iter()
@@ -43,40 +44,54 @@ pub(crate) async fn expire(
         .rposition(Backup::is_verified)
         .unwrap_or_default();
     store.inspect(timeline, base..=last).await?;
-    let point = |position: usize| {
-        let backup = timeline.backups.get(position)?;
-        Some(Point { revision: timeline.revision_of(backup)?, time: backup.place.time })
-    };
-    let (from, until) = (point(base), point(last).map(|point| point.revision));
+
+    let from = backup_point(timeline, base);
+    let until = backup_point(timeline, last).map(|point| point.revision);
     store.load_log(timeline, from, until).await?;
-    let redundant = redundant(timeline, &Vec::from_iter(expired.into_iter().flatten()));
+
+    let redundant = redundant(timeline, &expired);
     store.delete_backups(&redundant).await?;
     timeline.backups.retain(|backup| !redundant.contains(&backup.place));
     Ok(())
 }
 
+fn backup_point(timeline: &StoredTimeline, position: usize) -> Option<Point> {
+    let backup = timeline.backups.get(position)?;
+    Some(Point { revision: timeline.revision_of(backup)?, time: backup.place.time })
+}
+
 /// Returns those of `expired` that nobody keeps, and whose state the change log reaches from a backup that stays.
 fn redundant(timeline: &StoredTimeline, expired: &[BackupLocation]) -> Vec<BackupLocation> {
-    let (mut base, mut found) = (None, Vec::new());
+    let mut base = None;
+    let mut redundant = Vec::new();
     for backup in &timeline.backups {
         let details = timeline.details(backup);
-        let reaches = |from, to| {
-            chain(timeline.log.segments.clone(), from, Some(RecoveryTarget::Revision(to)))
-                .gap
-                .is_none()
-        };
-        let is_covered = || match backup.usable() {
-            Some(manifest) => base.is_some_and(|base| reaches(base, manifest.revision)),
-            None => !details.archived,
-        };
+        let is_unwanted = expired.contains(&backup.place) && details.hold.is_none();
+
         if details.failed_audit {
             // The damage may be in the change log after this backup, and the backup is the only record of that.
             base = None;
-        } else if expired.contains(&backup.place) && details.hold.is_none() && is_covered() {
-            found.push(backup.place.clone());
-        } else if let Some(manifest) = backup.usable().filter(|_| backup.is_verified()) {
+        } else if is_unwanted && is_covered(timeline, backup, base) {
+            redundant.push(backup.place.clone());
+        } else if backup.is_verified()
+            && let Some(manifest) = backup.usable()
+        {
             base = Some(manifest.revision);
         }
     }
-    found
+
+    redundant
+}
+
+/// Returns whether a backup offers no state beyond those that the change log reaches from the revision `base`.
+fn is_covered(timeline: &StoredTimeline, backup: &Backup, base: Option<i64>) -> bool {
+    let Some(manifest) = backup.usable() else {
+        return !timeline.details(backup).archived;
+    };
+    let Some(base) = base else {
+        return false;
+    };
+
+    let target = RecoveryTarget::Revision(manifest.revision);
+    chain(timeline.log.segments.clone(), base, Some(target)).gap.is_none()
 }

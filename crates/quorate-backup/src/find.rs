@@ -74,7 +74,9 @@ impl FoundBackup {
         key: String,
     ) -> Result<Result<Self, Refusal>, StoreError> {
         let (source, selection) = &self.request;
-        let damaged = self.damaged.iter().cloned().chain([key]).collect();
+        let mut damaged = self.damaged.clone();
+        damaged.insert(key);
+
         separate(load_and_select(store, source, selection, damaged).await)
     }
 }
@@ -129,27 +131,35 @@ async fn load(
     damaged: &BTreeSet<String>,
 ) -> Result<Vec<StoredTimeline>, LookupError> {
     let named = BackupLocation::of_dir(store.prefix());
-    let (directories, mut timelines) = (directories(store, source, selection).await?, Vec::new());
+    let directories = directories(store, source, selection).await?;
     let has_choice = directories.len() > 1;
+
+    let mut timelines = Vec::new();
     for directory in directories {
         let mut timeline = store.timeline(directory, usize::MAX).await?;
-        timeline
-            .backups
-            .retain(|backup| named.as_ref().is_none_or(|named| *named == backup.place));
+        if let Some(named) = &named {
+            timeline.backups.retain(|backup| backup.place == *named);
+        }
         timeline.exclude(damaged);
+
         // A URL that points into a timeline names it, even if it is a drill.
         if format!("{}/", store.prefix()).starts_with(&format!("{}/", timeline.directory)) {
             timeline.declaration = None;
         }
+
         if has_choice || timeline.backups.is_empty() {
             let base = timeline.base_point(None);
             store.load_log(&mut timeline, base, None).await?;
         }
         timelines.push(timeline);
     }
+
     timelines.sort_by_key(|timeline| timeline.started());
+    if timelines.iter().any(|timeline| !timeline.is_empty()) {
+        return Ok(timelines);
+    }
+
     match timelines.first() {
-        _ if timelines.iter().any(|timeline| !timeline.is_empty()) => Ok(timelines),
         Some(trace) if selection.optional => Err(Refusal::Incomplete(trace.id).into()),
         _ => Err(Refusal::from(ChoiceError::Empty).into()),
     }
@@ -167,23 +177,57 @@ async fn load_moment(
     loop {
         // The log before a backup shows whether the clock of the machine that took it was slow.
         let start = base.and_then(|base| timeline.base_before(base));
-        (timeline.log, timeline.outline) = Default::default();
+        timeline.log = Default::default();
+        timeline.outline = Default::default();
         store.load_log(timeline, start, None).await?;
         timeline.exclude(damaged);
+
         for name in timeline.segments_at(time) {
             match store.segment_outline(&name).await {
                 Ok(stored) => timeline.outline.extend(stored.segment.revisions),
-                Err(error) if error.is_unusable_object() => drop(damaged.insert(name.key())),
+                Err(error) if error.is_unusable_object() => {
+                    damaged.insert(name.key());
+                }
                 Err(error) => return Err(error),
             }
         }
         timeline.exclude(damaged);
+
         let reached = timeline.moment(time).map(|moment| moment.reached.revision);
         if start.is_none_or(|start| reached > Some(start.revision)) {
             return Ok(());
         }
         base = start;
     }
+}
+
+/// Loads the part of the change log that a restore to `target` depends on.
+async fn load_log_for(
+    store: &Store,
+    timeline: &mut StoredTimeline,
+    target: Option<RecoveryTarget>,
+    damaged: &mut BTreeSet<String>,
+) -> Result<(), StoreError> {
+    let until = match target {
+        Some(RecoveryTarget::Time(time)) => {
+            let names_backup = timeline.usable().any(|(backup, _)| backup.place.time == time);
+            if !names_backup {
+                load_moment(store, timeline, time, damaged).await?;
+            }
+            return Ok(());
+        }
+        // Another segment may have to replace a damaged one.
+        Some(RecoveryTarget::Revision(_)) if !damaged.is_empty() => None,
+        Some(RecoveryTarget::Revision(revision)) => Some(revision),
+        None => None,
+    };
+
+    if let Some(base) = timeline.base_point(target) {
+        store.load_log(timeline, Some(base), until).await?;
+        timeline.exclude(damaged);
+    }
+
+    Ok(())
 }
 
 async fn load_and_select(
@@ -195,33 +239,26 @@ async fn load_and_select(
     // The location of a backup selects that backup, and without a target none of the log.
     let named = BackupLocation::of_dir(store.prefix());
     let at = source.at.or(named.map(|location| RecoveryTarget::Time(location.time)));
+
     let mut timelines = load(store, source, selection, &damaged).await?;
     let (id, reachable) = route(&timelines, at, selection).map(|(timeline, at)| (timeline.id, at))?;
     for timeline in timelines.iter_mut().filter(|timeline| timeline.id == id) {
-        let until = match reachable {
-            Some(RecoveryTarget::Time(time)) => {
-                if timeline.usable().all(|(backup, _)| backup.place.time != time) {
-                    load_moment(store, timeline, time, &mut damaged).await?;
-                }
-                continue;
-            }
-            // Another segment may have to stand in for a damaged one.
-            Some(RecoveryTarget::Revision(revision)) => Some(revision).filter(|_| damaged.is_empty()),
-            None => None,
-        };
-        if let Some(base) = timeline.base_point(reachable) {
-            store.load_log(timeline, Some(base), until).await?;
-            timeline.exclude(&damaged);
-        }
+        load_log_for(store, timeline, reachable, &mut damaged).await?;
     }
+
     let mut choice = select(&timelines, at, selection)?;
-    let (revision, mut missing) = (choice.end.revision, choice.notes);
-    if let Some(seen) = source.seen.filter(|seen| at.is_none() && *seen > revision) {
+    let revision = choice.end.revision;
+    let needs_replay = revision > choice.manifest.revision;
+    choice.segments.retain(|name| needs_replay && name.first <= revision);
+
+    let mut missing = choice.notes;
+    if at.is_none()
+        && let Some(seen) = source.seen
+        && seen > revision
+    {
         missing.push(format!("the cluster had reached revision {seen}, which is not in the store"));
     }
-    choice
-        .segments
-        .retain(|name| name.first <= revision && revision > choice.manifest.revision);
+
     Ok(FoundBackup {
         location: choice.backup.place.clone(),
         manifest: choice.manifest.clone(),
@@ -237,9 +274,12 @@ async fn load_and_select(
 /// Returns the highest revision that clients may have seen. A restored cluster without a backup has also served some.
 fn highest_seen(timelines: &[StoredTimeline]) -> Option<i64> {
     // The timelines are oldest first, so each restore is counted once.
-    timelines.iter().fold(None, |seen: Option<i64>, timeline| {
-        seen.max(timeline.highest_revision().or(seen.map(|seen| first_revision(seen, None))))
-    })
+    let mut seen = None;
+    for timeline in timelines {
+        let after_restore = seen.map(|seen| first_revision(seen, None));
+        seen = seen.max(timeline.highest_revision().or(after_restore));
+    }
+    seen
 }
 
 /// Returns the timeline directories of the cluster that a source means.
@@ -254,13 +294,16 @@ async fn directories(
     if !direct.is_empty() {
         return Ok(direct);
     }
+
     // The URL may point above or inside the layout, or the store may hold a single other cluster.
     let mut locations = store.discover().await?;
-    let owner = match selection.optional {
+    let owner = if selection.optional {
         // On the first day, another cluster in a shared store must not be taken for this one.
-        true => named.unwrap_or(own_name),
-        false => choose(&locations, named, own_name).map_err(Refusal::from)?,
+        named.unwrap_or(own_name)
+    } else {
+        choose(&locations, named, own_name).map_err(Refusal::from)?
     };
+
     locations.retain(|location| location.owner == owner);
     Ok(store.timelines_beside(&locations).await?)
 }

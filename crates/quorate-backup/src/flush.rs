@@ -42,7 +42,12 @@ pub(super) async fn shrink_open(file: File) -> io::Result<()> {
 /// flush, because it would otherwise write faster than the disk. The caller must drop the future when it reaps
 /// the child, whose PID can then be reused.
 pub(super) async fn while_writing(child: Option<Pid>, file: &Path) -> Infallible {
-    let signal = |signal| child.map(|child| kill_process(child, signal));
+    let signal = |signal| {
+        if let Some(child) = child {
+            let _ = kill_process(child, signal);
+        }
+    };
+
     let mut flushed = 0;
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;

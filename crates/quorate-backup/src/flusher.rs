@@ -28,9 +28,11 @@ impl Flusher {
     /// fails or takes too long. The recorder must keep running meanwhile.
     pub async fn flush(&self) -> bool {
         self.0.send_modify(|requests| requests.requested.0 += 1);
-        let (ticket, mut requests) = (self.ticket(), self.0.subscribe());
-        let responded = timeout(TIMEOUT, requests.wait_for(|requests| requests.completed >= ticket)).await;
-        responded.is_ok_and(|requests| requests.is_ok_and(|requests| requests.succeeded))
+        let ticket = self.ticket();
+
+        let mut requests = self.0.subscribe();
+        let response = timeout(TIMEOUT, requests.wait_for(|requests| requests.completed >= ticket)).await;
+        matches!(response, Ok(Ok(requests)) if requests.succeeded)
     }
 
     /// Flushes, and tells the recorder that the members are about to stop. It keeps its current watch, and neither
@@ -65,12 +67,16 @@ impl Flusher {
     }
 
     pub(crate) fn served(&self, ticket: Ticket) {
-        self.0
-            .send_modify(|requests| (requests.completed, requests.succeeded) = (ticket, true));
+        self.0.send_modify(|requests| {
+            requests.completed = ticket;
+            requests.succeeded = true;
+        });
     }
 
     pub(crate) fn failed(&self) {
-        self.0
-            .send_modify(|requests| (requests.completed, requests.succeeded) = (requests.requested, false));
+        self.0.send_modify(|requests| {
+            requests.completed = requests.requested;
+            requests.succeeded = false;
+        });
     }
 }

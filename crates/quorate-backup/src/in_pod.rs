@@ -119,6 +119,7 @@ impl PodTask<'_> {
         let protection = Protection { credentials, ..work.protection.clone() };
         let store = &Store::open(&work.store, &pod::settings()?)?.protected(protection);
         let owner = Owner::named(&work.cluster);
+
         let deadline = Instant::now() + MEMBER_TIMEOUT;
         let (member, others) = loop {
             match work.voters().await {
@@ -130,13 +131,8 @@ impl PodTask<'_> {
         // Without verification, the Pod has requested no disk space, and could be evicted for using any.
         let scratch = if verify { WORK } else { "" };
         let job = Job { store, owner, programs: binaries, scratch: scratch.as_ref(), keep };
-        Ok(run_job(
-            job,
-            Periods { extra, when_full },
-            LiveCluster { member: &member, others: &others, provenance },
-            on_progress,
-        )
-        .await?)
+        let cluster = LiveCluster { member: &member, others: &others, provenance };
+        Ok(run_job(job, Periods { extra, when_full }, cluster, on_progress).await?)
     }
 
     /// Records changes until `stop` resolves, and then flushes the change log. Follows changes to the store's
@@ -151,13 +147,16 @@ impl PodTask<'_> {
         stop: impl Future<Output = ()>,
         on_progress: OnProgress<'_>,
     ) -> Result<(), PodError> {
-        let (work, flusher, mut stop) = (self.work, Flusher::default(), pin!(stop));
+        let work = self.work;
+        let flusher = Flusher::default();
+        let mut stop = pin!(stop);
         let back_up = async || {
             self.back_up(None, true, None, on_progress)
                 .await?
                 .proven()
                 .map_err(PodError::Recording)
         };
+
         loop {
             let settings = pod::settings()?;
             let store = Store::open(&work.store, &settings)?.protected(work.protection.clone());
@@ -165,6 +164,7 @@ impl PodTask<'_> {
                 .flushed_by(&flusher)
                 .measured_by(meter);
             let recorder = with_scratch(recorder, WORK.into());
+
             let interrupted = async {
                 tokio::select! {
                     () = &mut stop => ControlFlow::Break(flusher.flush().await),
@@ -173,9 +173,9 @@ impl PodTask<'_> {
             };
             tokio::select! {
                 never = supervise(recorder, async || work.member().await, &back_up, state) => match never {},
-                why = persistent_failure(state) => {
-                    write_termination_message(&why)?;
-                    return Err(PodError::Recording(why));
+                reason = persistent_failure(state) => {
+                    write_termination_message(&reason)?;
+                    return Err(PodError::Recording(reason));
                 }
                 interrupted = interrupted => match interrupted {
                     ControlFlow::Break(flushed) => {
@@ -194,8 +194,11 @@ impl PodTask<'_> {
         if store != work.store || Some(request.cluster_id) != work.cluster_id {
             return None;
         }
+
         // Anyone can send a request, so it must not decide what is written to the store.
-        let (request, settings) = (CheckRequest { provenance, ..request }, pod::settings().ok()?);
+        let request = CheckRequest { provenance, ..request };
+
+        let settings = pod::settings().ok()?;
         let store = Store::open_async(&store, settings).await.ok()?;
         Some(announce_and_check(&store, &Owner::named(&work.cluster), &request).await)
     }
@@ -203,39 +206,46 @@ impl PodTask<'_> {
 
 impl PodWork {
     async fn member(&self) -> Result<MemberClient, PodError> {
-        Ok(self.serving(&self.members).await?.0)
+        let (member, _) = self.serving(&self.members).await?;
+        Ok(member)
     }
 
     /// Returns the member to take a backup from, and the members that can confirm it.
     async fn voters(&self) -> Result<(MemberClient, Vec<MemberClient>), PodError> {
-        let named = self.serving(&self.members).await?;
+        let (member, others) = self.serving(&self.members).await?;
         if self.members.len() > 1 {
-            return Ok(named);
+            return Ok((member, others));
         }
+
         // The recorder knows only the client Service, behind which each connection may reach another member.
-        let urls = named.0.direct_client_urls().await.unwrap_or_default();
-        Ok(self.serving(&urls).await.unwrap_or(named))
+        let urls = member.direct_client_urls().await.unwrap_or_default();
+        Ok(self.serving(&urls).await.unwrap_or((member, others)))
     }
 
     /// Returns the healthy voters among `urls`. Certificates are reloaded on every call, since they get renewed.
     async fn serving(&self, urls: &[String]) -> Result<(MemberClient, Vec<MemberClient>), PodError> {
         let http = Http::with(credentials(CERTIFICATES.as_ref())?.with_password(password()?));
-        let member = |url: &String| MemberClient::new(Endpoint::at(url), http.clone(), None);
-        let members: Vec<_> = urls.iter().map(member).collect();
+        let members: Vec<_> = urls
+            .iter()
+            .map(|url| MemberClient::new(Endpoint::at(url), http.clone(), None))
+            .collect();
         let reports = join_all(members.iter().map(MemberClient::report)).await;
-        let responded = members
+
+        let candidates = members
             .iter()
             .zip(&reports)
-            .filter_map(|(member, report)| Some((member, report.as_ref().ok()?)));
-        let owned = responded.filter(|(_, report)| self.cluster_id.is_none_or(|id| id == report.cluster_id));
-        let mut voters = super::sources(owned).into_iter().cloned();
-        voters
-            .next()
-            .map(|first| (first, voters.collect()))
-            .ok_or_else(|| PodError::NoMember {
+            .filter_map(|(member, report)| Some((member, report.as_ref().ok()?)))
+            .filter(|(_, report)| self.cluster_id.is_none_or(|id| id == report.cluster_id));
+        let mut voters = super::sources(candidates).into_iter().cloned();
+
+        let Some(first) = voters.next() else {
+            let error = reports.iter().find_map(|report| report.as_ref().err());
+            return Err(PodError::NoMember {
                 cluster: self.cluster.clone(),
-                why: reports.iter().find_map(|report| report.as_ref().err()).map(ToString::to_string),
-            })
+                why: error.map(ToString::to_string),
+            });
+        };
+        Ok((first, voters.collect()))
     }
 }
 
@@ -260,12 +270,13 @@ fn cluster_credentials() -> Result<ClusterCredentials, FileError> {
 /// Loads TLS credentials from a mounted `kubernetes.io/tls` Secret. Returns empty credentials if a file is
 /// missing.
 fn credentials(dir: &Path) -> Result<Credentials, PodError> {
-    let read = |name: &str| files::read(&dir.join(name));
-    let (Some(authorities), Some(certificate), Some(key)) =
-        (read("ca.crt")?, read("tls.crt")?, read("tls.key")?)
-    else {
+    let authorities = files::read(&dir.join("ca.crt"))?;
+    let certificate = files::read(&dir.join("tls.crt"))?;
+    let key = files::read(&dir.join("tls.key"))?;
+    let (Some(authorities), Some(certificate), Some(key)) = (authorities, certificate, key) else {
         return Ok(Credentials::default());
     };
+
     let config = tls_config(&authorities, Some((&certificate, &SecretKey::new(key))))?;
     Ok(Credentials { client: Some(Arc::new(config)), ..Credentials::default() })
 }
@@ -297,12 +308,10 @@ async fn persistent_failure(state: &Mutex<Option<Recording>>) -> String {
 /// Returns an error if the process does not run in a Pod.
 pub fn write_termination_message(message: &str) -> Result<(), FileError> {
     // Kubernetes provides the file in every container. It must not be created anywhere else.
-    let open = || {
-        File::options()
-            .write(true)
-            .truncate(true)
-            .open(TERMINATION_LOG)?
-            .write_all(message.as_bytes())
-    };
-    open().map_err(|error| FileError::io("writing", TERMINATION_LOG.as_ref(), error))
+    File::options()
+        .write(true)
+        .truncate(true)
+        .open(TERMINATION_LOG)
+        .and_then(|mut file| file.write_all(message.as_bytes()))
+        .map_err(|error| FileError::io("writing", TERMINATION_LOG.as_ref(), error))
 }

@@ -54,7 +54,10 @@ impl Outcome {
     /// # Errors
     /// Returns the error message if the backup failed verification.
     pub fn proven(mut self) -> Result<Self, String> {
-        self.unproven.take().map_or(Ok(self), Err)
+        match self.unproven.take() {
+            Some(reason) => Err(reason),
+            None => Ok(self),
+        }
     }
 }
 
@@ -89,6 +92,7 @@ pub async fn run_job(
         expires: extra.and_then(|lifetime| Timestamp::now().checked_add(lifetime).ok()),
         ..BackupFacts::default()
     };
+
     let attempt =
         || take(cluster, store, (owner.clone(), facts.clone()), binaries.is_some(), scratch, on_progress);
     let (location, manifest) = match attempt().await {
@@ -102,22 +106,24 @@ pub async fn run_job(
             }
             attempt().await?
         }
-        taken => taken?,
+        result => result?,
     };
-    let taken = Outcome { place: store.address(&location), manifest, unproven: None, older: None };
+    let outcome = Outcome { place: store.address(&location), manifest, unproven: None, older: None };
+
     let Some(binaries) = binaries else {
-        return Ok(taken);
+        return Ok(outcome);
     };
-    let manifest = match verify(store, &location, &taken.manifest, &binaries, scratch, on_progress).await {
+    let manifest = match verify(store, &location, &outcome.manifest, &binaries, scratch, on_progress).await {
         Ok(verified) => verified,
         Err(error) => {
-            let reason = format!("backup {} was stored but NOT VERIFIED: {error}", taken.place);
-            return Ok(Outcome { unproven: Some(reason), ..taken });
+            let reason = format!("backup {} was stored but NOT VERIFIED: {error}", outcome.place);
+            return Ok(Outcome { unproven: Some(reason), ..outcome });
         }
     };
+
     let older = match retention::after_backup(store, &location, keep).await {
         Ok(count) => keep.map(|keep| format!("{count} older than {keep} deleted")),
         Err(error) => Some(format!("not deleted: {error}")),
     };
-    Ok(Outcome { manifest, older, ..taken })
+    Ok(Outcome { manifest, older, ..outcome })
 }

@@ -2,7 +2,7 @@
 
 #![expect(deprecated, reason = "`age-keygen` creates X25519 keys by default")]
 
-use std::{fmt, path::PathBuf, sync::Arc};
+use std::{fmt, mem::discriminant, path::PathBuf, sync::Arc};
 
 use age::{IdentityFile, pq, x25519};
 use quorate_util::files::FileError;
@@ -50,14 +50,21 @@ pub(crate) enum Recipient {
 impl Recipient {
     /// Parses at least one recipient, all of the same kind.
     pub fn parse_all(texts: &[String]) -> Result<Vec<Self>, KeyError> {
-        let parse = |(index, text): (usize, &String)| Self::parse(text).ok_or(KeyError::Recipient(index));
-        let all = texts.iter().enumerate().map(parse).collect::<Result<Vec<_>, _>>()?;
-        let kind = std::mem::discriminant(all.first().ok_or(KeyError::NoRecipients)?);
-        if all.iter().all(|item| std::mem::discriminant(item) == kind) {
-            Ok(all)
-        } else {
-            Err(KeyError::Mixed)
+        let recipients = texts
+            .iter()
+            .enumerate()
+            .map(|(index, text)| Self::parse(text).ok_or(KeyError::Recipient(index)))
+            .collect::<Result<Vec<_>, _>>()?;
+
+        let first = recipients.first().ok_or(KeyError::NoRecipients)?;
+        if recipients
+            .iter()
+            .any(|recipient| discriminant(recipient) != discriminant(first))
+        {
+            return Err(KeyError::Mixed);
         }
+
+        Ok(recipients)
     }
 
     fn parse(text: &str) -> Option<Self> {
@@ -91,19 +98,25 @@ impl Recipient {
 
 /// Returns whether a private key can exist for an X25519 recipient. age panics on the others, such as all zeros.
 fn has_private_key(recipient: &str) -> bool {
+    let key = agreement::UnparsedPublicKey::new(&agreement::X25519, public_key_bytes(recipient));
+    agreement::EphemeralPrivateKey::generate(&agreement::X25519, &SystemRandom::new())
+        .and_then(|private_key| agreement::agree_ephemeral(private_key, &key, |_| ()))
+        .is_ok()
+}
+
+/// Decodes a valid X25519 recipient.
+fn public_key_bytes(recipient: &str) -> Vec<u8> {
     const BECH32: &str = "qpzry9x8gf2tvdw0s3jn54khce6mua7l";
+
     let digits = recipient.chars().skip("age1".len()).filter_map(|digit| BECH32.find(digit));
     let bits: Vec<_> = digits
         .flat_map(|digit| (0..5).rev().map(move |bit| (digit >> bit) & 1 == 1))
         .collect();
-    let byte = |bits: &[bool]| bits.iter().fold(0, |byte, bit| (byte << 1) | u8::from(*bit));
-    let key = agreement::UnparsedPublicKey::new(
-        &agreement::X25519,
-        Vec::from_iter(bits.chunks(8).take(32).map(byte)),
-    );
-    agreement::EphemeralPrivateKey::generate(&agreement::X25519, &SystemRandom::new())
-        .and_then(|private_key| agreement::agree_ephemeral(private_key, &key, |_| ()))
-        .is_ok()
+
+    bits.chunks(8)
+        .take(32)
+        .map(|bits| bits.iter().fold(0, |byte, bit| (byte << 1) | u8::from(*bit)))
+        .collect()
 }
 
 /// The private keys with which backups are decrypted. The `Debug` output omits them.
@@ -116,24 +129,24 @@ impl Identities {
     /// # Errors
     /// Returns an error if a file cannot be read or is not an identity file.
     pub fn load(paths: impl IntoIterator<Item = impl Into<PathBuf>>) -> Result<Self, KeyError> {
-        let mut all = Vec::new();
+        let mut identities = Vec::new();
         for path in paths {
             let path: PathBuf = path.into();
             if path.to_string_lossy().to_ascii_uppercase().contains(PRIVATE) {
                 return Err(KeyError::NotAPath);
             }
+
             let bytes = std::fs::read(&path).map_err(|error| FileError::io("reading", &path, error))?;
             let keys = IdentityFile::from_buffer(bytes.as_slice())
                 .ok()
                 .and_then(|file| file.into_identities().ok());
-            all.extend(
-                keys.filter(|keys| !keys.is_empty())
-                    .ok_or(KeyError::Identity(path))?
-                    .into_iter()
-                    .map(Arc::from),
-            );
+            match keys {
+                Some(keys) if !keys.is_empty() => identities.extend(keys.into_iter().map(Arc::from)),
+                _ => return Err(KeyError::Identity(path)),
+            }
         }
-        Ok(Self(all))
+
+        Ok(Self(identities))
     }
 
     /// Returns whether there is no private key.

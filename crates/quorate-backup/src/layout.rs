@@ -109,11 +109,9 @@ impl BackupLocation {
         let mut parts = dir.rsplit('/');
         let time = parse_time(parts.next()?)?;
         let cluster_id = parts.next()?.parse::<TimelineId>().ok()?.cluster_id;
-        let mut text = || match parts.next()? {
-            NO_NAMESPACE => Some(String::new()),
-            part => Some(percent_decode_str(part).decode_utf8().ok()?.into_owned()),
-        };
-        let (name, namespace) = (text()?, text()?);
+        let name = decode_name(parts.next()?)?;
+        let namespace = decode_name(parts.next()?)?;
+
         Some(Self { folder: dir.to_owned(), owner: Owner { namespace, name }, cluster_id, time })
     }
 
@@ -175,12 +173,25 @@ pub(crate) fn drill_key(directory: &str) -> String {
 
 /// Returns the directory under `prefix` that holds all timelines of a cluster.
 pub(crate) fn owner_directory(prefix: &str, owner: &Owner) -> String {
-    let [namespace, name] = [&owner.namespace, &owner.name].map(|text| match text.as_str() {
-        "" => NO_NAMESPACE.to_owned(),
-        text => utf8_percent_encode(text, ESCAPED).to_string(),
-    });
+    let namespace = encode_name(&owner.namespace);
+    let name = encode_name(&owner.name);
+
     let parts = [prefix.trim_matches('/'), &namespace, &name];
     parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("/")
+}
+
+fn encode_name(name: &str) -> String {
+    match name {
+        "" => NO_NAMESPACE.to_owned(),
+        name => utf8_percent_encode(name, ESCAPED).to_string(),
+    }
+}
+
+fn decode_name(directory: &str) -> Option<String> {
+    match directory {
+        NO_NAMESPACE => Some(String::new()),
+        encoded => Some(percent_decode_str(encoded).decode_utf8().ok()?.into_owned()),
+    }
 }
 
 /// Formats a time for a key, with millisecond precision. Colons are replaced, because Windows file systems
@@ -232,6 +243,7 @@ impl FromStr for RecoveryTarget {
                 .map(Self::Revision)
                 .map_err(|_| format!("revision {text} is out of range"));
         }
+
         text.parse().map(Self::Time).map_err(|error: jiff::Error| error.to_string())
     }
 }
@@ -331,8 +343,8 @@ pub enum ChoiceError {
     Several(String),
 }
 
-/// Selects the cluster whose backup to restore: the `named` cluster if given, otherwise the cluster's `own_name`
-/// name, otherwise the only cluster in the store.
+/// Selects the cluster whose backup to restore: the `named` cluster if given, otherwise the cluster with `own_name`,
+/// otherwise the only cluster in the store.
 ///
 /// # Errors
 /// Returns an error if there is no matching backup, or the choice is ambiguous.
@@ -342,14 +354,17 @@ pub fn choose(
     own_name: Owner,
 ) -> Result<Owner, ChoiceError> {
     let owners: BTreeSet<_> = locations.iter().map(|location| &location.owner).collect();
+    let Some(&first) = owners.first() else {
+        return Err(ChoiceError::Empty);
+    };
+
     let names = || owners.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-    match (owners.first(), named) {
-        (None, _) => Err(ChoiceError::Empty),
-        (_, Some(named)) if owners.contains(&named) => Ok(named),
-        (_, Some(named)) => Err(ChoiceError::Others(named, names())),
-        _ if owners.contains(&own_name) => Ok(own_name),
-        (Some(&only), None) if owners.len() == 1 => Ok(only.clone()),
-        _ => Err(ChoiceError::Several(names())),
+    match named {
+        Some(named) if owners.contains(&named) => Ok(named),
+        Some(named) => Err(ChoiceError::Others(named, names())),
+        None if owners.contains(&own_name) => Ok(own_name),
+        None if owners.len() == 1 => Ok(first.clone()),
+        None => Err(ChoiceError::Several(names())),
     }
 }
 

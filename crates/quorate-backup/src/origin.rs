@@ -118,6 +118,7 @@ impl Origin {
                 );
             }
         };
+
         Err(FindError::Choice(source.url.clone(), error).into())
     }
 
@@ -133,41 +134,43 @@ impl Origin {
     ) -> Result<Option<Self>, SelectError> {
         let refused = |refusal| Err(SelectError::Refused(source.url.clone(), refusal));
         let path = Path::new(source.url.strip_prefix("file://").unwrap_or(&source.url));
-        // People name the subdirectory `member` of a data directory too.
-        let holder = path
-            .parent()
-            .filter(|parent| path.ends_with("member") && data_in(parent).contains(&parent.into()));
-        let origin = match &holder.map_or_else(|| data_in(path), |parent| vec![parent.into()])[..] {
-            [] if path.is_file() => match encoded_size(path) {
-                Some(size) => {
-                    Self::Object(Store::open(&source.url, settings).map_err(RestoreError::from)?, size)
-                }
-                None => {
-                    check(path).await.map_err(RestoreError::from)?;
-                    Self::File(path.to_owned())
-                }
-            },
+
+        let origin = match &data_directories(path)[..] {
+            [] if path.is_file() => Self::from_file(path, &source.url, settings).await?,
             [] => {
                 let store = Store::open(&source.url, settings).map_err(RestoreError::from)?;
                 match find(&store, source, selection).await.map_err(RestoreError::from)? {
                     Ok(found) => return Ok(Some(Self::Backup(store, Box::new(found), source.at))),
-                    Err(empty @ Refusal::NoBackup(ChoiceError::Empty)) => match store.object_size().await {
-                        Some(size) => Self::Object(store, size),
-                        // A directory that does not exist may be a volume that is not mounted.
-                        None if store.is_missing() => return refused(Refusal::NoDirectory),
-                        None if selection.optional && selection.timeline.is_none() => return Ok(None),
-                        None => return refused(empty),
-                    },
+                    Err(Refusal::NoBackup(ChoiceError::Empty)) => {}
                     Err(refusal) => return refused(refusal),
+                }
+
+                match store.object_size().await {
+                    Some(size) => Self::Object(store, size),
+                    // A directory that does not exist may be a volume that is not mounted.
+                    None if store.is_missing() => return refused(Refusal::NoDirectory),
+                    None if selection.optional && selection.timeline.is_none() => return Ok(None),
+                    None => return refused(Refusal::NoBackup(ChoiceError::Empty)),
                 }
             }
             [data] => Self::Folder(data.clone()),
             several => return Err(RestoreError::Several(several.to_vec()).into()),
         };
-        match source.at.is_some() || selection.timeline.is_some() {
-            true => Err(RestoreError::OneMoment(origin.to_string()).into()),
-            false => Ok(Some(origin)),
+
+        if source.at.is_some() || selection.timeline.is_some() {
+            return Err(RestoreError::OneMoment(origin.to_string()).into());
         }
+
+        Ok(Some(origin))
+    }
+
+    async fn from_file(path: &Path, url: &str, settings: &[(String, String)]) -> Result<Self, RestoreError> {
+        if let Some(size) = encoded_size(path) {
+            return Ok(Self::Object(Store::open(url, settings)?, size));
+        }
+
+        check(path).await?;
+        Ok(Self::File(path.to_owned()))
     }
 
     /// Supplies the private keys for encrypted data, and tries them on the backup and on both ends of the change log,
@@ -176,10 +179,6 @@ impl Origin {
     /// # Errors
     /// Returns an error for which [`StoreError::needs_key`] holds if a key is missing. Damage is left to the restore.
     pub async fn unlock(self, identities: Identities) -> Result<Self, StoreError> {
-        let tolerate = |result| match result {
-            Err(error) if StoreError::is_unusable_object(&error) => Ok(()),
-            result => result,
-        };
         match self {
             Self::Object(store, size) => {
                 let store = store.with_identities(identities);
@@ -187,11 +186,14 @@ impl Origin {
                 Ok(Self::Object(store, size))
             }
             Self::Backup(store, found, at) => {
-                let (store, mut segments) = (store.with_identities(identities), found.chain.segments.iter());
-                tolerate(store.secrets(&found.location).await.map(drop))?;
+                let store = store.with_identities(identities);
+                ignore_damage(store.secrets(&found.location).await)?;
+
+                let mut segments = found.chain.segments.iter();
                 for name in [segments.next(), segments.next_back()].into_iter().flatten() {
-                    tolerate(store.next_segment(name, &mut Digests::new()).await.map(drop))?;
+                    ignore_damage(store.next_segment(name, &mut Digests::new()).await)?;
                 }
+
                 Ok(Self::Backup(store, found, at))
             }
             Self::File(_) | Self::Folder(_) | Self::Survivor(..) => Ok(self),
@@ -207,15 +209,19 @@ impl Origin {
         let Self::Backup(store, found, _) = self else {
             return Ok(None);
         };
+
         let mut found = FoundBackup::clone(found);
         while found.location.owner.name == name {
             match store.secrets(&found.location).await {
                 Ok(secrets) => {
-                    return Ok(secrets.credentials.filter(|found| *found != ClusterCredentials::default()));
+                    return Ok(secrets
+                        .credentials
+                        .filter(|credentials| *credentials != ClusterCredentials::default()));
                 }
                 Err(error) => found = substitute(store, &found, error).await?,
             }
         }
+
         Ok(None)
     }
 
@@ -237,10 +243,12 @@ impl Origin {
         files::create_empty_dir(&work)?;
         let (Fetched { file, notes, newest }, parent, raft_index) =
             self.fetch_with_parent(binaries, &work, on_progress).await?;
+
         on_progress("restoring", 0, 0);
         let clients = clients.await.with_index(raft_index);
         let mut restored = restore_for(clients, binaries, &file, seed, seen.max(newest)).await?;
         files::remove_dir(&work)?;
+
         restored.notes.splice(..0, notes);
         Ok((restored, parent))
     }
@@ -256,7 +264,8 @@ impl Origin {
         work: &Path,
         on_progress: OnProgress<'_>,
     ) -> Result<Fetched, RestoreError> {
-        Ok(self.fetch_with_parent(binaries, work, on_progress).await?.0)
+        let (fetched, ..) = self.fetch_with_parent(binaries, work, on_progress).await?;
+        Ok(fetched)
     }
 
     /// Like [`Self::fetch`], but also returns the timeline and the revision of the data if it is from a backup store.
@@ -272,6 +281,7 @@ impl Origin {
     ) -> Result<(Fetched, Option<Branch>, u64), RestoreError> {
         let mut file = work.join("snapshot.db");
         let mut notes = vec![("restored".into(), self.to_string())];
+
         match self {
             Self::File(path) | Self::Survivor(_, path) => file.clone_from(path),
             Self::Folder(data) => {
@@ -289,7 +299,27 @@ impl Origin {
                 return Ok((fetched, Some(parent), raft_index));
             }
         }
+
         Ok((Fetched { file, notes, newest: None }, None, 0))
+    }
+}
+
+/// Returns the data directories that a path means. Users also name the subdirectory `member` of a data directory.
+fn data_directories(path: &Path) -> Vec<PathBuf> {
+    if path.ends_with("member")
+        && let Some(parent) = path.parent()
+        && data_in(parent).contains(&parent.into())
+    {
+        return vec![parent.into()];
+    }
+
+    data_in(path)
+}
+
+fn ignore_damage<T>(result: Result<T, StoreError>) -> Result<(), StoreError> {
+    match result {
+        Err(error) if !error.is_unusable_object() => Err(error),
+        _ => Ok(()),
     }
 }
 
@@ -320,11 +350,14 @@ async fn fetch_and_replay(
     work: &Path,
     on_progress: OnProgress<'_>,
 ) -> Result<(Fetched, Branch, u64), RestoreError> {
-    let (file, secrets) = (work.join("snapshot.db"), store.secrets(&found.location).await?);
+    let file = work.join("snapshot.db");
+    let secrets = store.secrets(&found.location).await?;
     check_free_space(work, secrets.plain_size)?;
     store.fetch(&found.location, &found.manifest, &file, on_progress).await?;
+
     // The replay resets the index in the file.
     let raft_index = index_at(database::raft_index(&file).await, found.manifest.revision, found.newest);
+
     let mut notes = vec![("restored".into(), describe(store, found))];
     if !found.chain.segments.is_empty() {
         let log = (store, &found.chain.segments[..], secrets.recent);
@@ -332,6 +365,7 @@ async fn fetch_and_replay(
         let replayed = replay(log, found.branch.revision, binaries, paths, on_progress).await?;
         notes.push(("replayed".into(), replayed.to_string()));
     }
+
     notes.extend(Lineage { parent: Some(found.branch), replaces: None }.notes());
     Ok((Fetched { file, notes, newest: found.newest }, found.branch, raft_index))
 }
@@ -379,15 +413,18 @@ fn unusable_key(store: &Store, found: &FoundBackup, error: &StoreError) -> Strin
 
 /// Returns the size of a file if it is compressed or encrypted.
 fn encoded_size(path: &Path) -> Option<u64> {
-    let (mut file, mut start) = (std::fs::File::open(path).ok()?, [0; 20]);
-    file.read_exact(&mut start).ok().filter(|()| is_encoded(&start))?;
+    let mut file = std::fs::File::open(path).ok()?;
+    let mut start = [0; 20];
+    file.read_exact(&mut start).ok()?;
+    if !is_encoded(&start) {
+        return None;
+    }
+
     Some(file.metadata().ok()?.len())
 }
 
-fn describe(
-    store: &Store,
-    FoundBackup { location, manifest, chain, missing, branch, .. }: &FoundBackup,
-) -> String {
+fn describe(store: &Store, found: &FoundBackup) -> String {
+    let FoundBackup { location, manifest, chain, missing, branch, .. } = found;
     let verified = if manifest.verified.is_some() {
         ""
     } else {
@@ -399,10 +436,15 @@ fn describe(
         location.owner,
         manifest.revision
     );
+
     if !chain.segments.is_empty() {
         text += &format!(" plus the change log up to revision {}", branch.revision);
     }
-    missing.iter().fold(text, |text, description| format!("{text}; {description}"))
+    for description in missing {
+        text += &format!("; {description}");
+    }
+
+    text
 }
 
 impl fmt::Display for Origin {

@@ -37,10 +37,12 @@ impl PastState {
         files::create_empty_dir(&dir)?;
         files::create_empty_dir(&fetched)?;
         let file = origin.fetch(binaries, &fetched, on_progress).await?.file;
+
         on_progress("opening", 0, 0);
         check_version(binaries, &file).await?;
         let etcd = start_copy(binaries, &file, &dir, &[]).await?;
         files::remove_dir(&fetched)?;
+
         let revision = etcd.report().await.map_err(ToolError::from)?.revision;
         Ok(Self { etcd, revision, dir })
     }

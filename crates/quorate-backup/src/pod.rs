@@ -45,7 +45,8 @@ pub const RECORDER_TIMEOUT: Duration = Duration::from_secs(60);
 /// # Errors
 /// Returns an error if a file of the Secret cannot be read.
 pub fn settings() -> Result<Vec<(String, String)>, FileError> {
-    let (dir, mut settings) = (Path::new(SETTINGS), environment());
+    let dir = Path::new(SETTINGS);
+    let mut settings = environment();
     for name in files::names(dir)? {
         let path = dir.join(&name);
         // Skip the subdirectories that Kubernetes uses to update the Secret atomically.
@@ -54,6 +55,7 @@ pub fn settings() -> Result<Vec<(String, String)>, FileError> {
             settings.push((name, text.trim_end().to_owned()));
         }
     }
+
     Ok(settings)
 }
 
@@ -63,10 +65,6 @@ pub fn settings() -> Result<Vec<(String, String)>, FileError> {
 /// Returns an error if an entry cannot be read or is not an identity file.
 pub fn identities() -> Result<Identities, KeyError> {
     let dir = Path::new(IDENTITY);
-    Identities::load(
-        files::names(dir)?
-            .into_iter()
-            .map(|name| dir.join(name))
-            .filter(|path| path.is_file()),
-    )
+    let paths = files::names(dir)?.into_iter().map(|name| dir.join(name));
+    Identities::load(paths.filter(|path| path.is_file()))
 }

@@ -35,6 +35,7 @@ impl Protection {
             let tag = hmac::sign(&key, &[nonce.as_bytes(), &revision.to_be_bytes()].concat());
             tag.as_ref().first_chunk().copied().map_or(0, u32::from_be_bytes)
         };
+
         digests
             .into_iter()
             .map(|(revision, digest)| (revision, digest ^ mask(revision)))
@@ -67,7 +68,9 @@ impl ClusterCredentials {
     pub fn read_authorities(dir: &Path) -> Result<BTreeMap<String, String>, FileError> {
         let mut entries = BTreeMap::new();
         for name in files::names(dir)?.into_iter().filter(|name| Authorities::keeps(name)) {
-            entries.extend(files::read(&dir.join(&name))?.map(|text| (name, text)));
+            if let Some(text) = files::read(&dir.join(&name))? {
+                entries.insert(name, text);
+            }
         }
         Ok(entries)
     }
@@ -75,12 +78,16 @@ impl ClusterCredentials {
     /// Returns the sides that have CAs, with their entries. Leaves out names that are not those of an entry, because
     /// they become file names.
     pub fn sides(&self) -> impl Iterator<Item = (Side, BTreeMap<String, String>)> {
-        let entries = |side| {
-            let mut entries = self.authorities.get(side).clone();
-            entries.retain(|name, _| Authorities::keeps(name) && !name.contains('/'));
-            (!entries.is_empty()).then_some((side, entries))
-        };
-        Side::ALL.into_iter().filter_map(entries)
+        Side::ALL
+            .into_iter()
+            .map(|side| (side, self.valid_entries(side)))
+            .filter(|(_, entries)| !entries.is_empty())
+    }
+
+    fn valid_entries(&self, side: Side) -> BTreeMap<String, String> {
+        let mut entries = self.authorities.get(side).clone();
+        entries.retain(|name, _| Authorities::keeps(name) && !name.contains('/'));
+        entries
     }
 
     /// Returns the note for the summary of a restore that has used these credentials.
@@ -90,9 +97,11 @@ impl ClusterCredentials {
 
     /// Lists what there is, such as "client CA, admin password".
     pub fn describe(&self) -> String {
-        let authorities = self.sides().map(|(side, _)| format!("{side} CA"));
-        Vec::from_iter(authorities.chain(self.password.as_ref().map(|_| "admin password".to_owned())))
-            .join(", ")
+        let mut parts: Vec<_> = self.sides().map(|(side, _)| format!("{side} CA")).collect();
+        if self.password.is_some() {
+            parts.push("admin password".to_owned());
+        }
+        parts.join(", ")
     }
 }
 

@@ -6,7 +6,7 @@ use futures::{StreamExt, stream};
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use quorate_etcd::{Change, Failure, HistoryError, MemberClient, WatchEvent};
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until};
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep, sleep_until};
 use tracing::warn;
 
 use super::{
@@ -16,10 +16,10 @@ use super::{
     flusher::{Flusher, Ticket},
     history::{DatabaseCopy, HistoryReader, PROGRESS_INTERVAL},
     layout::Owner,
-    log::{Buffer, LATE, Mark, SegmentName, chain},
+    log::{Buffer, LATE, Mark, SegmentName, Stored, chain},
     retry::retry_on_timeout,
     store::{Store, StoreError},
-    timeline::Timeline,
+    timeline::{StoredTimeline, Timeline},
 };
 
 /// How long changes are buffered. This is the window of data loss if the recorder is lost with the cluster.
@@ -111,12 +111,14 @@ impl<'r> Recorder<'r> {
     /// Adds the segments of earlier recorders to the backlog. Only their size in the store is known.
     async fn measure(&self, timeline: &Timeline) -> Result<(), StoreError> {
         self.meter.follow(timeline);
+
         let known = self.meter.backlog().map_or(i64::MAX, |backlog| backlog.until);
         if timeline.log.segments.iter().any(|name| name.last > known) {
             for (name, bytes) in self.store.segment_sizes(&timeline.directory, known).await? {
                 self.meter.add(name.first, name.last, bytes);
             }
         }
+
         Ok(())
     }
 
@@ -155,6 +157,7 @@ impl<'r> Recorder<'r> {
                 return Err(RecordError::NoBackup);
             };
             self.measure(&timeline).await?;
+
             let mut starts = starts(&timeline);
             let mut start = starts.pop().ok_or(RecordError::NoBackup)?;
             loop {
@@ -163,6 +166,7 @@ impl<'r> Recorder<'r> {
                     Err(error) = session.follow(reader, report) => Err(error),
                     audited = session.audit() => audited,
                 };
+
                 match result {
                     Ok(()) => break,
                     Err(RecordError::History(HistoryError::Compacted(_))) => {
@@ -183,15 +187,18 @@ impl<'r> Recorder<'r> {
 fn starts(timeline: &Timeline) -> Vec<i64> {
     let mut starts = Vec::new();
     for (backup, manifest) in timeline.usable().rev() {
-        let end = chain(timeline.log.segments.clone(), manifest.revision, None).segments.pop();
-        // A backup of format 1 cannot be compared with the cluster, so no log is begun on it.
-        if end.is_some() || !backup.recent.is_empty() || starts.is_empty() {
-            starts.push(end.as_ref().map_or(manifest.revision, |end| end.last));
-        }
-        if end.is_some() {
+        let chain = chain(timeline.log.segments.clone(), manifest.revision, None);
+        if let Some(end) = chain.segments.last() {
+            starts.push(end.last);
             break;
         }
+
+        // A backup of format 1 cannot be compared with the cluster, so no log is begun on it.
+        if !backup.recent.is_empty() || starts.is_empty() {
+            starts.push(manifest.revision);
+        }
     }
+
     starts.dedup();
     starts
 }
@@ -204,6 +211,29 @@ fn add_changes(buffer: &mut Buffer, changes: Vec<(i64, Change)>) -> Result<(), R
     }
 
     Ok(())
+}
+
+fn delaying_interval(period: Duration) -> Interval {
+    let mut ticks = interval(period);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    ticks
+}
+
+/// Returns whether the watch has delivered all changes up to `revision`.
+fn has_received(buffer: &Buffer, revision: i64) -> bool {
+    // A closed buffer shows that the watch was accepted, and so that its start has not been compacted.
+    let is_watch_accepted = !buffer.is_open() || buffer.complete() > buffer.done;
+    is_watch_accepted && buffer.complete() >= revision
+}
+
+/// Returns whether a mark is later than the present, or than a revision of the segment that follows it.
+fn shows_clock_set_back(mark: Mark, following: Option<&Stored>) -> bool {
+    let earliest = following
+        .iter()
+        .flat_map(|stored| &stored.segment.revisions)
+        .filter_map(|revision| Timestamp::from_millisecond(revision.time).ok())
+        .fold(Timestamp::now(), Timestamp::min);
+    mark.time.duration_since(earliest) > LATE
 }
 
 /// What a session knows to be in the store.
@@ -230,6 +260,7 @@ impl<'s> Session<'s> {
     fn new(recorder: &'s Recorder<'_>, timeline: &'s Timeline, member: &'s MemberClient, last: i64) -> Self {
         let segments = timeline.log.segments.iter().map(|name| (name.last, name.first)).collect();
         let written = Mutex::new(Written { last, segments, mark: None });
+
         Self {
             store: recorder.store,
             flusher: &recorder.flusher,
@@ -304,15 +335,15 @@ impl<'s> Session<'s> {
     ) -> Result<(), RecordError> {
         // Start at a stored revision, because etcd reports no progress for a watch that starts in the future.
         let mut history = self.member.history(buffer.done.max(1)).await?;
-        let [mut progress, mut reads] = [PROGRESS_INTERVAL, READ_INTERVAL].map(|period| {
-            let mut ticks = interval(period);
-            ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-            ticks
-        });
-        let (mut due, mut failed_reads) = (Instant::now() + INTERVAL, 0);
+        let mut progress = delaying_interval(PROGRESS_INTERVAL);
+        let mut reads = delaying_interval(READ_INTERVAL);
+        let mut due = Instant::now() + INTERVAL;
+        let mut failed_reads = 0;
+
         // The revision to write without delay, and the flush that this serves. Catching up is the first such goal.
         let ticket = self.flusher.ticket();
         let mut goal: Option<(i64, Ticket)> = Some((self.confirm(buffer).await?, ticket));
+
         loop {
             tokio::select! {
                 _ = progress.tick(), if buffer.is_open() => history.request_progress().await?,
@@ -327,21 +358,22 @@ impl<'s> Session<'s> {
                 ticket = self.flusher.requested(), if goal.is_none() => {
                     goal = Some((self.confirm(buffer).await?, ticket));
                 }
-                news = history.next() => match news? {
+                event = history.next() => match event? {
                     WatchEvent::Changes(changes) => add_changes(buffer, changes)?,
                     WatchEvent::UpToDate => buffer.close(),
                 },
             }
-            // A closed buffer shows that the watch was accepted, and so that its start has not been compacted.
-            let reached = goal.take_if(|(revision, _)| {
-                buffer.complete() >= *revision && (!buffer.is_open() || buffer.complete() > buffer.done)
-            });
+
+            let reached = goal.take_if(|(revision, _)| has_received(buffer, *revision));
             if reached.is_some() || buffer.bytes >= SIZE || due <= Instant::now() {
                 let started = Instant::now();
                 self.look_up_leases(buffer).await?;
                 self.write(buffer, reached.is_some()).await?;
                 due = Instant::now() + INTERVAL;
-                reached.into_iter().for_each(|(_, ticket)| self.flusher.served(ticket));
+
+                if let Some((_, ticket)) = reached {
+                    self.flusher.served(ticket);
+                }
                 report(RecorderProgress::Recorded(buffer.done));
 
                 if started.elapsed() >= INTERVAL && reader.needs_copy(buffer.done.max(1)).await? {
@@ -359,6 +391,7 @@ impl<'s> Session<'s> {
         if cluster_id != self.timeline.id.cluster_id {
             return Err(RecordError::NoBackup);
         }
+
         buffer.confirm(Mark { revision, time });
         self.look_up_leases(buffer).await?;
         Ok(revision)
@@ -374,76 +407,103 @@ impl<'s> Session<'s> {
         Ok(())
     }
 
-    /// Writes the complete revisions as a segment. Writes a mark if there are none, or if `marked` is set.
-    async fn write(&self, buffer: &mut Buffer, marked: bool) -> Result<(), StoreError> {
+    /// Writes the complete revisions as a segment. Writes a mark if there are none, or if `force_mark` is set.
+    async fn write(&self, buffer: &mut Buffer, force_mark: bool) -> Result<(), StoreError> {
         let timeline_dir = &self.timeline.directory;
         let stored = buffer.take();
+
         let mut superseded = None;
-        if let Some((stored, name)) =
-            stored.as_ref().and_then(|stored| Some((stored, stored.name(timeline_dir)?)))
+        if let Some(stored) = &stored
+            && let Some(name) = stored.name(timeline_dir)
         {
-            self.written.lock().segments.insert((name.last, name.first));
-            self.store.put_segment(&name, stored).await?;
-            self.meter.add(name.first, name.last, backlog::size(&stored.segment));
-            let mut written = self.written.lock();
-            written.last = name.last;
-            // Before a late revision, only the mark shows until when nothing had changed.
-            superseded = written
-                .mark
-                .take()
-                .filter(|_| stored.segment.revisions.iter().all(|revision| !revision.late));
+            superseded = self.write_segment(&name, stored).await?;
         }
+
+        let needs_mark = force_mark || stored.is_none();
         let previous = self.written.lock().mark;
-        if let Some(mark) = buffer
-            .mark()
-            .filter(|mark| (marked || stored.is_none()) && Some(*mark) != previous)
+        if needs_mark
+            && let Some(mark) = buffer.mark()
+            && Some(mark) != previous
         {
             self.store.put_mark(timeline_dir, mark).await?;
-            superseded = superseded.or(self.written.lock().mark.replace(mark));
+            let replaced = self.written.lock().mark.replace(mark);
+            superseded = superseded.or(replaced);
         }
+
         // After the clock was set back, the mark is the only evidence of that.
-        let labels = stored
-            .iter()
-            .flat_map(|stored| &stored.segment.revisions)
-            .map(|revision| revision.time);
-        let earliest = labels.filter_map(|time| Timestamp::from_millisecond(time).ok()).min();
-        let earliest = earliest.unwrap_or(Timestamp::MAX).min(Timestamp::now());
-        if let Some(mark) = superseded.filter(|mark| mark.time.duration_since(earliest) <= LATE) {
+        if let Some(mark) = superseded
+            && !shows_clock_set_back(mark, stored.as_ref())
+        {
             // A write-once bucket refuses this, and a leftover mark is harmless.
             let _ = self
                 .store
                 .delete(&SegmentName::dir(timeline_dir), &[mark.key(timeline_dir)])
                 .await;
         }
+
         Ok(())
+    }
+
+    /// Writes a segment, and returns the mark that it supersedes.
+    async fn write_segment(&self, name: &SegmentName, stored: &Stored) -> Result<Option<Mark>, StoreError> {
+        self.written.lock().segments.insert((name.last, name.first));
+        self.store.put_segment(name, stored).await?;
+        self.meter.add(name.first, name.last, backlog::size(&stored.segment));
+
+        let mut written = self.written.lock();
+        written.last = name.last;
+        let mark = written.mark.take();
+
+        // Before a late revision, only the mark shows until when nothing had changed.
+        if stored.segment.revisions.iter().any(|revision| revision.late) {
+            return Ok(None);
+        }
+        Ok(mark)
     }
 
     /// Checks the store from time to time. Returns when the stored changes no longer connect to a backup, or when
     /// another recorder has written to the timeline.
     async fn audit(&self) -> Result<(), RecordError> {
+        let id = self.timeline.id;
         let mut pace = CheckPace::default();
         let mut elapsed = Duration::ZERO;
+
         loop {
             sleep(pace.pause_after(elapsed, false)).await;
-            let (start, last) = (Instant::now(), self.written.lock().last);
-            let Timeline { id, directory, .. } = self.timeline;
-            let mut now = self.store.timeline((*id, directory.clone()), 1).await?;
-            let base = now.base_point(None);
-            if base.is_some() {
-                self.store.load_log(&mut now, base, None).await?;
-            }
+
+            let start = Instant::now();
+            let last = self.written.lock().last;
+            let current = self.reload_timeline().await?;
             elapsed = start.elapsed();
-            self.meter.follow(&now);
-            let Some(range) = now.ranges().pop().filter(|range| range.until.revision >= last) else {
+            self.meter.follow(&current);
+
+            let Some(range) = current.ranges().pop().filter(|range| range.until.revision >= last) else {
                 warn!(timeline = %id, "the backup store has lost the base backup or a part of the change log");
                 return Ok(());
             };
+
             let known = &mut self.written.lock().segments;
             known.retain(|(last, _)| *last > range.from.revision);
-            if now.log.segments.iter().any(|name| !known.contains(&(name.last, name.first))) {
+            if current
+                .log
+                .segments
+                .iter()
+                .any(|name| !known.contains(&(name.last, name.first)))
+            {
                 warn!(timeline = %id, "another recorder has written to the change log, comparing the histories");
                 return Ok(());
             }
         }
+    }
+
+    /// Loads the newest backup of the timeline, and the change log after it.
+    async fn reload_timeline(&self) -> Result<StoredTimeline, StoreError> {
+        let Timeline { id, directory, .. } = self.timeline;
+        let mut timeline = self.store.timeline((*id, directory.clone()), 1).await?;
+        if let Some(base) = timeline.base_point(None) {
+            self.store.load_log(&mut timeline, Some(base), None).await?;
+        }
+
+        Ok(timeline)
     }
 }

@@ -104,7 +104,10 @@ pub struct Replayed {
 impl fmt::Display for Replayed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "up to revision {}", self.revision)?;
-        self.time.map_or(Ok(()), |time| write!(f, ", recorded at {time}"))
+        if let Some(time) = self.time {
+            write!(f, ", recorded at {time}")?;
+        }
+        Ok(())
     }
 }
 
@@ -131,18 +134,14 @@ async fn replay_in_rounds(
     (file, work): (&Path, &Path),
     on_progress: OnProgress<'_>,
 ) -> Result<Replayed, ReplayError> {
-    let mut segments = Segments { store, names: names.iter(), known, ready: VecDeque::new(), together: 1 };
-    let leases = database::leases(file).await?;
-    let keys = if leases.is_empty() {
-        Default::default()
-    } else {
-        database::leased_keys(file).await?
-    };
-    let mut leases = Leases::new(leases, keys);
+    let mut segments = Segments { store, names: names.iter(), known, ready: VecDeque::new(), batch_size: 1 };
+    let mut leases = read_leases(file).await?;
+
     let (mut etcd, mut budget) = begin_round(binaries, file, work).await?;
     let begin = etcd.report().await?.revision;
     let mut reached = Replayed { revision: begin, time: None };
     let total = u64::try_from(until - begin).unwrap_or_default();
+
     let mut pipeline = Pipeline::to(etcd.client()).await?;
     while let Some(segment) = segments.next().await? {
         if budget == 0 {
@@ -151,15 +150,27 @@ async fn replay_in_rounds(
             (etcd, budget) = begin_round(binaries, file, work).await?;
             pipeline = Pipeline::to(etcd.client()).await?;
         }
+
         on_progress("replaying", u64::try_from(reached.revision - begin).unwrap_or_default(), total);
         budget = budget.saturating_sub(size(&segment));
         replay_segment(etcd.client(), &mut pipeline, segment, until, &mut leases, &mut reached).await?;
     }
+
     drop(pipeline);
     finish_round(etcd, reached.revision, file, work).await?;
     database::set_leases(file, leases.all()).await?;
     database::seal(file).await?;
     Ok(reached)
+}
+
+async fn read_leases(file: &Path) -> Result<Leases, FileError> {
+    let leases = database::leases(file).await?;
+    let keys = if leases.is_empty() {
+        Default::default()
+    } else {
+        database::leased_keys(file).await?
+    };
+    Ok(Leases::new(leases, keys))
 }
 
 /// The segments that are still to be replayed.
@@ -169,20 +180,22 @@ struct Segments<'a> {
     known: Digests,
     ready: VecDeque<Segment>,
     /// How many segments to download next, judging by the size of the last ones.
-    together: usize,
+    batch_size: usize,
 }
 
 impl Segments<'_> {
     async fn next(&mut self) -> Result<Option<Segment>, StoreError> {
         if self.ready.is_empty() {
-            let names: Vec<_> = self.names.by_ref().take(self.together).collect();
+            let names: Vec<_> = self.names.by_ref().take(self.batch_size).collect();
             let downloads: Vec<_> = names.iter().map(|name| self.store.decoded_segment(name)).collect();
             for (stored, name) in join_all(downloads).await.into_iter().zip(names) {
                 self.ready.push_back(self.store.continuing(name, stored?, &mut self.known)?);
             }
+
             let largest = self.ready.iter().map(size).fold(1, u64::max);
-            self.together = (DOWNLOAD_BYTES / largest).clamp(1, MAX_DOWNLOADS) as usize;
+            self.batch_size = (DOWNLOAD_BYTES / largest).clamp(1, MAX_DOWNLOADS) as usize;
         }
+
         Ok(self.ready.pop_front())
     }
 }
@@ -198,6 +211,7 @@ async fn begin_round(
     files::create_empty_dir(work)?;
     // Twice this amount covers the grown database, the WAL, and the copy that defragmentation makes.
     check_free_space(work, size + budget * 3 / 2)?;
+
     let name = unpack_copy(binaries, file, work).await?;
     let etcd = TemporaryEtcd::start_with(binaries, &name, work, &FLAGS, Some(&ENVIRONMENT)).await?;
     files::remove(file)?;
@@ -212,15 +226,17 @@ async fn finish_round(
     file: &Path,
     work: &Path,
 ) -> Result<(), ReplayError> {
-    let found = etcd.report().await?.revision;
-    if found != revision {
-        return Err(ReplayError::Shifted(revision, found));
+    let actual = etcd.report().await?.revision;
+    if actual != revision {
+        return Err(ReplayError::Shifted(revision, actual));
     }
+
     // Keep the last revision even if it only deletes keys, because `etcdutl` derives the revision from it.
     etcd.client().drop_history(revision - 1).await?;
     // Defragmentation also commits all changes to the database, so the WAL is no longer needed.
     etcd.client().defragment().await?;
     etcd.stop().await?;
+
     files::rename(&work.join(DATABASE), file)?;
     Ok(files::remove_dir(work)?)
 }
@@ -234,19 +250,24 @@ async fn replay_segment(
     leases: &mut Leases,
     reached: &mut Replayed,
 ) -> Result<(), ReplayError> {
-    let time = |milliseconds| Timestamp::from_millisecond(milliseconds).unwrap_or_default();
     let mut revisions = segment.revisions;
     revisions.retain(|recorded| (reached.revision + 1..=until).contains(&recorded.revision));
+
     let calls = leases.advance(&mut revisions, &segment.leases);
     for_each_lease(calls.grant, |id| etcd.ensure_lease(id, SUSPENDED_TTL)).await?;
-    let (first, mut changes) = (reached.revision + 1, Vec::with_capacity(revisions.len()));
+
+    let first = reached.revision + 1;
+    let mut changes = Vec::with_capacity(revisions.len());
     for (revision, recorded) in (first..).zip(revisions) {
         if revision != recorded.revision {
             return Err(ReplayError::Shifted(recorded.revision, revision));
         }
-        *reached = Replayed { revision, time: Some(time(recorded.time)) };
+
+        let time = Timestamp::from_millisecond(recorded.time).unwrap_or_default();
+        *reached = Replayed { revision, time: Some(time) };
         changes.push(recorded.changes);
     }
+
     pipeline.apply(first, changes).await?;
     Ok(for_each_lease(calls.revoke, |id| etcd.forget_lease(id)).await?)
 }

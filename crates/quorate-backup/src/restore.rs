@@ -85,21 +85,25 @@ impl Restored {
 /// Returns an error if the file is unreadable or is not a complete snapshot.
 pub async fn check(file: &Path) -> Result<(), SourceError> {
     let unreadable = |error| SourceError::Unreadable(file.to_owned(), error);
-    let mut bytes = File::open(file).await.map_err(unreadable)?;
-    let mut part = vec![0; 1 << 20];
-    let (mut sum, mut is_start) = (Checksum::default(), true);
-    loop {
-        let read = bytes.read(&mut part).await.map_err(unreadable)?;
-        if let Some(advice) = foreign_form(part.get(..read).unwrap_or_default()).filter(|_| is_start) {
+    let mut input = File::open(file).await.map_err(unreadable)?;
+
+    let mut buffer = vec![0; 1 << 20];
+    let mut sum = Checksum::default();
+    let mut is_start = true;
+    while let count @ 1.. = input.read(&mut buffer).await.map_err(unreadable)? {
+        let part = buffer.get(..count).unwrap_or_default();
+        if is_start && let Some(advice) = foreign_form(part) {
             return Err(unreadable(io::Error::new(io::ErrorKind::InvalidData, advice)));
         }
+
         is_start = false;
-        match read {
-            0 if sum.fits() => return Ok(()),
-            0 => return Err(SourceError::Damaged(file.to_owned())),
-            read => sum.add(part.get(..read).unwrap_or_default()),
-        }
+        sum.add(part);
     }
+
+    if !sum.fits() {
+        return Err(SourceError::Damaged(file.to_owned()));
+    }
+    Ok(())
 }
 
 /// Returns the first revision of a restored cluster, which is above any revision that a client may have seen.
@@ -111,13 +115,19 @@ pub(crate) fn first_revision(snapshot: i64, seen: Option<i64>) -> i64 {
 
 /// Estimates the raft index at the revision `seen`, from the index and the revision of a snapshot.
 pub(super) fn index_at(index: u64, snapshot: i64, seen: Option<i64>) -> u64 {
-    let (seen, mut start, mut restores) = (seen.unwrap_or_default().max(snapshot), snapshot, 0);
+    let seen = seen.unwrap_or_default().max(snapshot);
+
     // The revisions that other restores skipped are not writes. A copy that was restored before the snapshot
     // was taken falls slightly short of a whole bump.
+    let mut start = snapshot;
+    let mut restores = 0;
     while start.midpoint(first_revision(start, None)) < seen {
-        (start, restores) = (first_revision(start, None), restores + 1);
+        start = first_revision(start, None);
+        restores += 1;
     }
-    clients::index_after_restores(index.saturating_add(seen.max(start).abs_diff(start)), restores)
+
+    let writes = seen.max(start).abs_diff(start);
+    clients::index_after_restores(index.saturating_add(writes), restores)
 }
 
 /// Creates the data directory of the seed member from a snapshot that passed [`check`], disarms any alarms in
@@ -134,32 +144,43 @@ pub async fn restore_for(
 ) -> Result<Restored, ToolError> {
     check_version(binaries, file).await?;
     let revision = revision(binaries, file).await?;
-    let clients = clients.with_index(index_at(database::raft_index(file).await, revision, seen));
+    let raft_index = database::raft_index(file).await;
+    let clients = clients.with_index(index_at(raft_index, revision, seen));
+
     // Marking all earlier revisions as compacted cancels the watches that resume from them.
     let bump = format!("--bump-revision={}", first_revision(revision, seen) - revision);
     unpack(binaries, file, seed, &[&bump, "--mark-compacted=true"]).await?;
+
     let database = seed.folder.join(DATABASE);
     let suspended = database::suspend_leases(&database).await?;
     let has_passwords = database::has_passwords(&database).await?;
+
     let etcd = TemporaryEtcd::start_with(binaries, seed.name, seed.folder, &[], Some(&[]))
         .boxed()
         .await?;
     let Report { cluster_id, id, revision, db_size, db_size_in_use, .. } = etcd.report().await?;
+
     // Free pages count against the quota, and every member that joins would receive them.
-    let has_room = || check_free_space(seed.folder, db_size_in_use.unsigned_abs()).is_ok();
-    if db_size - db_size_in_use > db_size / 10 && has_room() {
+    let is_fragmented = db_size - db_size_in_use > db_size / 10;
+    if is_fragmented && check_free_space(seed.folder, db_size_in_use.unsigned_abs()).is_ok() {
         etcd.client().defragment().await?;
     }
+
     let mut notes =
         vec![("revision", format!("{revision}; watchers get a compaction error and must list again"))];
-    notes.extend(leases(suspended.iter().map(|lease| lease.id).collect()).map(|text| ("leases", text)));
-    let alarms = etcd.disarm().await?.into_iter();
-    notes.extend(alarms.map(|alarm| ("alarm", format!("disarmed the {alarm} alarm in the restored data"))));
+    if let Some(text) = describe_leases(suspended.iter().map(|lease| lease.id).collect()) {
+        notes.push(("leases", text));
+    }
+    for alarm in etcd.disarm().await? {
+        notes.push(("alarm", format!("disarmed the {alarm} alarm in the restored data")));
+    }
     notes.extend(clients.prepare(binaries, &etcd, has_passwords).boxed().await?);
+
     etcd.stop().await?;
     if !suspended.is_empty() {
         database::set_leases(&database, suspended).await?;
     }
+
     let notes = notes.into_iter().map(|(label, text)| (label.to_owned(), text)).collect();
     Ok(Restored { cluster_id, member_id: id, revision, notes })
 }
@@ -171,22 +192,29 @@ pub(super) async fn check_version(binaries: &EtcdBinaries, file: &Path) -> Resul
     let Ok(Some(stored)) = database::storage_version(file).await else {
         return Ok(());
     };
+
     let output = binaries.etcdutl(&["version".to_owned()], None).await?;
     let Some(binary_minor) = output.split_whitespace().find_map(Minor::of) else {
         return Ok(());
     };
+
     let (written, advice) = match Minor::of(&stored) {
         Some(minor) if minor <= binary_minor => return Ok(()),
         Some(minor) => (minor.to_string(), format!("set spec.version to a {minor} release")),
         None => (stored, "use a release of Quorate that supports that version".to_owned()),
     };
+
     Err(ToolError::Silent(format!(
         "it was written by etcd {written}, which is newer than etcd {binary_minor}; {advice}"
     )))
 }
 
 /// Describes the restored leases, with hexadecimal IDs as etcdctl shows them.
-fn leases(mut ids: Vec<i64>) -> Option<String> {
+fn describe_leases(mut ids: Vec<i64>) -> Option<String> {
+    if ids.is_empty() {
+        return None;
+    }
+
     ids.sort_unstable();
     let named: Vec<_> = ids.iter().take(MAX_LISTED_LEASES).map(|id| format!("{id:016x}")).collect();
     let extra = if ids.len() > MAX_LISTED_LEASES {
@@ -194,13 +222,12 @@ fn leases(mut ids: Vec<i64>) -> Option<String> {
     } else {
         ""
     };
-    (!ids.is_empty()).then(|| {
-        format!(
-            "{} restored with their full TTL ({}{extra}); their keys expire unless clients renew the leases",
-            ids.len(),
-            named.join(", ")
-        )
-    })
+
+    Some(format!(
+        "{} restored with their full TTL ({}{extra}); their keys expire unless clients renew the leases",
+        ids.len(),
+        named.join(", ")
+    ))
 }
 
 /// Starts a temporary etcd on a copy of a snapshot, without bumping revisions. Its leases do not expire.
@@ -211,7 +238,8 @@ pub(super) async fn start_copy(
     dir: &Path,
     flags: &[&str],
 ) -> Result<TemporaryEtcd, ToolError> {
-    TemporaryEtcd::start(binaries, &unpack_copy(binaries, file, dir).await?, dir, flags).await
+    let name = unpack_copy(binaries, file, dir).await?;
+    TemporaryEtcd::start(binaries, &name, dir, flags).await
 }
 
 /// Creates the data directory for [`start_copy`], and returns the name of its member.
@@ -241,6 +269,7 @@ pub(super) async fn unpack_database(
 async fn revision(binaries: &EtcdBinaries, file: &Path) -> Result<i64, ToolError> {
     let arguments = ["snapshot", "status", &file.display().to_string(), "-w", "json"].map(str::to_owned);
     let output = binaries.etcdutl(&arguments, None).await?;
+
     let status: serde_json::Value = serde_json::from_str(&output).unwrap_or_default();
     let revision = status.get("revision").and_then(serde_json::Value::as_i64);
     revision.ok_or_else(|| {
@@ -265,6 +294,7 @@ async fn unpack(
     ];
     arguments.extend(flags.into_iter().map(|(name, value)| format!("--{name}={value}")));
     arguments.extend(extra.iter().map(|&flag| flag.to_owned()));
+
     binaries.etcdutl(&arguments, Some(&seed.folder.join(DATABASE))).await.map(drop)
 }
 

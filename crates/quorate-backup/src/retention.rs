@@ -58,6 +58,14 @@ impl fmt::Display for Retained {
 
 /// Returns why retention has not deleted a backup of `timeline`, which is one of a cluster's `timelines`.
 pub fn retained(timelines: &[StoredTimeline], timeline: &StoredTimeline, backup: &Backup) -> Retained {
+    let details = timeline.details(backup);
+    if let Some(hold) = details.hold {
+        return Retained::Kept(hold);
+    }
+    if is_superseded(timelines, timeline) {
+        return Retained::EarlierTimeline;
+    }
+
     let position = timeline
         .backups
         .iter()
@@ -65,28 +73,36 @@ pub fn retained(timelines: &[StoredTimeline], timeline: &StoredTimeline, backup:
         .unwrap_or_default();
     let mut later = timeline.backups.iter().zip(timeline.taken_by()).skip(position);
     let taken = later.next().map_or(Timestamp::MAX, |(_, taken)| taken);
-    let next = later.find(|(other, _)| is_intact(timeline, other)).map(|(_, taken)| taken);
-    let last_run = timeline
+    let Some((_, next_taken)) = later.find(|(other, _)| is_intact(timeline, other)) else {
+        return Retained::Newest;
+    };
+    if let Some(expires) = details.facts.expires {
+        return Retained::Extra(expires);
+    }
+
+    let Some((oldest, period)) = last_run(timeline) else {
+        return Retained::NoPeriod;
+    };
+    if taken >= oldest {
+        Retained::Within(period)
+    } else if next_taken >= oldest && !timeline.log.segments.is_empty() {
+        Retained::LogBase
+    } else {
+        Retained::Expired
+    }
+}
+
+/// Returns the time before which backups had expired when retention last ran, and the period of that run.
+fn last_run(timeline: &StoredTimeline) -> Option<(Timestamp, String)> {
+    timeline
         .backups
         .iter()
         .rev()
-        .filter(|other| other.is_verified())
-        .find_map(|other| {
-            let period = timeline.details(other).facts.retention?;
-            Some((schedule::oldest(&period, other.place.time)?, period))
-        });
-    match (timeline.details(backup).hold, next, last_run) {
-        (Some(hold), ..) => Retained::Kept(hold),
-        _ if is_superseded(timelines, timeline) => Retained::EarlierTimeline,
-        (_, None, _) => Retained::Newest,
-        _ if let Some(expires) = timeline.details(backup).facts.expires => Retained::Extra(expires),
-        (_, _, None) => Retained::NoPeriod,
-        (_, _, Some((oldest, period))) if taken >= oldest => Retained::Within(period),
-        (_, Some(next), Some((oldest, _))) if next >= oldest && !timeline.log.segments.is_empty() => {
-            Retained::LogBase
-        }
-        _ => Retained::Expired,
-    }
+        .filter(|backup| backup.is_verified())
+        .find_map(|backup| {
+            let period = timeline.details(backup).facts.retention?;
+            Some((schedule::oldest(&period, backup.place.time)?, period))
+        })
 }
 
 fn is_intact(timeline: &StoredTimeline, backup: &Backup) -> bool {
@@ -106,13 +122,11 @@ pub(super) async fn after_backup(
         return Ok(0);
     };
     let timeline = store.timeline(directory, usize::MAX).await?;
-    let now = store
-        .written(&verified.manifest())
-        .await?
-        .unwrap_or(Timestamp::MAX)
-        .min(verified.time);
+
+    let written = store.written(&verified.manifest()).await?;
+    let now = written.unwrap_or(Timestamp::MAX).min(verified.time);
     let confirmed = confirmed_present(&timeline, verified, now);
-    apply(store, timeline, keep, (now, confirmed)).await
+    apply(store, timeline, keep, now, confirmed).await
 }
 
 /// Runs retention on the newest timeline of a cluster whose store is too full for a backup. No backup can confirm the
@@ -130,23 +144,21 @@ pub(super) async fn make_room(
     let Some(directory) = directories.rfind(|(id, _)| id.cluster_id == cluster_id) else {
         return Ok(0);
     };
+
     let timeline = store.timeline(directory, usize::MAX).await?;
     let now = timeline.loaded;
-    apply(store, timeline, keep, (now, now)).await
+    apply(store, timeline, keep, now, now).await
 }
 
 /// Returns the time that a second backup confirms to have passed. A clock that jumps ahead makes a backup due, so the
 /// time of that backup alone would let everything expire.
 fn confirmed_present(timeline: &StoredTimeline, verified: &BackupLocation, now: Timestamp) -> Timestamp {
-    let others = timeline
+    let newest_other = timeline
         .usable()
         .map(|(backup, _)| backup.place.time)
-        .filter(|time| *time != verified.time);
-    others
-        .filter(|time| !is_future(*time, verified.time))
-        .max()
-        .unwrap_or(Timestamp::MIN)
-        .min(now)
+        .filter(|time| *time != verified.time && !is_future(*time, verified.time))
+        .max();
+    newest_other.unwrap_or(Timestamp::MIN).min(now)
 }
 
 /// Returns how many backups at the start of a timeline are from before `oldest` and precede a verified one.
@@ -156,6 +168,7 @@ fn count_expired(timeline: &StoredTimeline, oldest: Timestamp) -> usize {
         .iter()
         .rposition(|backup| is_intact(timeline, backup))
         .unwrap_or_default();
+
     timeline
         .taken_by()
         .into_iter()
@@ -169,32 +182,36 @@ async fn apply(
     store: &Store,
     mut timeline: StoredTimeline,
     keep: Option<&str>,
-    (now, confirmed): (Timestamp, Timestamp),
+    now: Timestamp,
+    confirmed: Timestamp,
 ) -> Result<usize, StoreError> {
     let oldest = keep
         .and_then(|keep| schedule::oldest(keep, confirmed))
         .unwrap_or(Timestamp::MIN);
+
     // Extra backups go first, so that none takes the place of a scheduled backup as the base of the change log.
     extra::expire(store, &mut timeline, now, oldest).await?;
+
     // The newest backups may have failed an audit, in which case an earlier one has to stay.
     for position in (0..timeline.backups.len()).rev() {
         store.inspect(&mut timeline, position..=position).await?;
-        if timeline
-            .backups
-            .get(position)
-            .is_some_and(|backup| is_intact(&timeline, backup))
+        if let Some(backup) = timeline.backups.get(position)
+            && is_intact(&timeline, backup)
         {
             break;
         }
     }
+
     let count = count_expired(&timeline, oldest);
     store.inspect(&mut timeline, ..count).await?;
     let deleted = delete_expired(store, &timeline, count, oldest).await?;
+
     let abandoned = before_uploads(confirmed);
     for location in timeline.unfinished.iter().filter(|location| location.time < abandoned) {
         store.delete_contents(location).await?;
     }
     store.delete_parts(&timeline.directory, abandoned).await?;
+
     Ok(deleted)
 }
 
@@ -209,32 +226,40 @@ async fn delete_expired(
     if expired.is_empty() {
         return Ok(0);
     }
+
     // With a change log, the last intact backup before `oldest` is the base for a recovery target just after `oldest`.
     let position = expired
         .iter()
         .rposition(|backup| is_intact(timeline, backup) || timeline.details(backup).archived);
     let base = position.and_then(|position| expired.get(position).copied());
-    let is_needed = |name: &SegmentName| {
-        base.is_none_or(|base| match timeline.revision_of(base) {
-            Some(revision) => name.last > revision,
-            // The manifest is archived, so the log is kept from well before its time.
-            None => name.time >= before_uploads(base.place.time),
-        })
-    };
+    let is_needed = |name: &SegmentName| base.is_none_or(|base| follows_backup(timeline, name, base));
+
     let mut log = store.start_of_log(&timeline.directory, is_needed).await?;
-    if log.iter().any(|key| SegmentName::of(key).is_some()) {
+    let has_segments = log.iter().any(|key| SegmentName::of(key).is_some());
+    if has_segments {
         expired.truncate(position.unwrap_or_default());
     }
+
     expired.retain(|backup| timeline.details(backup).hold.is_none());
-    store
-        .delete_backups(&Vec::from_iter(expired.iter().map(|backup| backup.place.clone())))
-        .await?;
+    let locations: Vec<_> = expired.iter().map(|backup| backup.place.clone()).collect();
+    store.delete_backups(&locations).await?;
+
     log.retain(|key| match SegmentName::of(key.trim_end_matches(DAMAGED)) {
         Some(name) => name.life == timeline.directory && !is_needed(&name),
         None => Mark::of(key).is_some_and(|mark| mark.time < oldest),
     });
     store.delete(&timeline.directory, &log).await?;
+
     Ok(expired.len())
+}
+
+/// Returns whether a segment may hold changes that a backup lacks.
+fn follows_backup(timeline: &StoredTimeline, segment: &SegmentName, backup: &Backup) -> bool {
+    match timeline.revision_of(backup) {
+        Some(revision) => segment.last > revision,
+        // The manifest is archived, so the log is kept from well before its time.
+        None => segment.time >= before_uploads(backup.place.time),
+    }
 }
 
 fn before_uploads(time: Timestamp) -> Timestamp {

@@ -17,12 +17,17 @@ where
 {
     for _ in 1..MAX_ATTEMPTS {
         let start = Instant::now();
-        match call().await {
-            Err(failure)
-                if start.elapsed() >= failure.call.deadline() || failure.class == Class::Ambiguous => {}
-            result => return result,
+        let failure = match call().await {
+            Ok(value) => return Ok(value),
+            Err(failure) => failure,
+        };
+
+        let has_timed_out = start.elapsed() >= failure.call.deadline();
+        if !has_timed_out && failure.class != Class::Ambiguous {
+            return Err(failure);
         }
     }
+
     call().await
 }
 

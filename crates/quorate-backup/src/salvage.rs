@@ -72,24 +72,26 @@ pub fn data_in(dir: &Path) -> Vec<PathBuf> {
     let candidates = [dir.to_owned()]
         .into_iter()
         .chain(inside.filter(|path| !path.ends_with("lost+found")));
-    let is_data = |path: &Path| -> Result<bool, FileError> {
-        Ok(files::is_dir(path)?
-            && files::is_dir(&path.join("member/snap"))?
-            && files::is_file(&database(path))?)
-    };
-    let (mut found, mut unknown) = (Vec::new(), Vec::new());
+
+    let mut found = Vec::new();
+    let mut unknown = Vec::new();
     for path in candidates {
-        match is_data(&path) {
+        match is_data_directory(&path) {
             Ok(true) => found.push(path),
             Ok(false) => {}
             Err(_) => unknown.push(path),
         }
     }
+
     if !found.is_empty() {
         found.append(&mut unknown);
     }
     found.sort();
     found
+}
+
+fn is_data_directory(path: &Path) -> Result<bool, FileError> {
+    Ok(files::is_dir(path)? && files::is_dir(&path.join("member/snap"))? && files::is_file(&database(path))?)
 }
 
 /// Creates a snapshot of a data directory in `work`, which needs twice the size of the data in free space.
@@ -102,7 +104,8 @@ pub async fn salvage(
     work: &Path,
     on_progress: OnProgress<'_>,
 ) -> Result<Salvaged, SalvageError> {
-    Ok(Box::pin(salvage_with_note(binaries, data, work, on_progress)).await?.0)
+    let (salvaged, _) = Box::pin(salvage_with_note(binaries, data, work, on_progress)).await?;
+    Ok(salvaged)
 }
 
 /// Locks the database of a data directory. A running etcd holds that lock, and no etcd starts while the caller does.
@@ -110,6 +113,7 @@ fn lock(data: &Path) -> Result<File, SalvageError> {
     let path = database(data);
     let failed = |error| FileError::io("reading", &path, error);
     let file = File::open(&path).map_err(failed)?;
+
     match file.try_lock_shared() {
         Ok(()) => Ok(file),
         Err(TryLockError::WouldBlock) => Err(SalvageError::Runs(data.to_owned())),
@@ -133,19 +137,20 @@ pub(crate) async fn salvage_with_note(
     on_progress: OnProgress<'_>,
 ) -> Result<(Salvaged, Option<(String, String)>), SalvageError> {
     let path = database(data);
-    let failed = |error| FileError::io("reading", &path, error);
     let locked = lock(data)?;
     check_version(binaries, &path).await?;
+
     let member = data.join("member");
     let size = size(&member).map_err(|error| FileError::io("reading", &member, error))?;
     check_free_space(work, size)?;
+
     on_progress("copying", 0, 0);
     let copy = work.join("salvaged");
-    let (from, to) = (member, copy.join("data/member"));
-    let copied = tokio::task::spawn_blocking(move || copy_all(&from, &to)).await;
-    copied
+    let target = copy.join("data/member");
+    tokio::task::spawn_blocking(move || copy_all(&member, &target))
+        .await
         .unwrap_or_else(|_| Err(io::ErrorKind::Interrupted.into()))
-        .map_err(failed)?;
+        .map_err(|error| FileError::io("reading", &path, error))?;
     drop(locked);
 
     on_progress("reading", 0, 0);
@@ -208,16 +213,18 @@ fn database(data: &Path) -> PathBuf {
 }
 
 fn size(dir: &Path) -> io::Result<u64> {
-    fs::read_dir(dir)?.try_fold(0, |sum, entry| {
+    let mut total = 0;
+    for entry in fs::read_dir(dir)? {
         let entry = entry?;
-        let meta = entry.metadata()?;
-        Ok(sum
-            + if meta.is_dir() {
-                size(&entry.path())?
-            } else {
-                meta.len()
-            })
-    })
+        let metadata = entry.metadata()?;
+        if metadata.is_dir() {
+            total += size(&entry.path())?;
+        } else {
+            total += metadata.len();
+        }
+    }
+
+    Ok(total)
 }
 
 fn copy_all(from: &Path, to: &Path) -> io::Result<()> {
@@ -225,11 +232,13 @@ fn copy_all(from: &Path, to: &Path) -> io::Result<()> {
     for entry in fs::read_dir(from)? {
         let entry = entry?;
         let target = to.join(entry.file_name());
-        match entry.file_type()?.is_dir() {
-            true => copy_all(&entry.path(), &target)?,
-            false => _ = fs::copy(entry.path(), target)?,
+        if entry.file_type()?.is_dir() {
+            copy_all(&entry.path(), &target)?;
+        } else {
+            fs::copy(entry.path(), target)?;
         }
     }
+
     Ok(())
 }
 

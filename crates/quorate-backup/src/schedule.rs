@@ -26,32 +26,48 @@ pub fn spread(schedule: &str, cluster: &str) -> String {
     let mut words: Vec<_> = schedule.split_whitespace().map(str::to_owned).collect();
     let hash = digest(&SHA256, cluster.as_bytes());
     let hashes = hash.as_ref().as_chunks().0.iter().map(|bytes| u32::from_be_bytes(*bytes));
+
     // From the day of the week back to the minute. Every month has 28 days.
     let fields = words.iter_mut().rev().zip([(0, 6), (1, 12), (1, 28), (0, 23), (0, 59)]);
     for ((field, (first, last)), hash) in fields.zip(hashes) {
-        let count = last - first + 1;
-        let item = |item: &str| match item.split_once('/').map(|(start, step)| (start, step.parse::<u32>())) {
-            None if item.eq_ignore_ascii_case("H") => (first + hash % count).to_string(),
-            Some(("H" | "h", Ok(step @ 1..))) => format!("{}-{last}/{step}", first + hash % step.min(count)),
-            _ => item.to_owned(),
-        };
-        *field = field.split(',').map(item).collect::<Vec<_>>().join(",");
+        let items: Vec<_> = field.split(',').map(|item| spread_item(item, first, last, hash)).collect();
+        *field = items.join(",");
     }
+
     words.join(" ")
+}
+
+/// Resolves `H` or `H/N` in a field whose values range from `first` to `last`.
+fn spread_item(item: &str, first: u32, last: u32, hash: u32) -> String {
+    let count = last - first + 1;
+    if item.eq_ignore_ascii_case("H") {
+        return (first + hash % count).to_string();
+    }
+    if let Some(("H" | "h", step)) = item.split_once('/')
+        && let Ok(step @ 1..) = step.parse::<u32>()
+    {
+        return format!("{}-{last}/{step}", first + hash % step.min(count));
+    }
+
+    item.to_owned()
 }
 
 /// Returns the time before which backups expire, for a retention period such as `36h`, `14d` or `2w`.
 /// Returns `None` if the period is invalid.
 pub fn oldest(keep: &str, now: Timestamp) -> Option<Timestamp> {
-    let hours = match keep.split_at_checked(keep.len().checked_sub(1)?)? {
-        (number, "h") => number.parse::<i64>().ok()?,
-        (number, "d") => number.parse::<i64>().ok()?.checked_mul(24)?,
-        (number, "w") => number.parse::<i64>().ok()?.checked_mul(7 * 24)?,
+    let (number, unit) = keep.split_at_checked(keep.len().checked_sub(1)?)?;
+    let number: i64 = number.parse().ok()?;
+    let hours = match unit {
+        "h" => number,
+        "d" => number.checked_mul(24)?,
+        "w" => number.checked_mul(7 * 24)?,
         _ => return None,
     };
-    now.checked_sub(SignedDuration::try_from_hours(hours)?)
-        .ok()
-        .filter(|_| hours > 0)
+    if hours <= 0 {
+        return None;
+    }
+
+    now.checked_sub(SignedDuration::try_from_hours(hours)?).ok()
 }
 
 /// When the next scheduled backup is due.
@@ -81,10 +97,9 @@ pub fn due(schedule: &str, last: Timestamp, now: Timestamp) -> Due {
 /// Returns the delay before a scheduled backup is tried again after `failures` consecutive failures, or `None` if
 /// it waits for the next scheduled time.
 pub fn retry_delay(failures: u32) -> Option<SignedDuration> {
-    let seconds = [15, 60, 300, 900, 3600]
-        .get(usize::try_from(failures.checked_sub(1)?).ok()?)
-        .copied();
-    seconds.map(SignedDuration::from_secs)
+    let index = usize::try_from(failures.checked_sub(1)?).ok()?;
+    let seconds = [15, 60, 300, 900, 3600].get(index)?;
+    Some(SignedDuration::from_secs(*seconds))
 }
 
 /// Decides when to take a backup because checks of the store find that a restore would fail without one.
@@ -98,11 +113,11 @@ pub struct Repair {
 impl Repair {
     /// Counts the result of a check.
     pub fn note(&mut self, needs_backup: bool) {
-        *self = if needs_backup {
-            Self { checks: self.checks.saturating_add(1), ..*self }
+        if needs_backup {
+            self.checks = self.checks.saturating_add(1);
         } else {
-            Self::default()
-        };
+            *self = Self::default();
+        }
     }
 
     /// Returns whether a backup is due. The recorder gets the time of one check to fill a hole itself, and each attempt
@@ -128,12 +143,11 @@ pub fn next(schedule: &str, after: Timestamp) -> Option<Timestamp> {
 /// Returns the `SpecApplied` message for a schedule that the API server accepts but that can never run, such
 /// as one with hour 25.
 pub fn not_applied(schedule: &str) -> Option<String> {
-    let never = || {
-        next(schedule, Timestamp::UNIX_EPOCH)
-            .is_none()
-            .then(|| format!("{schedule:?} is never due"))
+    let reason = match parse(schedule) {
+        Ok(parsed) if parsed.next(Timestamp::UNIX_EPOCH).is_some() => return None,
+        Ok(_) => format!("{schedule:?} is never due"),
+        Err(reason) => reason,
     };
-    let reason = parse(schedule).err().or_else(never)?;
     Some(format!("spec.backup.schedule is not applied: {reason}"))
 }
 
@@ -147,22 +161,34 @@ struct Schedule {
 impl Schedule {
     fn next(&self, after: Timestamp) -> Option<Timestamp> {
         let first = self.next_local(self.zone.to_datetime(after))?;
+
         // In a repeated hour, the first occurrence of a later local time can be in the past.
         let mut local = first;
         while self.zone.to_timestamp(local).ok()? <= after {
             local = self.next_local(local)?;
         }
-        let once = self.zone.to_timestamp(local).ok();
-        let is_due = |time: &Timestamp| {
-            let clock = Offset::UTC.to_timestamp(self.zone.to_datetime(*time));
-            self.every_hour && clock.is_ok_and(|clock| self.crontab.matches(clock).unwrap_or_default())
-        };
-        let repeated = self.zone.to_offset(after).to_timestamp(first).ok().filter(is_due);
-        once.into_iter().chain(repeated).min()
+        let once = self.zone.to_timestamp(local).ok()?;
+
+        if self.every_hour
+            && let Ok(repeated) = self.zone.to_offset(after).to_timestamp(first)
+            && self.matches(repeated)
+        {
+            return Some(once.min(repeated));
+        }
+
+        Some(once)
+    }
+
+    /// Returns whether the local clock shows a scheduled time at `time`.
+    fn matches(&self, time: Timestamp) -> bool {
+        let clock = Offset::UTC.to_timestamp(self.zone.to_datetime(time));
+        clock.is_ok_and(|clock| self.crontab.matches(clock).unwrap_or_default())
     }
 
     fn next_local(&self, after: DateTime) -> Option<DateTime> {
-        Some(self.crontab.find_next(Offset::UTC.to_timestamp(after).ok()?).ok()?.datetime())
+        let clock = Offset::UTC.to_timestamp(after).ok()?;
+        let next = self.crontab.find_next(clock).ok()?;
+        Some(next.datetime())
     }
 }
 
@@ -175,6 +201,7 @@ fn parse(text: &str) -> Result<Schedule, String> {
         }
         None => (TimeZone::UTC, text),
     };
+
     let fields = match fields.trim() {
         "@yearly" | "@annually" => "0 0 1 1 *",
         "@monthly" => "0 0 1 * *",
@@ -184,13 +211,14 @@ fn parse(text: &str) -> Result<Schedule, String> {
         fields => fields,
     };
     let fields = spread(fields, "").replace('?', "*").to_ascii_uppercase();
+
     let mut options = ParseOptions::default();
     options.fallback_timezone_option = FallbackTimezoneOption::UTC;
-    let describe = |error: cronexpr::Error| {
+    let crontab = parse_crontab_with(&fields, options).map_err(|error| {
         let message = error.to_string();
         format!("{text:?}: {}", message.rsplit('^').next().unwrap_or_default().trim())
-    };
-    let crontab = parse_crontab_with(&fields, options).map_err(describe)?;
+    })?;
+
     let every_hour = matches!(fields.split_whitespace().nth(1), Some("*" | "*/1" | "0-23"));
     Ok(Schedule { crontab, zone, every_hour })
 }

@@ -45,41 +45,32 @@ pub async fn supervise<E: Display>(
     back_up: impl AsyncFn() -> Result<Outcome, E>,
     state: &Mutex<Option<Recording>>,
 ) -> Infallible {
-    let is_new = |now: Recording| state.lock().replace(now.clone()) != Some(now);
-    let report_failure = |reason: String| {
-        if is_new(Recording::Fails(reason.clone())) {
-            warn!(error = %reason, "failed to record changes, retrying");
-        }
-    };
     let progress = Notify::new();
-    let show = |event| match event {
-        RecorderProgress::Missing(revision) => warn!(
-            revision,
-            "changes after this revision were compacted before they were recorded: point-in-time recovery is \
-             not possible between this revision and the next backup"
-        ),
-        RecorderProgress::Recorded(revision) if is_new(Recording::Works) => {
-            info!(revision, "recording changes, the change log is up to date");
-        }
-        RecorderProgress::Recorded(_) => {}
-    };
-    let (healthy, backed_up) = (AtomicBool::new(false), AtomicBool::new(false));
+    let healthy = AtomicBool::new(false);
+    let backed_up = AtomicBool::new(false);
     let on_event = |event| {
         healthy.store(matches!(event, RecorderProgress::Recorded(_)), Relaxed);
         backed_up.store(false, Relaxed);
         progress.notify_one();
-        show(event);
+        report_progress(state, event);
     };
-    is_new(Recording::Starts);
+
+    set_state(state, Recording::Starts);
     let flusher = recorder.flusher.clone();
     let mut interrupted_at = None;
+
     while !flusher.is_closed() {
         let recorded = match member().await {
             Ok(member) => {
-                Ok(with_watchdog(recorder.record(&member, &on_event), &progress, report_failure).await)
+                let recording = recorder.record(&member, &on_event);
+                Ok(with_watchdog(recording, &progress, |reason| report_failure(state, reason)).await)
             }
             Err(error) => Err(error.to_string()),
         };
+        if flusher.is_closed() {
+            break;
+        }
+
         if healthy.load(Relaxed) {
             interrupted_at = Some(Instant::now());
         }
@@ -88,18 +79,20 @@ pub async fn supervise<E: Display>(
             Ok(Err(RecordError::History(_))) | Err(_) => true,
             Ok(_) => false,
         };
+
         let (reason, delay) = match recorded {
-            _ if flusher.is_closed() => break,
             // A base backup that did not let the recorder start is not repeated at once.
-            Ok(Err(error @ RecordError::NoBackup)) if backed_up.swap(false, Relaxed) => {
+            Ok(Err(error @ RecordError::NoBackup)) if backed_up.load(Relaxed) => {
+                backed_up.store(false, Relaxed);
                 (error.to_string(), BACKUP_INTERVAL)
             }
             Ok(Err(RecordError::NoBackup)) => {
-                is_new(Recording::Starts);
+                set_state(state, Recording::Starts);
                 let outcome = tokio::select! {
                     outcome = back_up() => outcome,
                     () = flusher.closed() => break,
                 };
+
                 match outcome {
                     Ok(Outcome { place: location, .. }) => {
                         info!(location, "created the base backup for the change log");
@@ -111,23 +104,23 @@ pub async fn supervise<E: Display>(
             }
             // A backup deletes what has expired.
             Ok(Err(RecordError::Store(error))) if error.is_full() => {
-                report_failure(error.to_string());
+                report_failure(state, error.to_string());
                 flusher.failed();
+
                 let outcome = tokio::select! {
                     outcome = back_up() => outcome,
                     () = flusher.closed() => break,
                 };
-                (
-                    error.to_string(),
-                    if outcome.is_ok() {
-                        RETRY_INTERVAL
-                    } else {
-                        BACKUP_INTERVAL
-                    },
-                )
+                let delay = if outcome.is_ok() {
+                    RETRY_INTERVAL
+                } else {
+                    BACKUP_INTERVAL
+                };
+                (error.to_string(), delay)
             }
             // A member that stops is no failure as long as another member can take over.
-            Ok(Err(RecordError::History(_))) if healthy.swap(false, Relaxed) => {
+            Ok(Err(RecordError::History(_))) if healthy.load(Relaxed) => {
+                healthy.store(false, Relaxed);
                 tokio::time::sleep(HANDOVER_DELAY).await;
                 continue;
             }
@@ -135,22 +128,62 @@ pub async fn supervise<E: Display>(
             Err(error) => (error, RETRY_INTERVAL),
         };
         healthy.store(false, Relaxed);
+
         // During a restart or a restore, the recorder counts as neither working nor failing.
-        interrupted_at = interrupted_at.filter(|at| lacks_member && at.elapsed() < HANDOVER_TIMEOUT);
-        if interrupted_at.is_none() {
-            report_failure(reason);
-        } else if is_new(Recording::Starts) {
-            info!("waiting for a member to record changes from");
+        let is_handover = lacks_member && interrupted_at.is_some_and(|at| at.elapsed() < HANDOVER_TIMEOUT);
+        if is_handover {
+            report_handover(state);
+        } else {
+            interrupted_at = None;
+            report_failure(state, reason);
         }
+
         flusher.failed();
         tokio::select! {
             () = tokio::time::sleep(delay) => {}
             _ = flusher.requested() => {}
         }
     }
+
     loop {
         flusher.failed();
         flusher.requested().await;
+    }
+}
+
+/// Returns whether the state has changed.
+fn set_state(state: &Mutex<Option<Recording>>, new: Recording) -> bool {
+    let previous = state.lock().replace(new.clone());
+    previous != Some(new)
+}
+
+fn report_failure(state: &Mutex<Option<Recording>>, reason: String) {
+    let has_changed = set_state(state, Recording::Fails(reason.clone()));
+    if has_changed {
+        warn!(error = %reason, "failed to record changes, retrying");
+    }
+}
+
+fn report_handover(state: &Mutex<Option<Recording>>) {
+    let has_changed = set_state(state, Recording::Starts);
+    if has_changed {
+        info!("waiting for a member to record changes from");
+    }
+}
+
+fn report_progress(state: &Mutex<Option<Recording>>, event: RecorderProgress) {
+    match event {
+        RecorderProgress::Missing(revision) => warn!(
+            revision,
+            "changes after this revision were compacted before they were recorded: point-in-time recovery is \
+             not possible between this revision and the next backup"
+        ),
+        RecorderProgress::Recorded(revision) => {
+            let has_changed = set_state(state, Recording::Works);
+            if has_changed {
+                info!(revision, "recording changes, the change log is up to date");
+            }
+        }
     }
 }
 

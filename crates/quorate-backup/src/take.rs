@@ -88,26 +88,33 @@ pub(super) async fn take(
     let recent = history.digests(before - RECENT + 1, before).await?;
     history.release().await;
 
-    (facts.confirmed, facts.keys) = (confirmed, member.key_count().await.ok());
+    facts.confirmed = confirmed;
+    facts.keys = member.key_count().await.ok();
+
     let snapshot = member.snapshot().await?;
     let time = Timestamp::from_millisecond(Timestamp::now().as_millisecond() + 1).unwrap_or(Timestamp::MAX);
     let report = retry_on_timeout(|| member.report()).await?;
     if report.cluster_id != timeline.cluster_id {
         return Err(member.other_cluster(report.cluster_id).into());
     }
+
     let location = BackupLocation::on_timeline(store.prefix(), owner, timeline, time);
     match placement {
         Placement::Continues { header, logged } => {
             facts.timeline = header;
-            facts.logged = logged.filter(|end| hash_kv.is_some_and(|hash| hash.compacted <= *end));
+            let has_history_since_log =
+                matches!((hash_kv, logged), (Some(hash), Some(end)) if hash.compacted <= end);
+            facts.logged = if has_history_since_log { logged } else { None };
         }
         Placement::Begins { existing, provenance } => {
             let header = facts.timeline.insert(new_header(&existing, timeline, provenance, time));
             store.begin_timeline(location.timeline_dir(), header).await?;
         }
     }
+
     let plain_size = snapshot.size();
     let (size, sha256) = store.upload::<BackupError>(snapshot, &location, on_progress).await?;
+
     let manifest = Manifest {
         format: FORMAT,
         time,
@@ -155,9 +162,11 @@ async fn place(
         }
         located => located?,
     };
+
     let (id, provenance) = match position {
         Position::On(timeline) | Position::After(timeline) => {
-            let (header, logged) = (timeline.stored_header(), timeline.log.last_revision());
+            let header = timeline.stored_header();
+            let logged = timeline.log.last_revision();
             return Ok((timeline.id, Placement::Continues { header, logged }));
         }
         Position::Branched(id, lineage) => {
@@ -170,6 +179,7 @@ async fn place(
         }
         Position::New(cluster_id) => (cluster_id.into(), restored),
     };
+
     let mut existing = timeline_ends(store, owner).await?;
     existing.retain(|timeline| timeline.id != id);
     if provenance.lineage == Lineage::default() && !existing.is_empty() {
@@ -179,6 +189,7 @@ async fn place(
              descend from; see `quorate backup list`"
         );
     }
+
     Ok((id, Placement::Begins { existing, provenance }))
 }
 

@@ -11,16 +11,15 @@ use crate::layout::RecoveryTarget;
 /// # Errors
 /// Returns the cause and a correct example if the text is invalid or ambiguous.
 pub fn parse(text: &str, now: Timestamp) -> Result<Option<RecoveryTarget>, String> {
-    Ok(match text.parse()? {
-        RestorePoint::Latest => None,
-        RestorePoint::Revision(revision) => Some(RecoveryTarget::Revision(revision)),
-        RestorePoint::Time(time) => Some(RecoveryTarget::Time(time)),
-        RestorePoint::Ago(duration) => {
-            let time = now.checked_sub(duration).ok().filter(|time| *time >= Timestamp::UNIX_EPOCH);
-            let too_early = || format!("{text:?} is too far in the past: use a relative time such as -1h");
-            Some(RecoveryTarget::Time(time.ok_or_else(too_early)?))
-        }
-    })
+    match text.parse()? {
+        RestorePoint::Latest => Ok(None),
+        RestorePoint::Revision(revision) => Ok(Some(RecoveryTarget::Revision(revision))),
+        RestorePoint::Time(time) => Ok(Some(RecoveryTarget::Time(time))),
+        RestorePoint::Ago(duration) => match now.checked_sub(duration) {
+            Ok(time) if time >= Timestamp::UNIX_EPOCH => Ok(Some(RecoveryTarget::Time(time))),
+            _ => Err(format!("{text:?} is too far in the past: use a relative time such as -1h")),
+        },
+    }
 }
 
 #[cfg(test)]

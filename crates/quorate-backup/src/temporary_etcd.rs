@@ -108,6 +108,7 @@ impl EtcdBinaries {
             .kill_on_drop(true)
             .spawn()
             .map_err(not_run)?;
+
         let flushing = OptionFuture::from(writes.map(|file| flush::while_writing(pid(&child), file)));
         let output = tokio::select! {
             biased;
@@ -117,6 +118,7 @@ impl EtcdBinaries {
         if output.status.success() {
             return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
         }
+
         let cause = match String::from_utf8_lossy(&output.stderr).trim() {
             "" => output.status.to_string(),
             errors => error_line(errors),
@@ -179,76 +181,40 @@ impl TemporaryEtcd {
         bulk: Option<&[(&str, &str)]>,
     ) -> Result<Self, ToolError> {
         let private_dir = dir.join(PRIVATE_DIR);
-        let ca = Authority::generate("quorate", CERTIFICATES_ISSUED, CERTIFICATE_VALIDITY)?;
-        let issue = |name: &str, names: &[&str]| {
-            let names = names.iter().map(|&name| name.to_owned()).collect();
-            ca.issue(
-                &Request { common_name: name.to_owned(), names },
-                CERTIFICATES_ISSUED,
-                CERTIFICATE_VALIDITY,
-            )
-        };
-        let server = issue("etcd", &["127.0.0.1"])?;
-        fs::create_dir_all(&private_dir).map_err(|error| FileError::io("creating", &private_dir, error))?;
-        files::write(&private_dir.join("ca.crt"), ca.certificate())?;
-        files::write(&private_dir.join("server.crt"), &server.certificate)?;
-        files::write_private(&private_dir.join("server.key"), server.key.reveal())?;
-        let root = issue(ROOT, &[])?;
-        let config = tls_config(ca.certificate(), Some((&root.certificate, &root.key)))?;
+        let credentials = issue_certificates(&private_dir)?;
+
         let reserve = || reserve_port().map_err(|error| ToolError::NotRun(binaries.etcd.clone(), error));
         let reserved = [reserve()?, reserve()?, reserve()?];
         let [client_port, peer_port, http_port] = reserved.each_ref().map(|(port, _)| *port);
         // macOS lets no second socket bind a reserved port.
         #[cfg(not(target_os = "linux"))]
         drop(reserved);
-        let client_url = format!("https://127.0.0.1:{client_port}");
-        let peer_url = format!("https://127.0.0.1:{peer_port}");
-        let file = |name: &str| private_dir.join(name).display().to_string();
-        let flags = [
-            ("name", name.0.clone()),
-            ("data-dir", dir.join("data").display().to_string()),
-            ("listen-client-urls", client_url.clone()),
-            ("advertise-client-urls", client_url.clone()),
-            ("listen-peer-urls", peer_url.clone()),
-            ("cert-file", file("server.crt")),
-            ("key-file", file("server.key")),
-            ("trusted-ca-file", file("ca.crt")),
-            ("client-cert-auth", "true".to_owned()),
-            // Another user of the machine could otherwise send Raft messages.
-            ("peer-cert-file", file("server.crt")),
-            ("peer-key-file", file("server.key")),
-            ("peer-trusted-ca-file", file("ca.crt")),
-            ("peer-client-cert-auth", "true".to_owned()),
-            // Disable the quota, so that a database of any size can be opened.
-            ("quota-backend-bytes", "-1".to_owned()),
-            ("logger", "zap".to_owned()),
-            ("log-level", "warn".to_owned()),
-            ("log-outputs", file("etcd.log")),
-        ];
-        let metrics_url = bulk.map(|_| format!("https://127.0.0.1:{http_port}"));
-        let flags = flags
-            .into_iter()
-            .chain(metrics_url.clone().map(|url| ("listen-client-http-urls", url)));
-        let flags = flags.map(|(name, value)| format!("--{name}={value}"));
-        let flags: Vec<_> = flags.chain(extra_flags.iter().map(|&flag| flag.to_owned())).collect();
-        let errors = fs::File::create(private_dir.join("stderr.log"));
-        let errors = errors.map_err(|error| FileError::io("creating", &private_dir, error))?;
+
+        let endpoint = Endpoint {
+            client_url: format!("https://127.0.0.1:{client_port}"),
+            peer_url: format!("https://127.0.0.1:{peer_port}"),
+            metrics_url: bulk.is_some().then(|| format!("https://127.0.0.1:{http_port}")),
+        };
+        let mut flags = etcd_flags(name, dir, &endpoint);
+        flags.extend(extra_flags.iter().map(|&flag| flag.to_owned()));
+
+        let stderr = fs::File::create(private_dir.join("stderr.log"))
+            .map_err(|error| FileError::io("creating", &private_dir, error))?;
         let mut command = subprocess::command(&binaries.etcd, &flags);
-        command.current_dir(dir).stdout(Stdio::null()).stderr(errors).kill_on_drop(true);
+        command.current_dir(dir).stdout(Stdio::null()).stderr(stderr).kill_on_drop(true);
         command.envs(bulk.unwrap_or_default().iter().copied());
         let watchdog = Watchdog::over(&mut command);
         let child = command
             .spawn()
             .map_err(|error| ToolError::NotRun(binaries.etcd.clone(), error))?;
-        let endpoint = Endpoint { client_url, peer_url, metrics_url };
-        let credentials = Credentials { client: Some(Arc::new(config)), ..Credentials::default() };
+
         let client = MemberClient::new(endpoint, Http::with(credentials), None);
         let mut etcd = Self { child, _watchdog: watchdog, client, private_dir };
-        etcd.wait().await?;
+        etcd.wait_until_ready().await?;
         Ok(etcd)
     }
 
-    async fn wait(&mut self) -> Result<(), ToolError> {
+    async fn wait_until_ready(&mut self) -> Result<(), ToolError> {
         let ready = async {
             while !self.client.report().await.is_ok_and(|report| report.ready) {
                 tokio::time::sleep(POLL_INTERVAL).await;
@@ -259,8 +225,10 @@ impl TemporaryEtcd {
             _ = self.child.wait() => {}
             () = tokio::time::sleep(START_TIMEOUT) => {}
         }
+
         let read = |name| fs::read_to_string(self.private_dir.join(name)).unwrap_or_default();
-        Err(ToolError::Silent(error_line(&format!("{}\n{}", read("etcd.log"), read("stderr.log")))))
+        let log = format!("{}\n{}", read("etcd.log"), read("stderr.log"));
+        Err(ToolError::Silent(error_line(&log)))
     }
 
     /// Returns a client that is authenticated as root.
@@ -308,8 +276,59 @@ impl TemporaryEtcd {
         if tokio::time::timeout(STOP_TIMEOUT, self.child.wait()).await.is_err() {
             let _ = self.child.kill().await;
         }
+
         Ok(files::remove_dir(&self.private_dir)?)
     }
+}
+
+/// Writes a new CA's certificate and a server certificate to `private_dir`, and returns the credentials of root.
+fn issue_certificates(private_dir: &Path) -> Result<Credentials, ToolError> {
+    let ca = Authority::generate("quorate", CERTIFICATES_ISSUED, CERTIFICATE_VALIDITY)?;
+    let issue = |name: &str, names: &[&str]| {
+        let names = names.iter().map(|&name| name.to_owned()).collect();
+        let request = Request { common_name: name.to_owned(), names };
+        ca.issue(&request, CERTIFICATES_ISSUED, CERTIFICATE_VALIDITY)
+    };
+
+    let server = issue("etcd", &["127.0.0.1"])?;
+    fs::create_dir_all(private_dir).map_err(|error| FileError::io("creating", private_dir, error))?;
+    files::write(&private_dir.join("ca.crt"), ca.certificate())?;
+    files::write(&private_dir.join("server.crt"), &server.certificate)?;
+    files::write_private(&private_dir.join("server.key"), server.key.reveal())?;
+
+    let root = issue(ROOT, &[])?;
+    let config = tls_config(ca.certificate(), Some((&root.certificate, &root.key)))?;
+    Ok(Credentials { client: Some(Arc::new(config)), ..Credentials::default() })
+}
+
+fn etcd_flags(name: &MemberName, dir: &Path, endpoint: &Endpoint) -> Vec<String> {
+    let file = |name: &str| dir.join(PRIVATE_DIR).join(name).display().to_string();
+    let mut flags = vec![
+        ("name", name.0.clone()),
+        ("data-dir", dir.join("data").display().to_string()),
+        ("listen-client-urls", endpoint.client_url.clone()),
+        ("advertise-client-urls", endpoint.client_url.clone()),
+        ("listen-peer-urls", endpoint.peer_url.clone()),
+        ("cert-file", file("server.crt")),
+        ("key-file", file("server.key")),
+        ("trusted-ca-file", file("ca.crt")),
+        ("client-cert-auth", "true".to_owned()),
+        // Another user of the machine could otherwise send Raft messages.
+        ("peer-cert-file", file("server.crt")),
+        ("peer-key-file", file("server.key")),
+        ("peer-trusted-ca-file", file("ca.crt")),
+        ("peer-client-cert-auth", "true".to_owned()),
+        // Disable the quota, so that a database of any size can be opened.
+        ("quota-backend-bytes", "-1".to_owned()),
+        ("logger", "zap".to_owned()),
+        ("log-level", "warn".to_owned()),
+        ("log-outputs", file("etcd.log")),
+    ];
+    if let Some(url) = &endpoint.metrics_url {
+        flags.push(("listen-client-http-urls", url.clone()));
+    }
+
+    flags.into_iter().map(|(name, value)| format!("--{name}={value}")).collect()
 }
 
 /// Returns a free port, and a socket that keeps the kernel from assigning the port to another program. etcd can still

@@ -37,12 +37,19 @@ impl FromStr for TimelineId {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let (id, number) = text.split_once('-').unwrap_or((text, "1"));
-        let parsed = u64::from_str_radix(id, 16).ok().zip(number.parse().ok());
-        parsed
-            .map(|(id, number)| Self { cluster_id: ClusterId(id), number })
-            .filter(|id| id.number > 0 && id.to_string() == text)
-            .ok_or_else(|| format!("{text:?} is not a timeline; `quorate backup list` shows the timelines"))
+        let invalid = || format!("{text:?} is not a timeline; `quorate backup list` shows the timelines");
+
+        let (cluster_id, number) = text.split_once('-').unwrap_or((text, "1"));
+        let cluster_id = u64::from_str_radix(cluster_id, 16).map_err(|_| invalid())?;
+        let number = number.parse().map_err(|_| invalid())?;
+
+        let id = Self { cluster_id: ClusterId(cluster_id), number };
+        let is_canonical = id.to_string() == text;
+        if number == 0 || !is_canonical {
+            return Err(invalid());
+        }
+
+        Ok(id)
     }
 }
 

@@ -78,16 +78,19 @@ pub(super) async fn verify(
     let dir = scratch.join("verified");
     let file = dir.join("snapshot.db");
     files::create_empty_dir(&dir)?;
-    let compared = async {
+
+    let result = async {
         let secrets = store.secrets(location).await?;
         let expected = secrets.hash_kv.ok_or(VerifyError::Unknown)?;
         check_free_space(&dir, secrets.plain_size)?;
         store.fetch(location, manifest, &file, on_progress).await?;
+
         on_progress("verifying", 0, 0);
         compare(manifest, Some(expected), binaries, &file, &dir).await
     }
     .await;
-    match &compared {
+
+    match &result {
         Ok(verified) => store.publish(location, verified).await?,
         Err(VerifyError::Differs { .. } | VerifyError::Store(StoreError::Damaged { .. })) => {
             store.publish(location, &Manifest { bad: true, ..manifest.clone() }).await?;
@@ -95,12 +98,14 @@ pub(super) async fn verify(
         // A full disk or an unreachable store does not mean that the backup is bad.
         Err(_) => {}
     }
+
     for large in [file, dir.join(DATABASE)] {
         // The file may not exist, and removing the directory deletes whatever remains.
         let _ = flush::shrink(&large).await;
     }
     files::remove_dir(&dir)?;
-    compared
+
+    result
 }
 
 /// Starts a temporary etcd on a snapshot and compares its hash with `expected`, if that is known. Returns the manifest
@@ -115,12 +120,14 @@ pub(crate) async fn compare(
     let etcd = start_copy(binaries, file, dir, &[]).await?;
     // Do this immediately, because an expiring lease would add a revision that the snapshot does not have.
     let revision = etcd.report().await?.revision;
+
     if let Some(expected) = expected {
         let (current, (mut found, compacted)) = etcd.client().current_hash_kv().await?;
         if compacted != expected.compacted {
             etcd.stop().await?;
             return Err(VerifyError::Compacted(compacted));
         }
+
         if current != expected.revision {
             (found, _) = etcd.client().hash_kv(expected.revision).await?;
         }
@@ -129,8 +136,10 @@ pub(crate) async fn compare(
             return Err(VerifyError::Differs { revision: expected.revision, found, expected: expected.hash });
         }
     }
+
     let authentication = etcd.has_authentication().await;
     etcd.stop().await?;
+
     Ok(Manifest {
         revision,
         highest_revision: revision,

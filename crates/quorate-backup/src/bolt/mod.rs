@@ -133,7 +133,9 @@ impl Bolt {
     pub(crate) fn get(&self, bucket: &str, name: &str) -> Result<Option<Vec<u8>>> {
         let mut found = None;
         self.scan(bucket, name.as_bytes(), |key, value| {
-            found = (key == name.as_bytes()).then(|| value.to_vec());
+            if key == name.as_bytes() {
+                found = Some(value.to_vec());
+            }
             Flow::Stop
         })?;
 

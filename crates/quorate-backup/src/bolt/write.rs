@@ -20,16 +20,19 @@ impl Bolt {
     pub(crate) fn replace(&mut self, name: &str, mut contents: Vec<(Vec<u8>, Vec<u8>)>) -> io::Result<()> {
         contents.sort();
         let entries: Vec<_> = contents.into_iter().map(|(key, value)| (0, key, value)).collect();
+
         let mut buckets = Tree::new(self)?.buckets()?;
         let header = [self.append_tree(entries)?, 0].map(u64::to_ne_bytes).concat();
         buckets.retain(|(_, key, _)| key != name.as_bytes());
         buckets.push((BUCKET, name.into(), header));
-        buckets.sort_by(|one, other| one.1.cmp(&other.1));
+        buckets.sort_by(|(_, a, _), (_, b, _)| a.cmp(b));
+
         let root = self.append_tree(buckets)?;
         self.file.set_len(self.pages * self.page_size)?;
-        for (at, value) in [(ROOT_AT, root), (FREELIST_AT, NO_FREELIST), (PAGES_AT, self.pages)] {
-            set(&mut self.meta, at, value)?;
-        }
+        set(&mut self.meta, ROOT_AT, root)?;
+        set(&mut self.meta, FREELIST_AT, NO_FREELIST)?;
+        set(&mut self.meta, PAGES_AT, self.pages)?;
+
         // Transactions alternate between the two meta pages. Write both, so that neither has the old contents.
         for _ in 0..2 {
             let transaction = u64_at(&self.meta, TRANSACTION_AT)?.wrapping_add(1);
@@ -38,6 +41,7 @@ impl Bolt {
             set(&mut self.meta, CHECKSUM_AT, sum)?;
             self.file.write_all_at(&self.meta, transaction % 2 * self.page_size + HEADER)?;
         }
+
         self.file.sync_all()
     }
 
@@ -52,25 +56,38 @@ impl Bolt {
     fn append_tree(&mut self, mut level: Vec<Entry>) -> io::Result<u64> {
         let mut kind = LEAF_PAGE;
         while level.len() > FANOUT {
-            // Fill the pages evenly, because bbolt panics on a branch page with a single child.
-            let (total, pages) = (level.len(), level.len().div_ceil(FANOUT));
-            let mut entries = level.into_iter();
-            level = Vec::new();
-            for index in 0..pages {
-                let count = total / pages + usize::from(index < total % pages);
-                let part: Vec<_> = entries.by_ref().take(count).collect();
-                let id = self.append_page(kind, &part)?;
-                level.extend(part.into_iter().next().map(|(_, key, _)| (0, key, id.to_ne_bytes().to_vec())));
-            }
+            level = self.append_level(kind, level)?;
             kind = BRANCH_PAGE;
         }
+
         self.append_page(kind, &level)
+    }
+
+    /// Appends the pages of one level of a tree, and returns the entries that point to them.
+    fn append_level(&mut self, kind: u16, level: Vec<Entry>) -> io::Result<Vec<Entry>> {
+        let total = level.len();
+        let pages = total.div_ceil(FANOUT);
+
+        let mut entries = level.into_iter();
+        let mut parents = Vec::new();
+        for index in 0..pages {
+            // Fill the pages evenly, because bbolt panics on a branch page with a single child.
+            let count = total / pages + usize::from(index < total % pages);
+            let part: Vec<_> = entries.by_ref().take(count).collect();
+
+            let id = self.append_page(kind, &part)?;
+            if let Some((_, first_key, _)) = part.into_iter().next() {
+                parents.push((0, first_key, id.to_ne_bytes().to_vec()));
+            }
+        }
+
+        Ok(parents)
     }
 
     /// Appends a page and returns its ID. In a branch page, the value of an entry is the ID of a child.
     fn append_page(&mut self, kind: u16, entries: &[Entry]) -> io::Result<u64> {
-        let word = |number: usize| u32::try_from(number).map(u32::to_ne_bytes).map_err(io::Error::other);
-        let (mut elements, mut data) = (Vec::new(), Vec::new());
+        let mut elements = Vec::new();
+        let mut data = Vec::new();
         for (index, (flags, key, value)) in entries.iter().enumerate() {
             let distance = word((entries.len() - index) * HEADER as usize + data.len())?;
             data.extend_from_slice(key);
@@ -82,23 +99,33 @@ impl Bolt {
                 elements.extend([&distance[..], &word(key.len())?, value].concat());
             }
         }
+
         let page_size = usize::try_from(self.page_size).map_err(io::Error::other)?;
         let pages = (HEADER as usize + elements.len() + data.len()).div_ceil(page_size);
-        let (id, count) = (self.pages, u16::try_from(entries.len()).map_err(io::Error::other)?);
-        let (kind, count, overflow) = (kind.to_ne_bytes(), count.to_ne_bytes(), word(pages - 1)?);
+        let id = self.pages;
+        let kind = kind.to_ne_bytes();
+        let count = u16::try_from(entries.len()).map_err(io::Error::other)?.to_ne_bytes();
+        let overflow = word(pages - 1)?;
         let mut page = [&id.to_ne_bytes()[..], &kind, &count, &overflow, &elements, &data].concat();
         page.resize(pages * page_size, 0);
+
         self.file.write_all_at(&page, id * self.page_size)?;
         self.pages += pages as u64;
         Ok(id)
     }
 }
 
-fn set(meta: &mut Meta, index: usize, value: u64) -> io::Result<()> {
-    *meta
-        .get_mut(index..)
+/// Encodes a 32-bit field of a page.
+fn word(number: usize) -> io::Result<[u8; 4]> {
+    u32::try_from(number).map(u32::to_ne_bytes).map_err(io::Error::other)
+}
+
+fn set(meta: &mut Meta, offset: usize, value: u64) -> io::Result<()> {
+    let field = meta
+        .get_mut(offset..)
         .and_then(<[u8]>::first_chunk_mut)
-        .ok_or(BoltError::Unsupported)? = value.to_ne_bytes();
+        .ok_or(BoltError::Unsupported)?;
+    *field = value.to_ne_bytes();
     Ok(())
 }
 

@@ -7,7 +7,7 @@
 use std::{error::Error, iter, time::Duration};
 
 use async_trait::async_trait;
-use hyper::{Method, StatusCode};
+use hyper::{Method, StatusCode, Uri};
 use object_store::{
     ClientOptions,
     client::{
@@ -51,6 +51,7 @@ impl HttpService for Transport {
                 Ok(response) => return Ok(response),
                 Err(error) => error,
             };
+
             let kind = if is_unreachable(&error, request.method()) {
                 if let Some(pause) = pauses.next() {
                     tokio::time::sleep(pause).await;
@@ -61,14 +62,8 @@ impl HttpService for Transport {
             } else {
                 error.kind()
             };
-            // The rest of the URL may contain credentials.
-            let uri = request.uri();
-            let port = uri.port().map(|port| format!(":{port}")).unwrap_or_default();
-            let endpoint = format!(
-                "{}://{}{port}",
-                uri.scheme_str().unwrap_or_default(),
-                uri.host().unwrap_or_default()
-            );
+
+            let endpoint = endpoint(request.uri());
             return Err(HttpError::new(kind, NoResponse { endpoint, cause: root_cause(&error) }));
         }
     }
@@ -78,6 +73,7 @@ impl Transport {
     async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let is_listing = request.method() == Method::GET && request.uri().query().is_some();
         let (mut head, mut body) = self.0.execute(request).await?.into_parts();
+
         if is_listing {
             // object_store resumes the body of an object, but retries a listing only if it fails in this call.
             let bytes = body.bytes().await?;
@@ -86,12 +82,20 @@ impl Transport {
                 Err(_) => bytes.into(),
             };
         }
+
         if head.status == StatusCode::NOT_IMPLEMENTED {
             // This is permanent, but object_store retries every 5xx status.
             head.status = StatusCode::BAD_REQUEST;
         }
+
         Ok(HttpResponse::from_parts(head, body))
     }
+}
+
+/// Returns the scheme, host and port of a URL. The rest may contain credentials.
+fn endpoint(uri: &Uri) -> String {
+    let port = uri.port().map(|port| format!(":{port}")).unwrap_or_default();
+    format!("{}://{}{port}", uri.scheme_str().unwrap_or_default(), uri.host().unwrap_or_default())
 }
 
 /// Removes the entries whose key is not a valid [`Path`], such as `a//b`. Quorate never writes such a key, and
@@ -99,24 +103,31 @@ impl Transport {
 fn without_invalid_keys(listing: &str) -> String {
     // The elements of an entry and of its key: two for S3 and Google Cloud Storage, and two for Azure.
     let kinds = [("Contents", "Key"), ("CommonPrefixes", "Prefix"), ("Blob", "Name"), ("BlobPrefix", "Name")];
-    kinds.into_iter().fold(listing.to_owned(), |listing, (entry, key)| {
-        let (mut output, mut rest) = (String::new(), listing.as_str());
-        while let Some((before, inside, after)) = element(rest, entry) {
-            output.push_str(before);
-            if element(inside, key).is_none_or(|(_, key, _)| Path::parse(key).is_ok()) {
-                output.extend(["<", entry, ">", inside, "</", entry, ">"]);
-            }
-            rest = after;
+    kinds
+        .into_iter()
+        .fold(listing.to_owned(), |listing, (entry, key)| without_invalid_entries(&listing, entry, key))
+}
+
+/// Removes the elements named `entry` whose child element `key` is not a valid [`Path`].
+fn without_invalid_entries(listing: &str, entry: &str, key: &str) -> String {
+    let mut output = String::new();
+    let mut rest = listing;
+    while let Some((before, inside, after)) = element(rest, entry) {
+        output.push_str(before);
+        if element(inside, key).is_none_or(|(_, key, _)| Path::parse(key).is_ok()) {
+            output.extend(["<", entry, ">", inside, "</", entry, ">"]);
         }
-        output + rest
-    })
+        rest = after;
+    }
+
+    output + rest
 }
 
 /// Splits XML into the text before, inside and after the first element with this name.
 pub(super) fn element<'x>(xml: &'x str, name: &str) -> Option<(&'x str, &'x str, &'x str)> {
     let (before, rest) = xml.split_once(&format!("<{name}>"))?;
-    rest.split_once(&format!("</{name}>"))
-        .map(|(inside, after)| (before, inside, after))
+    let (inside, after) = rest.split_once(&format!("</{name}>"))?;
+    Some((before, inside, after))
 }
 
 /// Returns whether the connection failed, and the request can safely be sent again.

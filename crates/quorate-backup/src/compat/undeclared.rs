@@ -21,19 +21,19 @@ use crate::{
 /// Returns an error if the backup store cannot be read.
 pub async fn inventory(
     store: &Store,
-    of: Option<&Owner>,
+    owner: Option<&Owner>,
 ) -> Result<BTreeMap<Owner, Vec<Timeline>>, StoreError> {
-    let clusters = catalog(store, of).await?.into_iter().map(|(owner, timelines)| {
-        (
-            owner,
-            timelines
-                .into_iter()
-                .map(|stored| stored.timeline)
-                .filter(|one| !one.is_empty())
-                .collect(),
-        )
-    });
-    Ok(clusters.collect())
+    let mut clusters = BTreeMap::new();
+    for (owner, timelines) in catalog(store, owner).await? {
+        let timelines = timelines
+            .into_iter()
+            .map(|stored| stored.timeline)
+            .filter(|timeline| !timeline.is_empty())
+            .collect();
+        clusters.insert(owner, timelines);
+    }
+
+    Ok(clusters)
 }
 
 impl Audit<'_> {

@@ -22,32 +22,35 @@ where
 }
 
 /// The input of a worker. It ends when the sender is dropped.
-pub struct Input(Receiver<Vec<u8>>, Cursor<Vec<u8>>);
+pub struct Input {
+    receiver: Receiver<Vec<u8>>,
+    chunk: Cursor<Vec<u8>>,
+}
 
 pub fn input() -> (Sender<Vec<u8>>, Input) {
     let (sender, receiver) = channel(CHANNEL_CAPACITY);
-    (sender, Input(receiver, Cursor::default()))
+    (sender, Input { receiver, chunk: Cursor::default() })
 }
 
 impl BufRead for Input {
     fn fill_buf(&mut self) -> io::Result<&[u8]> {
-        while self.1.fill_buf()?.is_empty()
-            && let Some(piece) = self.0.blocking_recv()
+        while self.chunk.fill_buf()?.is_empty()
+            && let Some(chunk) = self.receiver.blocking_recv()
         {
-            self.1 = Cursor::new(piece);
+            self.chunk = Cursor::new(chunk);
         }
-        self.1.fill_buf()
+        self.chunk.fill_buf()
     }
 
     fn consume(&mut self, count: usize) {
-        self.1.consume(count);
+        self.chunk.consume(count);
     }
 }
 
 impl Read for Input {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.fill_buf()?;
-        self.1.read(buffer)
+        self.chunk.read(buffer)
     }
 }
 

@@ -71,7 +71,9 @@ impl<'r> HistoryReader<'r> {
         if let Some(copy) = self.copy_with(first, last).await? {
             let mut cursor = copy.changes(first, last)?;
             while let Some(changes) = cursor.next().await? {
-                changes.into_iter().for_each(|(revision, change)| add(revision, change));
+                for (revision, change) in changes {
+                    add(revision, change);
+                }
             }
         } else {
             watch(self.member, first, last, add).await?;
@@ -154,7 +156,7 @@ async fn is_long(member: &MemberClient, first: i64) -> Result<bool, HistoryError
     while sample < revisions {
         let mut bytes = 0;
         watch(member, report.revision - sample + 1, report.revision, |_, change| {
-            bytes += change_size(&change)
+            bytes += change_size(&change);
         })
         .await?;
 

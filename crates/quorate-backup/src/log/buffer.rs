@@ -31,8 +31,15 @@ pub struct Buffer {
 impl Buffer {
     /// Creates a buffer for a watch that starts at the stored revision `done`.
     pub fn after(done: i64) -> Self {
-        let (revisions, leases, reads) = Default::default();
-        Self { done, bytes: 0, previous: 0, revisions, open: true, leases, reads }
+        Self {
+            done,
+            bytes: 0,
+            previous: 0,
+            revisions: Vec::new(),
+            open: true,
+            leases: BTreeMap::new(),
+            reads: VecDeque::new(),
+        }
     }
 
     /// Adds a change that was read at `now`.
@@ -45,20 +52,28 @@ impl Buffer {
             self.previous = digests::add(self.previous, &change);
             return Ok(());
         }
+
         self.bytes += OVERHEAD + change.key.len() + change.value.as_ref().map_or(0, Vec::len);
+
         let last = self.revisions.last().map_or(self.done, |last| last.revision);
         match self.revisions.last_mut() {
             Some(open) if open.revision == revision => open.changes.push(change),
             _ if revision == last + 1 => {
-                let bounds =
-                    |read: &Mark| read.revision < revision && now.duration_since(read.time).abs() <= LATE;
-                let late = !self.reads.iter().any(bounds);
+                let late = !self.is_recent(revision, now);
                 let time = now.as_millisecond();
                 self.revisions.push(Revision { revision, time, changes: vec![change], late });
             }
             _ => return Err(last),
         }
+
         Ok(())
+    }
+
+    /// Returns whether a read shows that the revision was committed at most [`LATE`] before `now`.
+    fn is_recent(&self, revision: i64, now: Timestamp) -> bool {
+        self.reads
+            .iter()
+            .any(|read| read.revision < revision && now.duration_since(read.time).abs() <= LATE)
     }
 
     /// Notes that the member has sent all changes so far.
@@ -72,9 +87,11 @@ impl Buffer {
 
     /// Returns the last revision of which all changes were received.
     pub fn complete(&self) -> i64 {
-        self.revisions
-            .last()
-            .map_or(self.done, |last| last.revision - i64::from(self.open))
+        match self.revisions.last() {
+            Some(last) if self.open => last.revision - 1,
+            Some(last) => last.revision,
+            None => self.done,
+        }
     }
 
     /// Notes the result of a linearizable read of the cluster's revision.
@@ -91,12 +108,12 @@ impl Buffer {
 
     /// Returns the leases whose TTL has not been looked up.
     pub fn unknown_leases(&self) -> BTreeSet<i64> {
-        let ids = self
-            .revisions
+        self.revisions
             .iter()
             .flat_map(|revision| &revision.changes)
-            .map(|change| change.lease);
-        ids.filter(|id| *id != 0 && !self.leases.contains_key(id)).collect()
+            .map(|change| change.lease)
+            .filter(|id| *id != 0 && !self.leases.contains_key(id))
+            .collect()
     }
 
     pub fn learn_lease(&mut self, id: i64, time: Option<i64>) {
@@ -109,9 +126,13 @@ impl Buffer {
         let revisions = std::mem::replace(&mut self.revisions, open.into_iter().collect());
         self.bytes = 0;
         self.done = revisions.last()?.revision;
+
         // An expired lease is omitted. The deletion of its keys is recorded as a change of its own.
-        let leases = std::mem::take(&mut self.leases).into_iter();
-        let leases = leases.filter_map(|(id, time)| Some(Lease { id, time: time? })).collect();
+        let leases = std::mem::take(&mut self.leases)
+            .into_iter()
+            .filter_map(|(id, time)| Some(Lease { id, time: time? }))
+            .collect();
+
         let stored = Stored::new(Segment { revisions, leases }, Some(self.previous));
         self.previous = stored.digests.get(&self.done).copied().unwrap_or_default();
         Some(stored)

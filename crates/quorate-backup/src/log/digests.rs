@@ -18,8 +18,8 @@ pub fn add(digest: u32, change: &Change) -> u32 {
 }
 
 /// Returns the first revision that both have with different digests.
-pub fn first_difference(one: &Digests, other: &Digests) -> Option<i64> {
-    let differs =
-        |(revision, digest): &(&i64, &u32)| other.get(revision).is_some_and(|other| other != *digest);
-    one.iter().find(differs).map(|(revision, _)| *revision)
+pub fn first_difference(a: &Digests, b: &Digests) -> Option<i64> {
+    a.iter()
+        .find(|(revision, digest)| b.get(revision).is_some_and(|other| other != *digest))
+        .map(|(revision, _)| *revision)
 }

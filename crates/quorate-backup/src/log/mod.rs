@@ -125,15 +125,20 @@ impl Stored {
 
     /// Returns the segment's name in the timeline directory `timeline_dir`, or `None` if it has no revisions.
     pub fn name(&self, timeline_dir: &str) -> Option<SegmentName> {
-        let (first, last) = (self.segment.revisions.first()?, self.segment.revisions.last()?);
+        let first = self.segment.revisions.first()?;
+        let last = self.segment.revisions.last()?;
         let time = Timestamp::from_millisecond(last.time).unwrap_or_default();
         Some(SegmentName { life: timeline_dir.to_owned(), first: first.revision, last: last.revision, time })
     }
 
     /// Returns the segment without its changes and leases.
     pub fn outline(&self) -> Self {
-        let outline = |one: &Revision| Revision { changes: Vec::new(), ..*one };
-        let revisions = self.segment.revisions.iter().map(outline).collect();
+        let revisions = self
+            .segment
+            .revisions
+            .iter()
+            .map(|revision| Revision { changes: Vec::new(), ..*revision })
+            .collect();
         Self { segment: Segment { revisions, leases: Vec::new() }, digests: self.digests.clone() }
     }
 
@@ -145,6 +150,7 @@ impl Stored {
         let first = self.digests.keys().next().copied().unwrap_or_default();
         let envelope =
             Envelope { first, digests: self.digests.values().copied().collect(), encoding, payload };
+
         let mut bytes = self.segment.encode_to_vec();
         bytes.extend(envelope.encode_to_vec());
         seal(bytes)
@@ -152,26 +158,23 @@ impl Stored {
 
     pub fn read(bytes: &[u8]) -> Result<Self, String> {
         let (stored, payload) = Self::read_with_payload(bytes)?;
-        payload
-            .encoding
-            .last()
-            .map_or(Ok(stored), |name| Err(format!("it is encoded with {name:?}")))
+        match payload.encoding.last() {
+            Some(name) => Err(format!("it is encoded with {name:?}")),
+            None => Ok(stored),
+        }
     }
 
     /// Decodes a stored segment. If it has a payload, the segment is only an outline.
     pub fn read_with_payload(bytes: &[u8]) -> Result<(Self, Payload), String> {
-        let mut sum = Checksum::default();
-        sum.add(bytes);
-        let content = bytes.len().checked_sub(HASH).and_then(|end| bytes.get(..end));
-        let content = content
-            .filter(|_| sum.fits())
-            .ok_or("the trailing SHA-256 checksum does not match")?;
+        let content = unseal(bytes).ok_or("the trailing SHA-256 checksum does not match")?;
         let Envelope { first, digests, encoding, payload } =
             Envelope::decode(content).map_err(|error| error.to_string())?;
         let segment = Segment::decode(content).map_err(|error| error.to_string())?;
-        let stored = match digests.is_empty() {
-            true => Self::new(segment, None),
-            false => Self { segment, digests: (first..).zip(digests).collect() },
+
+        let stored = if digests.is_empty() {
+            Self::new(segment, None)
+        } else {
+            Self { segment, digests: (first..).zip(digests).collect() }
         };
         Ok((stored, Payload { encoding, bytes: payload }))
     }
@@ -181,6 +184,17 @@ fn seal(mut bytes: Vec<u8>) -> Vec<u8> {
     let hash = digest(&SHA256, &bytes);
     bytes.extend_from_slice(hash.as_ref());
     bytes
+}
+
+/// Returns the bytes before the checksum, if that matches.
+fn unseal(bytes: &[u8]) -> Option<&[u8]> {
+    let mut sum = Checksum::default();
+    sum.add(bytes);
+    if !sum.fits() {
+        return None;
+    }
+
+    bytes.get(..bytes.len().checked_sub(HASH)?)
 }
 
 #[cfg(test)]

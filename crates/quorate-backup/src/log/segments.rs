@@ -38,6 +38,7 @@ impl SegmentName {
         let (timeline_dir, name) = key.rsplit_once(LOG_DIR)?;
         let (revisions, time) = name.split_once('_')?;
         let (last, first) = revisions.split_once('-')?;
+
         Some(Self {
             life: timeline_dir.to_owned(),
             first: first.parse().ok()?,
@@ -88,7 +89,8 @@ impl Mark {
 
     /// Parses the key of a mark. Returns `None` for any other key.
     pub fn of(key: &str) -> Option<Self> {
-        let (revision, time) = key.rsplit_once(LOG_DIR)?.1.split_once('.')?;
+        let (_, name) = key.rsplit_once(LOG_DIR)?;
+        let (revision, time) = name.split_once('.')?;
         Some(Self { revision: revision.parse().ok()?, time: parse_time(time)? })
     }
 }
@@ -143,27 +145,38 @@ pub enum Gap {
 /// Selects the segments from revision `after` to the target `until`, stopping at the first gap.
 pub fn chain(mut all: Vec<SegmentName>, after: i64, until: Option<RecoveryTarget>) -> Chain {
     all.sort_by_key(|name| (name.first, name.last));
+
     let mut covered = after;
     let mut segments = Vec::new();
-    let done = |segments: &[SegmentName]| match (until, segments.last()) {
-        (Some(until), Some(last)) => last.reaches(until),
-        (Some(RecoveryTarget::Revision(revision)), None) => revision <= after,
-        _ => false,
-    };
     for name in all {
-        if done(&segments) {
+        if reaches_target(&segments, after, until) {
             break;
         }
         if name.first > covered + 1 {
             return Chain { segments, gap: Some(Gap::Until(name.first, name.time)) };
         }
+
         // Two recorders that ran concurrently wrote the same changes, so skip a segment that adds nothing.
         if name.last > covered {
             covered = name.last;
             segments.push(name);
         }
     }
-    Chain { gap: (!done(&segments)).then_some(Gap::End), segments }
+
+    let gap = if reaches_target(&segments, after, until) {
+        None
+    } else {
+        Some(Gap::End)
+    };
+    Chain { segments, gap }
+}
+
+fn reaches_target(segments: &[SegmentName], after: i64, until: Option<RecoveryTarget>) -> bool {
+    match (until, segments.last()) {
+        (Some(until), Some(last)) => last.reaches(until),
+        (Some(RecoveryTarget::Revision(revision)), None) => revision <= after,
+        _ => false,
+    }
 }
 
 #[cfg(test)]

@@ -32,9 +32,16 @@ pub(super) struct Calls {
 impl Leases {
     /// Starts from the leases of a snapshot, and the keys that are attached to them.
     pub(super) fn new(leases: Vec<Lease>, mut by_key: HashMap<Vec<u8>, i64>) -> Self {
-        let tracked = |lease: Lease| (lease.id, Tracked { ttl: lease.time, keys: 0 });
-        let mut by_id: BTreeMap<_, _> = leases.into_iter().map(tracked).collect();
-        by_key.retain(|_, id| by_id.get_mut(id).map(|lease| lease.keys += 1).is_some());
+        let mut by_id: BTreeMap<_, _> = leases
+            .into_iter()
+            .map(|lease| (lease.id, Tracked { ttl: lease.time, keys: 0 }))
+            .collect();
+
+        by_key.retain(|_, id| by_id.contains_key(id));
+        for id in by_key.values() {
+            by_id.entry(*id).and_modify(|lease| lease.keys += 1);
+        }
+
         Self { by_id, by_key }
     }
 
@@ -43,12 +50,42 @@ impl Leases {
     /// A lease that has no keys at their end is removed from their puts, so that it need not be granted. This
     /// changes only overwritten and deleted versions, which a restore compacts away.
     pub(super) fn advance(&mut self, revisions: &mut [Revision], recorded: &[Lease]) -> Calls {
+        let existed = self.track_keys(revisions);
+        for Lease { id, time } in recorded.iter().filter(|lease| existed.contains_key(&lease.id)) {
+            self.by_id.entry(*id).and_modify(|lease| lease.ttl = *time);
+        }
+
+        let mut calls = Calls::default();
+        for (id, existed) in existed {
+            let has_keys = self.by_id.get(&id).is_some_and(|lease| lease.keys > 0);
+            if !has_keys {
+                self.by_id.remove(&id);
+                if existed {
+                    calls.revoke.push(id);
+                }
+            } else if !existed {
+                calls.grant.push(id);
+            }
+        }
+
+        for change in revisions.iter_mut().flat_map(|revision| &mut revision.changes) {
+            if !self.by_id.contains_key(&change.lease) {
+                change.lease = 0;
+            }
+        }
+
+        calls
+    }
+
+    /// Moves the changed keys between leases. Returns each affected lease, and whether it existed before.
+    fn track_keys(&mut self, revisions: &[Revision]) -> BTreeMap<i64, bool> {
         let mut existed = BTreeMap::new();
         for change in revisions.iter().flat_map(|revision| &revision.changes) {
             if let Some(id) = self.by_key.remove(&change.key) {
                 existed.entry(id).or_insert(true);
                 self.by_id.entry(id).and_modify(|lease| lease.keys -= 1);
             }
+
             if change.value.is_some() && change.lease != 0 {
                 existed
                     .entry(change.lease)
@@ -60,24 +97,8 @@ impl Leases {
                 self.by_key.insert(change.key.clone(), change.lease);
             }
         }
-        for Lease { id, time } in recorded.iter().filter(|lease| existed.contains_key(&lease.id)) {
-            self.by_id.entry(*id).and_modify(|lease| lease.ttl = *time);
-        }
-        let mut calls = Calls::default();
-        for (id, existed) in existed {
-            if self.by_id.get(&id).is_some_and(|lease| lease.keys > 0) {
-                calls.grant.extend((!existed).then_some(id));
-            } else {
-                self.by_id.remove(&id);
-                calls.revoke.extend(existed.then_some(id));
-            }
-        }
-        for change in revisions.iter_mut().flat_map(|revision| &mut revision.changes) {
-            if !self.by_id.contains_key(&change.lease) {
-                change.lease = 0;
-            }
-        }
-        calls
+
+        existed
     }
 
     /// Returns the leases with their recorded TTL.

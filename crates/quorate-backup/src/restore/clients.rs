@@ -73,11 +73,12 @@ impl ClientAccess {
 
     /// Adds what the members of the former cluster report.
     #[must_use]
-    pub fn with_reports<'r>(self, reports: impl IntoIterator<Item = &'r Report>) -> Self {
-        reports.into_iter().fold(self, |access, report| {
-            let is_confirmed = access.is_confirmed || report.leader == Some(report.id);
-            Self { is_confirmed, ..access.with_index(report.raft_index) }
-        })
+    pub fn with_reports<'r>(mut self, reports: impl IntoIterator<Item = &'r Report>) -> Self {
+        for report in reports {
+            self.is_confirmed |= report.leader == Some(report.id);
+            self = self.with_index(report.raft_index);
+        }
+        self
     }
 
     /// Adds a raft index that the former cluster has reached.
@@ -95,52 +96,62 @@ impl ClientAccess {
         has_passwords: bool,
     ) -> Result<Vec<(&'static str, String)>, ToolError> {
         let (is_enabled, _) = retry_on_timeout(|| etcd.client().auth_status()).await?;
-        let mut notes = Vec::new();
         let is_reset = self.set_admin_password(binaries, etcd, is_enabled).await?;
+
+        let mut notes = Vec::new();
         if is_enabled {
             self.replace_administrators(etcd).await?;
-            let users = match is_reset {
-                true => {
-                    "and the backup had another admin password; managed users get the passwords that the cluster \
-                     publishes now, and other users keep those from the backup"
-                }
-                false => "with the users and passwords from the backup",
+            let users = if is_reset {
+                "and the backup had another admin password; managed users get the passwords that the cluster \
+                 publishes now, and other users keep those from the backup"
+            } else {
+                "with the users and passwords from the backup"
             };
             notes.push(("users", format!("authentication is enabled, {users}")));
         }
-        if (self.uses_passwords || is_enabled && has_passwords) && !self.signs_tokens {
+
+        let has_password_clients = self.uses_passwords || (is_enabled && has_passwords);
+        if has_password_clients && !self.signs_tokens {
             notes.push(("tokens", self.reject_old_tokens(etcd).await.to_owned()));
         }
+
         Ok(notes)
     }
 
     /// Adapts data that does not know the operator to the current certificates. No existing user gains a role.
     async fn replace_administrators(&self, etcd: &TemporaryEtcd) -> Result<(), Failure> {
-        let (Some(operator), client) = (self.administrators.first(), etcd.client()) else {
+        let Some(operator) = self.administrators.first() else {
             return Ok(());
         };
+
+        let client = etcd.client();
         let (users, roles) = retry_on_timeout(|| client.user_and_role_names()).await?;
         if users.contains(operator) {
             return Ok(());
         }
-        let (mut changes, mark) = (Vec::new(), role_of(CLIENT));
+
+        let marker_role = role_of(CLIENT);
+        let has_marker_role = roles.contains(&marker_role);
+        let mut changes = Vec::new();
         for user in self.administrators.iter().filter(|user| !users.contains(user)) {
-            changes.extend(
-                (user == CLIENT && !roles.contains(&mark)).then(|| AuthChange::RoleAdd(mark.clone())),
-            );
-            changes.extend([
-                AuthChange::UserAdd(user.clone()),
-                AuthChange::UserGrant(user.clone(), ROOT.into()),
-            ]);
+            if user == CLIENT && !has_marker_role {
+                changes.push(AuthChange::RoleAdd(marker_role.clone()));
+            }
+            changes.push(AuthChange::UserAdd(user.clone()));
+            changes.push(AuthChange::UserGrant(user.clone(), ROOT.into()));
         }
+
         // Quorate created this administrator for a managed CA, and the user's CA may issue the name to anyone.
         let has_client = |names: &[String]| names.iter().any(|name| name == CLIENT);
-        if roles.contains(&mark) && has_client(&users) && !has_client(&self.administrators) {
-            changes.extend([AuthChange::UserDelete(CLIENT.into()), AuthChange::RoleDelete(mark)]);
+        if has_marker_role && has_client(&users) && !has_client(&self.administrators) {
+            changes.push(AuthChange::UserDelete(CLIENT.into()));
+            changes.push(AuthChange::RoleDelete(marker_role));
         }
+
         for change in changes {
             client.change_auth(change, None).await?;
         }
+
         Ok(())
     }
 
@@ -155,36 +166,45 @@ impl ClientAccess {
         let Some(password) = self.admin.as_ref().filter(|password| !password.is_too_long()) else {
             return Ok(false);
         };
+
         let client = etcd.client();
-        let logs_in = || retry_on_timeout(|| client.accepts_password(ADMIN, password));
-        let is_used = is_enabled && self.needs_admin || retry_on_timeout(|| client.has_user(ADMIN)).await?;
-        if !is_used || is_enabled && logs_in().await? {
+        let is_required = is_enabled && self.needs_admin;
+        if !is_required && !retry_on_timeout(|| client.has_user(ADMIN)).await? {
             return Ok(false);
         }
+
+        let can_log_in = || retry_on_timeout(|| client.accepts_password(ADMIN, password));
+        if is_enabled && can_log_in().await? {
+            return Ok(false);
+        }
+
         retry_on_timeout(|| client.recreate_admin(password)).await?;
-        if is_enabled && !logs_in().await? {
+        if is_enabled && !can_log_in().await? {
             let reason = format!("{ADMIN} cannot log in to the restored data with the current password");
             return Err(ToolError::Refused(binaries.etcd.clone(), reason));
         }
+
         Ok(true)
     }
 
     /// Advances the raft log if that is feasible, and returns what running clients have to do. A failure does not
     /// affect the data.
     async fn reject_old_tokens(&self, etcd: &TemporaryEtcd) -> &'static str {
-        let target = with_margin(self.raft_index);
-        let has_passed = self.raft_index <= MAX_INDEX
-            && tokio::time::timeout(ADVANCE_TIMEOUT, advance(etcd, target)).await == Ok(Ok(()));
-        match (has_passed, self.is_confirmed) {
-            (true, true) => "etcd rejects the old login tokens, so running clients must log in again",
-            (true, false) => {
-                "restart any password client whose requests hang; etcd rejects old login tokens only as far as \
-                 the former cluster's history is known"
-            }
-            (false, _) => {
-                "RESTART ALL CLIENTS THAT USE A PASSWORD, because etcd does not answer requests with their old \
-                 login tokens"
-            }
+        let mut has_passed = false;
+        if self.raft_index <= MAX_INDEX {
+            let target = with_margin(self.raft_index);
+            let result = tokio::time::timeout(ADVANCE_TIMEOUT, advance(etcd, target)).await;
+            has_passed = result == Ok(Ok(()));
+        }
+
+        if !has_passed {
+            "RESTART ALL CLIENTS THAT USE A PASSWORD, because etcd does not answer requests with their old \
+             login tokens"
+        } else if self.is_confirmed {
+            "etcd rejects the old login tokens, so running clients must log in again"
+        } else {
+            "restart any password client whose requests hang; etcd rejects old login tokens only as far as \
+             the former cluster's history is known"
         }
     }
 }

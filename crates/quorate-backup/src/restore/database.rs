@@ -47,10 +47,12 @@ struct User {
 
 /// Returns whether any user has a password.
 pub async fn has_passwords(file: &Path) -> Result<bool, FileError> {
-    with(file, false, |bolt| {
+    with_database(file, Access::Read, |bolt| {
         let mut found = false;
         bolt.read("authUsers", |_, value| {
-            Ok(User::decode(value).map(|user| found |= !user.password.is_empty())?)
+            let user = User::decode(value)?;
+            found |= !user.password.is_empty();
+            Ok(())
         })?;
         Ok(found)
     })
@@ -59,11 +61,12 @@ pub async fn has_passwords(file: &Path) -> Result<bool, FileError> {
 
 /// Returns the index of the last raft entry that was applied to a snapshot or database, or 0 if it is unreadable.
 pub async fn raft_index(file: &Path) -> u64 {
-    let read = with(file, false, |bolt| Ok(bolt.get("meta", "consistent_index")?)).await;
-    read.ok()
-        .flatten()
-        .and_then(|bytes| bytes.try_into().ok())
-        .map_or(0, u64::from_be_bytes)
+    let Ok(Some(bytes)) =
+        with_database(file, Access::Read, |bolt| Ok(bolt.get("meta", "consistent_index")?)).await
+    else {
+        return 0;
+    };
+    bytes.try_into().map_or(0, u64::from_be_bytes)
 }
 
 /// Returns the member list in a stopped etcd's database.
@@ -71,7 +74,7 @@ pub async fn raft_index(file: &Path) -> u64 {
 /// # Errors
 /// Fails if the file is missing or damaged.
 pub async fn stored_members(file: &Path) -> Result<Vec<PeerMember>, FileError> {
-    with(file, false, |bolt| {
+    with_database(file, Access::Read, |bolt| {
         let mut members = Vec::new();
         bolt.read("members", |_, value| {
             members.push(serde_json::from_slice(value)?);
@@ -84,20 +87,25 @@ pub async fn stored_members(file: &Path) -> Result<Vec<PeerMember>, FileError> {
 
 /// Returns the leases with their granted TTL, ignoring any remaining TTL from a lease checkpoint.
 pub async fn leases(file: &Path) -> Result<Vec<Lease>, FileError> {
-    with(file, false, |bolt| {
-        let mut all = Vec::new();
+    with_database(file, Access::Read, |bolt| {
+        let mut leases = Vec::new();
         // The first two fields of etcd's message are those of `Lease`.
-        bolt.read(LEASES, |_, value| Ok(Lease::decode(value).map(|lease| all.push(lease))?))?;
-        Ok(all)
+        bolt.read(LEASES, |_, value| {
+            leases.push(Lease::decode(value)?);
+            Ok(())
+        })?;
+        Ok(leases)
     })
     .await
 }
 
 /// Replaces all leases.
 pub async fn set_leases(file: &Path, leases: impl IntoIterator<Item = Lease>) -> Result<(), FileError> {
-    let stored = |lease: Lease| (lease.id.to_be_bytes().to_vec(), lease.encode_to_vec());
-    let contents = leases.into_iter().map(stored).collect();
-    with(file, true, |mut bolt| bolt.replace(LEASES, contents)).await
+    let contents = leases
+        .into_iter()
+        .map(|lease| (lease.id.to_be_bytes().to_vec(), lease.encode_to_vec()))
+        .collect();
+    with_database(file, Access::Write, |mut bolt| bolt.replace(LEASES, contents)).await
 }
 
 /// Gives all leases the [`SUSPENDED_TTL`], and returns them as they were.
@@ -112,7 +120,7 @@ pub async fn suspend_leases(file: &Path) -> Result<Vec<Lease>, FileError> {
 
 /// Returns the keys that are attached to a lease, with its ID.
 pub async fn leased_keys(file: &Path) -> Result<HashMap<Vec<u8>, i64>, FileError> {
-    with(file, false, |bolt| {
+    with_database(file, Access::Read, |bolt| {
         let mut keys = HashMap::new();
         bolt.read("key", |revision, value| {
             match decode_change(revision, value)? {
@@ -161,12 +169,12 @@ pub fn database_revision(file: &Path) -> io::Result<Option<i64>> {
 
 /// Checks every page of a database.
 pub async fn check_pages(file: &Path) -> Result<(), FileError> {
-    with(file, false, |bolt| Ok(bolt.check(|_, _, _| Flow::Continue)?)).await
+    with_database(file, Access::Read, |bolt| Ok(bolt.check(|_, _, _| Flow::Continue)?)).await
 }
 
 /// Returns the storage version, which etcd records since 3.6. The `etcdutl` of 3.5 does not report it.
 pub async fn storage_version(file: &Path) -> Result<Option<String>, FileError> {
-    with(file, false, |bolt| text(&bolt, "meta", "storageVersion")).await
+    with_database(file, Access::Read, |bolt| text(&bolt, "meta", "storageVersion")).await
 }
 
 /// Returns the cluster version in a stopped etcd's database, such as `3.6.0`. It reads only a few pages.
@@ -190,34 +198,49 @@ pub fn is_truncated(file: &Path) -> io::Result<bool> {
 }
 
 fn text(bolt: &Bolt, bucket: &str, name: &str) -> io::Result<Option<String>> {
-    Ok(bolt
-        .get(bucket, name)?
-        .map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
+    let value = bolt.get(bucket, name)?;
+    Ok(value.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
 }
 
 /// Turns a database into a snapshot by appending its checksum.
 pub async fn seal(file: &Path) -> Result<(), FileError> {
-    with(file, true, |bolt| {
-        let (mut file, mut sum, mut part) = (bolt.trimmed()?, Context::new(&SHA256), vec![0; 1 << 20]);
+    with_database(file, Access::Write, |bolt| {
+        let mut file = bolt.trimmed()?;
+        let mut sum = Context::new(&SHA256);
+        let mut part = vec![0; 1 << 20];
         while let count @ 1.. = file.read(&mut part)? {
             sum.update(part.get(..count).unwrap_or_default());
         }
+
         file.write_all(sum.finish().as_ref())
     })
     .await
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Access {
+    Read,
+    Write,
+}
+
 /// Works on a database in another thread, because that can take minutes.
-async fn with<T: Send + 'static>(
+async fn with_database<T: Send + 'static>(
     file: &Path,
-    write: bool,
+    access: Access,
     work: impl FnOnce(Bolt) -> io::Result<T> + Send + 'static,
 ) -> Result<T, FileError> {
     let path = file.to_owned();
-    let work = move || work(Bolt::open(File::options().read(true).write(write).open(path)?)?);
-    let done = tokio::task::spawn_blocking(work).await;
-    done.unwrap_or_else(|_| Err(io::ErrorKind::Interrupted.into()))
-        .map_err(|error| FileError::io(if write { "writing" } else { "reading" }, file, error))
+    let task = tokio::task::spawn_blocking(move || {
+        let file = File::options().read(true).write(access == Access::Write).open(path)?;
+        work(Bolt::open(file)?)
+    });
+    let result = task.await.unwrap_or_else(|_| Err(io::ErrorKind::Interrupted.into()));
+
+    let action = match access {
+        Access::Read => "reading",
+        Access::Write => "writing",
+    };
+    result.map_err(|error| FileError::io(action, file, error))
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Finds and loads timelines. Only directories are listed, so the cost does not depend on the length of the log.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, fs, io::ErrorKind};
 
 use futures::{StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
@@ -24,7 +24,8 @@ impl Store {
     /// Returns an error if the store cannot be listed.
     pub async fn list(&self) -> Result<Vec<BackupLocation>, StoreError> {
         let complete = stream::iter(self.discover().await?).map(async |location| {
-            Ok::<_, StoreError>(self.size(&location.manifest()).await?.map(|_| location))
+            let is_complete = self.size(&location.manifest()).await?.is_some();
+            Ok::<_, StoreError>(is_complete.then_some(location))
         });
         complete
             .buffered(READS)
@@ -39,7 +40,9 @@ impl Store {
         if let Some(location) = BackupLocation::of_dir(self.prefix()) {
             return Ok(vec![location]);
         }
-        let (mut locations, mut pending) = (Vec::new(), vec![(self.prefix().to_owned(), 0)]);
+
+        let mut locations = Vec::new();
+        let mut pending = vec![(self.prefix().to_owned(), 0)];
         while let Some((dir, depth)) = pending.pop() {
             let children = match self.directories(&dir).await {
                 Ok(children) => children,
@@ -47,35 +50,35 @@ impl Store {
                 Err(_) if depth > 0 && self.is_foreign(&dir) => continue,
                 Err(error) => return Err(error),
             };
-            let found = locations.len();
-            locations.extend(children.iter().filter_map(|child| BackupLocation::of_dir(child)));
-            if locations.len() == found && depth < MAX_DEPTH {
+
+            let backups: Vec<_> = children.iter().filter_map(|child| BackupLocation::of_dir(child)).collect();
+            if backups.is_empty() && depth < MAX_DEPTH {
                 pending.extend(children.into_iter().map(|child| (child, depth + 1)));
             }
+            locations.extend(backups);
         }
-        locations.sort_by(|one, other| (&one.owner, one.time).cmp(&(&other.owner, other.time)));
+
+        locations.sort_by(|a, b| (&a.owner, a.time).cmp(&(&b.owner, b.time)));
         Ok(locations)
     }
 
     fn is_foreign(&self, dir: &str) -> bool {
-        let denied = |error: std::io::Error| error.kind() == std::io::ErrorKind::PermissionDenied;
-        self.base == DISK && std::fs::read_dir(self.named(dir)).is_err_and(denied)
+        self.base == DISK
+            && fs::read_dir(self.named(dir)).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
     }
 
     /// Returns the directories of a cluster's timelines, as new backups would be written.
     pub(crate) async fn timelines_of(&self, owner: &Owner) -> Result<Vec<(TimelineId, String)>, StoreError> {
-        Ok(with_ids(self.directories(&owner_directory(self.prefix(), owner)).await?))
+        let directories = self.directories(&owner_directory(self.prefix(), owner)).await?;
+        Ok(with_ids(directories))
     }
 
     /// Returns the directories of the timelines that these backups are in.
     pub(crate) fn timelines_around<'p>(
         locations: impl Iterator<Item = &'p BackupLocation>,
     ) -> Vec<(TimelineId, String)> {
-        with_ids(
-            locations
-                .map(|location| location.timeline_dir().to_owned())
-                .collect::<BTreeSet<_>>(),
-        )
+        let directories: BTreeSet<_> = locations.map(|location| location.timeline_dir().to_owned()).collect();
+        with_ids(directories)
     }
 
     /// Like [`Self::timelines_around`], and adds the timelines without a backup that are under the store's URL.
@@ -83,15 +86,20 @@ impl Store {
         &self,
         locations: &[BackupLocation],
     ) -> Result<Vec<(TimelineId, String)>, StoreError> {
-        let mut found =
-            BTreeSet::from_iter(locations.iter().map(|location| location.timeline_dir().to_owned()));
-        let mut parents =
-            BTreeSet::from_iter(found.iter().filter_map(|dir| Some(dir.rsplit_once('/')?.0.to_owned())));
-        parents.retain(|parent| parent.starts_with(self.prefix()));
+        let mut directories: BTreeSet<_> =
+            locations.iter().map(|location| location.timeline_dir().to_owned()).collect();
+        let parents: BTreeSet<_> = directories
+            .iter()
+            .filter_map(|dir| dir.rsplit_once('/'))
+            .map(|(parent, _)| parent.to_owned())
+            .filter(|parent| parent.starts_with(self.prefix()))
+            .collect();
+
         for parent in parents {
-            found.extend(self.directories(&parent).await?);
+            directories.extend(self.directories(&parent).await?);
         }
-        Ok(with_ids(found))
+
+        Ok(with_ids(directories))
     }
 
     /// Loads a timeline's header and its newest backups, until `usable` of them can be restored.
@@ -106,13 +114,18 @@ impl Store {
         if usable > 0 {
             self.load_backups(&mut timeline, usable).await?;
         }
-        let copy = || timeline.details.values().find_map(|details| details.facts.timeline.clone());
-        if let Some(StoredHeader { header, declaration }) = header.or_else(copy) {
-            (timeline.header, timeline.declaration) = (Some(header), declaration);
+
+        // Each manifest has a copy of the header.
+        let header =
+            header.or_else(|| timeline.details.values().find_map(|details| details.facts.timeline.clone()));
+        if let Some(StoredHeader { header, declaration }) = header {
+            timeline.header = Some(header);
+            timeline.declaration = declaration;
         }
         if self.size(&drill_key(&timeline.directory)).await?.is_some() {
             timeline.set_aside();
         }
+
         timeline.sort_backups();
         Ok(timeline)
     }
@@ -133,23 +146,30 @@ impl Store {
         let mut locations: Vec<_> =
             children.iter().filter_map(|child| BackupLocation::of_dir(child)).collect();
         locations.sort_by_key(|location| std::cmp::Reverse(location.time));
+
         let read = async |location: BackupLocation| {
             Ok::<_, StoreError>((self.backup(location.clone()).await?, location))
         };
         let reads = Vec::from_iter(locations.into_iter().map(read));
-        let (mut backups, mut desired) = (stream::iter(reads).buffered(READS.min(usable)), usable);
-        while desired > 0
+        let mut backups = stream::iter(reads).buffered(READS.min(usable));
+
+        let mut remaining = usable;
+        while remaining > 0
             && let Some((backup, location)) = backups.try_next().await?
         {
             let Some((backup, details)) = backup else {
                 timeline.unfinished.push(location);
                 continue;
             };
+
             // A backup whose time is still to come may be older than those that follow here.
-            desired -= usize::from(backup.usable().is_some() && !is_future(location.time, timeline.loaded));
+            if backup.usable().is_some() && !is_future(location.time, timeline.loaded) {
+                remaining -= 1;
+            }
             timeline.details.insert(location.time, details);
             timeline.backups.push(backup);
         }
+
         Ok(())
     }
 
@@ -170,6 +190,7 @@ impl Store {
         if self.header(directory).await?.is_some() {
             return Ok(());
         }
+
         self.create_dir(directory).await?;
         self.put_json(&header_key(directory), header).await
     }
@@ -190,9 +211,15 @@ impl Store {
 }
 
 fn with_ids(directories: impl IntoIterator<Item = String>) -> Vec<(TimelineId, String)> {
-    let with_id = |dir: String| Some((dir.rsplit('/').next()?.parse().ok()?, dir));
-    let mut found: Vec<(TimelineId, String)> = directories.into_iter().filter_map(with_id).collect();
-    found.sort();
-    found.dedup_by_key(|(id, _)| *id);
-    found
+    let mut timelines: Vec<(TimelineId, String)> = directories
+        .into_iter()
+        .filter_map(|dir| {
+            let id = dir.rsplit('/').next()?.parse().ok()?;
+            Some((id, dir))
+        })
+        .collect();
+
+    timelines.sort();
+    timelines.dedup_by_key(|(id, _)| *id);
+    timelines
 }

@@ -25,9 +25,12 @@ impl Store {
     /// Creates a directory if the store is local. Object stores have no directories.
     pub(super) async fn create_dir(&self, dir: &str) -> Result<(), StoreError> {
         let work = |store: &Self, dir: &str| {
-            create(store.named(dir).as_ref()).map_err(|error| match is_full(&error) {
-                true => store.full(dir, &error.to_string()),
-                false => store.failed("creating", dir, error.to_string()),
+            create(store.named(dir).as_ref()).map_err(|error| {
+                if is_full(&error) {
+                    store.full(dir, &error.to_string())
+                } else {
+                    store.failed("creating", dir, error.to_string())
+                }
             })
         };
         self.on_disk("creating", dir, work).await
@@ -39,9 +42,11 @@ impl Store {
         if self.base != DISK {
             return Ok(None);
         }
-        let object = self.optional(key, self.inner.head(&path(key))).await?;
-        Ok(object
-            .and_then(|object| Timestamp::from_millisecond(object.last_modified.timestamp_millis()).ok()))
+
+        let Some(object) = self.optional(key, self.inner.head(&path(key))).await? else {
+            return Ok(None);
+        };
+        Ok(Timestamp::from_millisecond(object.last_modified.timestamp_millis()).ok())
     }
 
     /// Keeps a local store writable for a host's agent after root has taken a backup.
@@ -68,6 +73,7 @@ impl Store {
         let locations = names
             .iter()
             .filter_map(|name| BackupLocation::of_dir(&format!("{timeline_dir}/{name}")));
+
         for location in locations.filter(|location| location.time < before) {
             for key in location.contents().chain([location.manifest()]) {
                 files::remove(self.staged(&key).as_ref())?;
@@ -75,6 +81,7 @@ impl Store {
             // This fails, as intended, if the directory is not empty.
             let _ = fs::remove_dir(self.address(&location));
         }
+
         Ok(())
     }
 
@@ -94,7 +101,9 @@ impl Store {
         if self.base != DISK {
             return Ok(());
         }
-        let (store, owned_key) = (self.clone(), key.to_owned());
+
+        let store = self.clone();
+        let owned_key = key.to_owned();
         match timeout(REQUEST_TIMEOUT, spawn_blocking(move || work(&store, &owned_key))).await {
             Ok(Ok(result)) => result,
             Ok(Err(error)) => Err(self.failed(action, key, error.to_string())),
@@ -109,17 +118,21 @@ impl Store {
 /// Returns an error if the directory is missing, is not accessible or does not respond.
 pub async fn directory_id(directory: &str, new: Option<String>) -> Result<Option<String>, StoreError> {
     detached(directory, move |directory| {
-        let (directory, file) = (Path::new(directory), Path::new(directory).join(ID_FILE));
+        let directory = Path::new(directory);
+        let file = directory.join(ID_FILE);
+
         if let Some(id) = new
             && !files::exists(&file)?
         {
             // Of several hosts, only the first succeeds.
-            let created = create(directory).and_then(|()| fs::File::create_new(&file));
-            let mut created = created.map_err(|error| FileError::io("creating", &file, error))?;
+            let mut created = create(directory)
+                .and_then(|()| fs::File::create_new(&file))
+                .map_err(|error| FileError::io("creating", &file, error))?;
             if created.write_all(id.as_bytes()).is_err() {
                 files::remove(&file)?;
             }
         }
+
         fs::metadata(directory).map_err(|error| FileError::io("reading", directory, error))?;
         Ok(files::read(&file)?.filter(|id| !id.is_empty()))
     })
@@ -131,6 +144,7 @@ fn create(path: &Path) -> io::Result<()> {
     if let Some(point) = mounts::unmounted_above(path) {
         return Err(io::Error::other(format!("{} is not mounted; mount it", point.display())));
     }
+
     let missing: Vec<_> = path.ancestors().take_while(|dir| !dir.exists()).collect();
     // Restrict access, because backups contain all of a cluster's keys and its users' password hashes.
     let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(path);

@@ -1,4 +1,4 @@
-//! Lists a change log, or as little of it as a question needs.
+//! Lists a change log, or only the part of it that the caller needs.
 
 use futures::{TryStreamExt, stream::BoxStream};
 use object_store::ObjectMeta;
@@ -25,34 +25,40 @@ impl Store {
         until: Option<i64>,
     ) -> Result<(), StoreError> {
         let start = after.map_or(Mark::FIRST, |Point { revision, time }| Mark { revision, time });
-        let (dir, offset) = (SegmentName::dir(&timeline.directory), start.key(&timeline.directory));
+        let dir = SegmentName::dir(&timeline.directory);
+        let offset = start.key(&timeline.directory);
+
         let listed = async {
-            let (mut objects, mut covered) = (self.listing(&dir, &offset), start.revision);
+            let mut objects = self.listing(&dir, &offset);
+            let mut covered = start.revision;
             while let Some(object) = objects.try_next().await? {
                 let Some((first, last)) = add(timeline, &object) else {
                     continue;
                 };
-                covered = if first <= covered + 1 {
-                    covered.max(last)
-                } else {
-                    covered
-                };
+                if first <= covered + 1 {
+                    covered = covered.max(last);
+                }
                 if self.is_ordered() && until.is_some_and(|until| covered >= until) {
                     break;
                 }
             }
+
             if !self.is_ordered() && has_hole(timeline) {
                 // The listing of a directory can miss a file that was written meanwhile, and still have a later one.
-                let (mut objects, end) = (self.listing(&dir, &offset), timeline.log.last_revision());
+                let end = timeline.log.last_revision();
                 timeline.log.segments.retain(|name| name.last <= start.revision);
+
+                let mut objects = self.listing(&dir, &offset);
                 while let Some(object) = objects.try_next().await? {
                     if SegmentName::of(object.location.as_ref()).is_some_and(|name| Some(name.first) <= end) {
                         add(timeline, &object);
                     }
                 }
             }
+
             Ok(())
         };
+
         self.bounded(LISTING, &dir, listed).await
     }
 
@@ -64,25 +70,42 @@ impl Store {
         if !self.is_ordered() {
             return self.load_log(timeline, None, None).await;
         }
-        let (life, dir) = (timeline.directory.clone(), SegmentName::dir(&timeline.directory));
+
+        let timeline_dir = timeline.directory.clone();
+        let dir = SegmentName::dir(&timeline_dir);
         let backups: Vec<_> = timeline.usable().map(|(_, manifest)| manifest.revision).collect();
+
         let listed = async {
-            let (mut objects, mut count, mut next) = (self.listing(&dir, &Mark::FIRST.key(&life)), 0, None);
+            let mut objects = self.listing(&dir, &Mark::FIRST.key(&timeline_dir));
+            let mut count = 0;
+            let mut next_backup = None;
             while let Some(object) = objects.try_next().await? {
                 let Some((_, last)) = add(timeline, &object) else {
                     continue;
                 };
+
                 let following = backups.iter().copied().find(|revision| *revision > last);
-                (count, next) = (if following == next { count + 1 } else { 0 }, following);
-                if let Some(next) = next.filter(|next| count >= SAMPLE && last + 1 < *next) {
+                if following == next_backup {
+                    count += 1;
+                } else {
+                    count = 0;
+                    next_backup = following;
+                }
+
+                if count >= SAMPLE
+                    && let Some(next) = next_backup
+                    && last + 1 < next
+                {
                     let time = timeline.log.segments.last().map(|name| name.time).unwrap_or_default();
-                    let skipped = SegmentName { life: life.clone(), first: last + 1, last: next - 1, time };
-                    objects = self.listing(&dir, &SegmentName::offset(&life, skipped.last));
+                    let skipped =
+                        SegmentName { life: timeline_dir.clone(), first: last + 1, last: next - 1, time };
+                    objects = self.listing(&dir, &SegmentName::offset(&timeline_dir, skipped.last));
                     timeline.log.segments.push(skipped);
                 }
             }
             Ok(())
         };
+
         self.bounded(LISTING, &dir, listed).await
     }
 
@@ -94,7 +117,8 @@ impl Store {
     ) -> Result<Vec<String>, StoreError> {
         let dir = SegmentName::dir(timeline_dir);
         let listed = async {
-            let (mut objects, mut keys) = (self.listing(&dir, &Mark::FIRST.key(timeline_dir)), Vec::new());
+            let mut objects = self.listing(&dir, &Mark::FIRST.key(timeline_dir));
+            let mut keys = Vec::new();
             while let Some(object) = objects.try_next().await? {
                 keys.push(object.location.to_string());
                 if self.is_ordered()
@@ -105,6 +129,7 @@ impl Store {
             }
             Ok(keys)
         };
+
         self.bounded(LISTING, &dir, listed).await
     }
 
@@ -115,11 +140,10 @@ impl Store {
         after: i64,
     ) -> Result<Vec<(SegmentName, u64)>, StoreError> {
         let dir = SegmentName::dir(timeline_dir);
-        let sizes =
-            self.listing(&dir, &SegmentName::offset(timeline_dir, after))
-                .try_filter_map(async |object| {
-                    Ok(SegmentName::of(object.location.as_ref()).map(|name| (name, object.size)))
-                });
+        let offset = SegmentName::offset(timeline_dir, after);
+        let sizes = self.listing(&dir, &offset).try_filter_map(async |object| {
+            Ok(SegmentName::of(object.location.as_ref()).map(|name| (name, object.size)))
+        });
         self.bounded(LISTING, &dir, sizes.try_collect()).await
     }
 
@@ -139,12 +163,14 @@ fn add(timeline: &mut StoredTimeline, object: &ObjectMeta) -> Option<(i64, i64)>
     let key: &str = object.location.as_ref();
     timeline.damaged.extend(key.strip_suffix(DAMAGED).map(str::to_owned));
     timeline.log.marks.extend(Mark::of(key));
+
     let name = SegmentName::of(key)?;
     if object.size <= HASH as u64 {
         // An empty segment is lost, but its name still shows how far the cluster had come.
         timeline.log.marks.push(Mark { revision: name.last, time: name.time });
         return None;
     }
+
     let revisions = (name.first, name.last);
     timeline.log.segments.push(name);
     Some(revisions)
@@ -155,9 +181,9 @@ fn has_hole(timeline: &StoredTimeline) -> bool {
     let Some((base, end)) = timeline.base_point(None).zip(timeline.log.last_revision()) else {
         return false;
     };
-    chain(timeline.log.segments.clone(), base.revision, Some(RecoveryTarget::Revision(end)))
-        .gap
-        .is_some()
+
+    let target = RecoveryTarget::Revision(end);
+    chain(timeline.log.segments.clone(), base.revision, Some(target)).gap.is_some()
 }
 
 #[cfg(test)]

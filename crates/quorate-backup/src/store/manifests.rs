@@ -64,6 +64,7 @@ impl Store {
     pub(crate) async fn secrets(&self, location: &BackupLocation) -> Result<Secrets, StoreError> {
         let Stored { manifest, recent, encoding, plain_size, secrets_sha256, .. } =
             self.existing(location).await?;
+
         let secrets = match secrets_sha256 {
             Some(expected) => {
                 let key = location.secrets();
@@ -71,9 +72,10 @@ impl Store {
                 if sha256(&bytes) != expected {
                     return Err(self.damaged(&key, "its SHA-256 does not match the manifest"));
                 }
+
+                let json = self.decode(&location.folder, bytes).await?;
                 // The parser's message is omitted, because it may quote a private key.
-                let parsed = serde_json::from_slice(&self.decode(&location.folder, bytes).await?);
-                parsed.map_err(|_| self.damaged(&key, "it is not valid JSON"))?
+                serde_json::from_slice(&json).map_err(|_| self.damaged(&key, "it is not valid JSON"))?
             }
             None => Secrets {
                 recent: recent.into_iter().collect(),
@@ -81,9 +83,12 @@ impl Store {
                 ..Secrets::default()
             },
         };
-        let (snapshot, plain_size) =
-            (location.encoded_snapshot(&encoding), plain_size.unwrap_or(manifest.size));
-        Ok(Secrets { snapshot, plain_size, ..secrets })
+
+        Ok(Secrets {
+            snapshot: location.encoded_snapshot(&encoding),
+            plain_size: plain_size.unwrap_or(manifest.size),
+            ..secrets
+        })
     }
 
     /// Reads the manifests of several backups concurrently, and returns them in the same order.
@@ -103,6 +108,7 @@ impl Store {
         let Some(before) = self.parse(&location.manifest()).await? else {
             return self.put_json(&location.manifest(), manifest).await;
         };
+
         let stored = Stored { manifest: manifest.clone(), ..before };
         match self.put_json(&location.manifest(), &stored).await {
             // A write-once bucket replaces no object.
@@ -121,23 +127,39 @@ impl Store {
         mut recent: Digests,
         plain_size: u64,
     ) -> Result<Manifest, StoreError> {
-        let (protection, mut secrets_sha256) = (&self.protection, None);
+        let protection = &self.protection;
+        let mut secrets_sha256 = None;
         if protection.encoding.encrypts() {
-            let (hash_kv, credentials) = (manifest.hash_kv.take(), protection.credentials.clone());
-            let secrets = Secrets { recent: recent.clone(), hash_kv, credentials, ..Secrets::default() };
-            let (key, mut bytes) = (location.secrets(), Vec::new());
-            let json = serde_json::to_vec_pretty(&secrets).map_err(std::io::Error::from);
-            json.and_then(|json| protection.encoding.uncompressed().encode(json.as_slice(), &mut bytes))
+            let secrets = Secrets {
+                recent: recent.clone(),
+                hash_kv: manifest.hash_kv.take(),
+                credentials: protection.credentials.clone(),
+                ..Secrets::default()
+            };
+            let key = location.secrets();
+            let bytes = self
+                .encrypt_secrets(&secrets)
                 .map_err(|error| self.failed("writing", &key, error.to_string()))?;
+
             secrets_sha256 = Some(sha256(&bytes));
             self.put(&key, bytes).await?;
             recent = protection.mask(&manifest.sha256, recent);
         }
-        let (recent, encoding) = (recent.into_iter().collect(), protection.encoding.names());
+
+        let recent = recent.into_iter().collect();
+        let encoding = protection.encoding.names();
         let plain_size = (!encoding.is_empty()).then_some(plain_size);
         let stored = Stored { manifest, facts, recent, encoding, plain_size, secrets_sha256 };
+
         self.put_json(&location.manifest(), &stored).await?;
         Ok(stored.manifest)
+    }
+
+    fn encrypt_secrets(&self, secrets: &Secrets) -> std::io::Result<Vec<u8>> {
+        let json = serde_json::to_vec_pretty(secrets)?;
+        let mut bytes = Vec::new();
+        self.protection.encoding.uncompressed().encode(json.as_slice(), &mut bytes)?;
+        Ok(bytes)
     }
 
     /// Reads a backup's manifest and checks the size of its snapshot. Returns `None` for an unfinished upload.
@@ -145,38 +167,52 @@ impl Store {
         &self,
         location: BackupLocation,
     ) -> Result<Option<(Backup, BackupDetails)>, StoreError> {
-        let Stored { manifest, facts, recent, encoding, secrets_sha256, .. } =
-            match self.stored(&location).await {
-                Ok(None) => return Ok(None),
-                Ok(Some(stored)) => stored,
-                Err(error) if error.is_unusable_object() => {
-                    let (manifest, archived) = (Err(error.to_string()), error.is_archived());
-                    let backup =
-                        Backup { place: location, manifest, recent: Digests::new(), encoding: Vec::new() };
-                    return Ok(Some((backup, BackupDetails { archived, ..BackupDetails::default() })));
-                }
-                Err(error) => return Err(error),
-            };
-        let (key, mut recent) = (location.encoded_snapshot(&encoding), Digests::from_iter(recent));
+        let stored = match self.stored(&location).await {
+            Ok(None) => return Ok(None),
+            Ok(Some(stored)) => stored,
+            Err(error) if error.is_unusable_object() => {
+                let backup = Backup {
+                    place: location,
+                    manifest: Err(error.to_string()),
+                    recent: Digests::new(),
+                    encoding: Vec::new(),
+                };
+                let details = BackupDetails { archived: error.is_archived(), ..BackupDetails::default() };
+                return Ok(Some((backup, details)));
+            }
+            Err(error) => return Err(error),
+        };
+        let Stored { manifest, facts, recent, encoding, secrets_sha256, .. } = stored;
+
+        let key = location.encoded_snapshot(&encoding);
         let mut damage = match self.size(&key).await? {
-            Some(size) => (size != manifest.size).then(|| {
-                format!("{} is damaged: it has {size} bytes instead of {}", self.named(&key), manifest.size)
-            }),
+            Some(size) if size == manifest.size => None,
+            Some(size) => Some(format!(
+                "{} is damaged: it has {size} bytes instead of {}",
+                self.named(&key),
+                manifest.size
+            )),
             None => Some(format!("{} is missing", self.named(&key))),
         };
+
+        let mut recent = Digests::from_iter(recent);
         if secrets_sha256.is_some() {
             recent = self.protection.mask(&manifest.sha256, recent);
             if self.size(&location.secrets()).await?.is_none() {
                 damage.get_or_insert_with(|| format!("{} is missing", self.named(&location.secrets())));
             }
         }
+
         // Retention may have deleted the backup since its manifest was read.
         if damage.is_some() && self.is_deleted(&location).await {
             return Ok(None);
         }
-        let revision = Some(manifest.revision);
-        let manifest = damage.filter(|_| !manifest.bad).map_or(Ok(manifest), Err);
-        let details = BackupDetails { facts, revision, ..BackupDetails::default() };
+
+        let details = BackupDetails { facts, revision: Some(manifest.revision), ..BackupDetails::default() };
+        let manifest = match damage {
+            Some(damage) if !manifest.bad => Err(damage),
+            _ => Ok(manifest),
+        };
         Ok(Some((Backup { place: location, manifest, recent, encoding }, details)))
     }
 
@@ -191,24 +227,30 @@ impl Store {
     }
 
     async fn stored(&self, location: &BackupLocation) -> Result<Option<Stored>, StoreError> {
-        match self.parse(&location.manifest()).await? {
-            Some(stored) if stored.manifest.verified.is_none() && !stored.manifest.bad => {
-                Ok(self.parse(&location.verdict()).await?.or(Some(stored)))
-            }
-            found => Ok(found),
+        let Some(stored) = self.parse(&location.manifest()).await? else {
+            return Ok(None);
+        };
+        if stored.manifest.verified.is_some() || stored.manifest.bad {
+            return Ok(Some(stored));
         }
+
+        let with_verdict = self.parse(&location.verdict()).await?;
+        Ok(Some(with_verdict.unwrap_or(stored)))
     }
 
     async fn parse(&self, key: &str) -> Result<Option<Stored>, StoreError> {
         let Some(bytes) = self.read(key).await? else {
             return Ok(None);
         };
+
         let damaged = |error: serde_json::Error| self.damaged(key, error.to_string());
         let value: serde_json::Value = serde_json::from_slice(&bytes).map_err(damaged)?;
-        let format = value.get("format").and_then(serde_json::Value::as_u64);
-        if let Some(format) = format.filter(|format| *format > u64::from(FORMAT)) {
+        if let Some(format) = value.get("format").and_then(serde_json::Value::as_u64)
+            && format > u64::from(FORMAT)
+        {
             return Err(self.too_new(key, &format!("format version {format}")));
         }
+
         let stored: Stored = serde_json::from_value(value).map_err(damaged)?;
         self.is_encrypted(key, &stored.encoding)?;
         Ok(Some(stored))

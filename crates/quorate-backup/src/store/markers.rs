@@ -19,10 +19,12 @@ impl Store {
     /// Returns an error if the write fails, or if retention has just deleted the backup.
     pub async fn hold(&self, location: &BackupLocation, hold: &Hold) -> Result<(), StoreError> {
         self.put_json(&location.hold(), hold).await?;
+
         if self.size(&location.manifest()).await?.is_none() {
             self.release(location).await?;
             return Err(self.failed("reading", &location.manifest(), "it does not exist".to_owned()));
         }
+
         Ok(())
     }
 
@@ -52,11 +54,16 @@ impl Store {
         self.set_marker(drill_key(directory), aside).await
     }
 
-    async fn set_marker(&self, key: String, present: bool) -> Result<(), StoreError> {
-        match (self.size(&key).await?.is_some(), present) {
-            (false, true) => self.put(&key, Vec::new()).await,
-            (true, false) => self.delete(&key, std::slice::from_ref(&key)).await,
-            _ => Ok(()),
+    async fn set_marker(&self, key: String, should_exist: bool) -> Result<(), StoreError> {
+        let exists = self.size(&key).await?.is_some();
+        if exists == should_exist {
+            return Ok(());
+        }
+
+        if should_exist {
+            self.put(&key, Vec::new()).await
+        } else {
+            self.delete(&key, std::slice::from_ref(&key)).await
         }
     }
 
@@ -68,6 +75,7 @@ impl Store {
     ) -> Result<(), StoreError> {
         let StoredTimeline { timeline, details, damaged, .. } = stored;
         let mut details: BTreeMap<_, _> = details.iter_mut().collect();
+
         let backups = timeline
             .backups
             .iter_mut()
@@ -77,8 +85,9 @@ impl Store {
             let details = details.remove(&backup.place.time)?;
             Some(self.inspect_backup(backup, details))
         }));
-        let found: Vec<_> = stream::iter(inspections).buffered(READS).try_collect().await?;
-        damaged.extend(found.into_iter().flatten());
+
+        let damaged_keys: Vec<_> = stream::iter(inspections).buffered(READS).try_collect().await?;
+        damaged.extend(damaged_keys.into_iter().flatten());
         Ok(())
     }
 
@@ -92,21 +101,27 @@ impl Store {
         let snapshot = backup.place.snapshot();
         let is_damaged = details.failed_audit && self.size(&format!("{snapshot}{DAMAGED}")).await?.is_some();
         let damaged = is_damaged.then_some(snapshot);
+
         details.hold = match self.read(&backup.place.hold()).await {
             Err(error) if error.is_archived() => Some(Hold::default()),
             read => read?.map(|bytes| serde_json::from_slice(&bytes).unwrap_or_default()),
         };
+
         if self.base == DISK || backup.usable().is_none() {
             return Ok(damaged);
         }
+
         // Only a read shows the tier. S3 archives no small objects by default, so the manifest may still be readable.
         let key = backup.place.encoded_snapshot(&backup.encoding);
         match self.optional(&key, self.inner.get_range(&path(&key), 0..1)).await {
+            Ok(_) => {}
             Err(error) if error.is_archived() => {
-                (backup.manifest, details.archived) = (Err(error.to_string()), true)
+                backup.manifest = Err(error.to_string());
+                details.archived = true;
             }
-            read => drop(read?),
+            Err(error) => return Err(error),
         }
+
         Ok(damaged)
     }
 }

@@ -111,8 +111,12 @@ impl StoreError {
 
     /// Returns whether the credentials may not list the store. `object_store` reports this only as text.
     pub(crate) fn is_listing_denied(&self) -> bool {
+        let Self::Failed { doing: LISTING, why, .. } = self else {
+            return false;
+        };
+
         let denials = ["AccessDenied", "AuthorizationPermissionMismatch", "403 Forbidden"];
-        matches!(self, Self::Failed { doing: LISTING, why, .. } if denials.iter().any(|text| why.contains(text)))
+        denials.iter().any(|text| why.contains(text))
     }
 }
 
@@ -162,12 +166,13 @@ impl Store {
     #[must_use]
     pub fn above(&self, location: &BackupLocation) -> Self {
         // The key ends in NAMESPACE/NAME/TIMELINE/TIME.
-        Self { prefix: path(location.folder.rsplitn(5, '/').nth(4).unwrap_or_default()), ..self.clone() }
+        let prefix = location.folder.rsplitn(5, '/').nth(4).unwrap_or_default();
+        Self { prefix: path(prefix), ..self.clone() }
     }
 
     /// Returns whether two clients use the same location.
     pub fn is_same(&self, other: &Self) -> bool {
-        (&self.base, &self.prefix) == (&other.base, &other.prefix)
+        self.base == other.base && self.prefix == other.prefix
     }
 
     /// Returns whether the store is a directory that does not exist.
@@ -198,8 +203,12 @@ impl Store {
 
     /// Decodes a small object. Its checksum must have been checked, because damage can look like a wrong key.
     async fn decode(&self, key: &str, bytes: Vec<u8>) -> Result<Vec<u8>, StoreError> {
-        let (identities, mut plain) = (self.identities.clone(), Vec::new());
-        let decoded = worker::run(move || decode(&identities, bytes.as_slice(), &mut plain).map(|()| plain));
+        let identities = self.identities.clone();
+        let decoded = worker::run(move || {
+            let mut plain = Vec::new();
+            decode(&identities, bytes.as_slice(), &mut plain)?;
+            Ok(plain)
+        });
         decoded.await.map_err(|error| self.undecodable(key, error))
     }
 
@@ -211,9 +220,9 @@ impl Store {
     }
 
     async fn put_json(&self, key: &str, value: &impl Serialize) -> Result<(), StoreError> {
-        let text = serde_json::to_vec_pretty(value);
-        self.put(key, text.map_err(|error| self.failed("writing", key, error.to_string()))?)
-            .await
+        let json = serde_json::to_vec_pretty(value)
+            .map_err(|error| self.failed("writing", key, error.to_string()))?;
+        self.put(key, json).await
     }
 
     /// Lists the keys of all objects under a directory.
@@ -226,6 +235,7 @@ impl Store {
     pub(super) async fn delete(&self, dir: &str, keys: &[String]) -> Result<(), StoreError> {
         let paths: Vec<_> = keys.iter().map(|key| Ok(path(key))).collect();
         let deleted = self.inner.delete_stream(futures::stream::iter(paths).boxed());
+
         // Another backup may be deleting the same objects.
         let deleted =
             deleted.filter(|result| ready(!matches!(result, Err(object_store::Error::NotFound { .. }))));
@@ -244,15 +254,18 @@ impl Store {
 
     /// Deletes the objects of a backup that has no manifest.
     pub(super) async fn delete_contents(&self, location: &BackupLocation) -> Result<(), StoreError> {
-        let keys = self.keys(&location.folder).await?;
-        self.delete(&location.folder, &Vec::from_iter(location.contents().filter(|key| keys.contains(key))))
-            .await
+        let existing = self.keys(&location.folder).await?;
+        let keys: Vec<_> = location.contents().filter(|key| existing.contains(key)).collect();
+        self.delete(&location.folder, &keys).await
     }
 
     /// Returns the size of the object that the store's URL itself names, if there is such an object.
     pub(super) async fn object_size(&self) -> Option<u64> {
-        let found = self.bounded("reading", self.prefix(), self.inner.head(&self.prefix)).await;
-        found.ok().map(|object| object.size).filter(|size| *size > 0)
+        let object = self
+            .bounded("reading", self.prefix(), self.inner.head(&self.prefix))
+            .await
+            .ok()?;
+        (object.size > 0).then_some(object.size)
     }
 
     async fn bounded<T>(
@@ -262,7 +275,7 @@ impl Store {
         work: impl Future<Output = object_store::Result<T>>,
     ) -> Result<T, StoreError> {
         match tokio::time::timeout(REQUEST_TIMEOUT, work).await {
-            Ok(Ok(done)) => Ok(done),
+            Ok(Ok(value)) => Ok(value),
             Ok(Err(error)) if is_archived(&error) => Err(self.failed(READING_ARCHIVED, key, reason(&error))),
             Ok(Err(error)) if is_full(&error) => Err(self.full(key, &reason(&error))),
             Ok(Err(error)) => Err(self.failed(action, key, reason(&error))),

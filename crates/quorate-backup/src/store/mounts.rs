@@ -2,41 +2,53 @@
 //! mount point, and disappear behind the next mount.
 
 use std::{
-    fs,
+    fs, io,
     path::{Path, PathBuf},
 };
 
 /// Returns a mount point above `path` that `/etc/fstab` or a mount unit names, and that has nothing mounted on it.
 pub(super) fn unmounted_above(path: &Path) -> Option<PathBuf> {
-    let read = |file: &Path| fs::read(file).map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
-    let mounted = read("/proc/self/mounts".as_ref()).ok()?;
-    let files = fs::read_dir("/etc/systemd/system")
+    let mounted = read_lossy("/proc/self/mounts").ok()?;
+    let units: Vec<_> = fs::read_dir("/etc/systemd/system")
         .into_iter()
         .flatten()
         .flatten()
-        .map(|entry| entry.path());
-    let units = files.filter(|file| file.extension().is_some_and(|kind| kind == "mount"));
-    let units: Vec<_> = units.filter_map(|file| read(&file).ok()).collect();
-    find(path, &read("/etc/fstab".as_ref()).unwrap_or_default(), &units.join("\n"), &mounted)
+        .map(|entry| entry.path())
+        .filter(|file| file.extension().is_some_and(|kind| kind == "mount"))
+        .filter_map(|file| read_lossy(file).ok())
+        .collect();
+    let fstab = read_lossy("/etc/fstab").unwrap_or_default();
+
+    find(path, &fstab, &units.join("\n"), &mounted)
+}
+
+fn read_lossy(file: impl AsRef<Path>) -> io::Result<String> {
+    fs::read(file).map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
 }
 
 fn find(path: &Path, fstab: &str, units: &str, mounted: &str) -> Option<PathBuf> {
-    let of_units = units
+    let unit_points = units
         .lines()
         .filter_map(|line| Some(PathBuf::from(line.strip_prefix("Where=")?.trim())));
+
     // Only the innermost mount point matters. The root directory is not listed as mounted in a chroot.
-    let above = mount_points(fstab)
-        .chain(of_units)
-        .filter(|point| path.starts_with(point) && point.parent().is_some());
-    let point = above.max_by_key(|point| point.components().count())?;
-    let holds_path = |mounted: PathBuf| mounted.starts_with(&point) && path.starts_with(mounted);
-    (!mount_points(mounted).any(holds_path)).then_some(point)
+    let point = mount_points(fstab)
+        .chain(unit_points)
+        .filter(|point| path.starts_with(point) && point.parent().is_some())
+        .max_by_key(|point| point.components().count())?;
+
+    let is_mounted =
+        mount_points(mounted).any(|mounted| mounted.starts_with(&point) && path.starts_with(mounted));
+    if is_mounted { None } else { Some(point) }
 }
 
 /// Returns the mount points in a table with the format of fstab(5).
 fn mount_points(table: &str) -> impl Iterator<Item = PathBuf> {
-    let entries = table.lines().filter(|line| !line.trim_start().starts_with('#'));
-    entries.filter_map(|line| Some(line.split_whitespace().nth(1)?.replace(r"\040", " ").into()))
+    table
+        .lines()
+        .filter(|line| !line.trim_start().starts_with('#'))
+        .filter_map(|line| line.split_whitespace().nth(1))
+        .map(|point| point.replace(r"\040", " ").into())
 }
 
 #[cfg(test)]

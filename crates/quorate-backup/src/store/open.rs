@@ -20,10 +20,9 @@ static OPENING: Mutex<BTreeMap<String, Arc<Mutex<()>>>> = Mutex::const_new(BTree
 /// Returns the environment variables as store settings. [`Store::open`] uses those that `object_store` knows,
 /// such as `AWS_ENDPOINT`, `AZURE_STORAGE_ACCOUNT_NAME` and `GOOGLE_APPLICATION_CREDENTIALS`.
 pub fn environment() -> Vec<(String, String)> {
-    let texts = |(name, value): (std::ffi::OsString, std::ffi::OsString)| {
-        Some((name.into_string().ok()?, value.into_string().ok()?))
-    };
-    std::env::vars_os().filter_map(texts).collect()
+    std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+        .collect()
 }
 
 impl Store {
@@ -42,12 +41,14 @@ impl Store {
             None if url.is_empty() => return Err(StoreError::Unknown(url.to_owned())),
             None => ("file".to_owned(), url),
         };
+
         if scheme == "file" {
             if let Some(reason) = typing_error(url, rest) {
                 return Err(unusable(reason));
             }
             return Self::local(File::new(rest)).map_err(|error| unusable(error.to_string()));
         }
+
         let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
         if bucket.contains(':') {
             // Leave the URL out of the error, because it may contain a password.
@@ -56,6 +57,7 @@ impl Store {
                 .into();
             return Err(StoreError::Settings { url: "the URL".into(), why: reason });
         }
+
         let cloud = Cloud::of(&scheme).ok_or_else(|| StoreError::Unknown(url.to_owned()))?;
         let inner = cloud.open(url, bucket, settings).map_err(|error| unusable(error.to_string()))?;
         let prefix = Path::parse(prefix).map_err(|error| unusable(error.to_string()))?;
@@ -88,10 +90,12 @@ impl Store {
         let absolute = std::path::absolute(dir)?;
         // Keys cannot contain `..`, and the directory may not exist yet, so resolve its closest existing
         // ancestor.
-        let resolved =
-            |known: &File| Some(known.canonicalize().ok()?.join(absolute.strip_prefix(known).ok()?));
-        let absolute = absolute.ancestors().find_map(resolved).unwrap_or(absolute.clone());
-        let prefix = Path::from_absolute_path(&absolute).map_err(io::Error::other)?;
+        let resolved = absolute.ancestors().find_map(|ancestor| {
+            let rest = absolute.strip_prefix(ancestor).ok()?;
+            Some(ancestor.canonicalize().ok()?.join(rest))
+        });
+
+        let prefix = Path::from_absolute_path(resolved.unwrap_or(absolute)).map_err(io::Error::other)?;
         let inner = Arc::new(LocalFileSystem::new().with_fsync(true).with_automatic_cleanup(true));
         Ok(Self::new(inner, prefix, DISK.to_owned()))
     }
@@ -103,19 +107,23 @@ pub(super) async fn detached<T: Send + 'static>(
     work: impl FnOnce(&str) -> Result<T, StoreError> + Send + 'static,
 ) -> Result<T, StoreError> {
     let unusable = |reason: String| StoreError::Settings { url: url.to_owned(), why: reason };
-    let opened = async {
+    let task = async {
         let lock = Arc::clone(OPENING.lock().await.entry(url.to_owned()).or_default());
-        let (turn, url, (sender, receiver)) = (lock.lock_owned().await, url.to_owned(), oneshot::channel());
-        let open = move || {
-            let _ = sender.send(work(&url));
-            drop(turn);
-        };
+        let guard = lock.lock_owned().await;
+
+        let url = url.to_owned();
+        let (sender, receiver) = oneshot::channel();
         std::thread::Builder::new()
-            .spawn(open)
+            .spawn(move || {
+                let _ = sender.send(work(&url));
+                drop(guard);
+            })
             .map_err(|error| unusable(error.to_string()))?;
+
         receiver.await.map_err(|error| unusable(error.to_string()))?
     };
-    timeout(OPEN_TIMEOUT, opened).await.unwrap_or_else(|_| {
+
+    timeout(OPEN_TIMEOUT, task).await.unwrap_or_else(|_| {
         let seconds = OPEN_TIMEOUT.as_secs();
         Err(unusable(format!("its file system did not respond within {seconds} s; check the network share")))
     })
@@ -127,11 +135,14 @@ fn typing_error(url: &str, path: &str) -> Option<String> {
     let (first, rest) = path.split_once('/').unwrap_or((path, ""));
     let name = first.split(':').next().unwrap_or_default().to_ascii_lowercase();
     let is_scheme = name == "file" || Cloud::of(&name).is_some();
-    if url != path && !path.starts_with('/') {
+    let has_separator = first.contains(':') || rest.starts_with('/');
+    let is_file_url = url != path;
+
+    if is_file_url && !path.starts_with('/') {
         Some("a file URL needs an absolute path and no host, as in file:///mnt/backups".to_owned())
     } else if first == "~" {
         Some("the shell did not expand ~; write the full path".to_owned())
-    } else if first.ends_with(':') || is_scheme && (first.contains(':') || rest.starts_with('/')) {
+    } else if first.ends_with(':') || (is_scheme && has_separator) {
         Some(format!("it looks like a mistyped URL; start a URL with {name}://, or a directory with ./"))
     } else {
         None

@@ -17,17 +17,21 @@ fn try_inherit(path: &Path) -> io::Result<()> {
     let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
         return Ok(());
     };
+
     let parent = File::open(parent)?;
     let owner = parent.metadata()?;
     if owner.uid() == 0 {
         return Ok(());
     }
+
     // The owner could replace the entry with a symlink or a hard link to one of root's other files.
     let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
     let entry = File::from(openat(&parent, name, flags, Mode::empty())?);
-    let found = entry.metadata()?;
-    if found.uid() == 0 && (found.is_dir() || found.is_file() && found.nlink() == 1) {
+    let metadata = entry.metadata()?;
+    let has_one_name = metadata.is_dir() || (metadata.is_file() && metadata.nlink() == 1);
+    if metadata.uid() == 0 && has_one_name {
         std::os::unix::fs::fchown(&entry, Some(owner.uid()), Some(owner.gid()))?;
     }
+
     Ok(())
 }

@@ -10,9 +10,13 @@ use crate::{
 
 impl Store {
     pub(crate) async fn put_segment(&self, name: &SegmentName, segment: &Stored) -> Result<(), StoreError> {
-        let (key, mut bytes, encoding) = (name.key(), segment.write(), self.protection.encoding.names());
+        let key = name.key();
+        let mut bytes = segment.write();
+
+        let encoding = self.protection.encoding.names();
         if !encoding.is_empty() {
-            let (protection, mut outline) = (Arc::clone(&self.protection), segment.outline());
+            let protection = Arc::clone(&self.protection);
+            let mut outline = segment.outline();
             let wrapped = worker::run(move || {
                 let mut payload = Payload { encoding, bytes: Vec::new() };
                 protection.encoding.encode(bytes.as_slice(), &mut payload.bytes)?;
@@ -25,6 +29,7 @@ impl Store {
                 .await
                 .map_err(|error: io::Error| self.failed("writing", &key, error.to_string()))?;
         }
+
         self.create_dir(&SegmentName::dir(&name.life)).await?;
         self.put(&key, bytes).await
     }
@@ -55,12 +60,13 @@ impl Store {
     /// Reads and decodes a segment, which must then pass [`Self::continuing`].
     pub(crate) async fn decoded_segment(&self, name: &SegmentName) -> Result<Stored, StoreError> {
         let key = name.key();
-        let (mut stored, payload, _) = self.read_segment(&key).await?;
-        if !payload.encoding.is_empty() {
-            stored = Stored::read(&self.decode(&key, payload.bytes).await?)
-                .map_err(|error| self.damaged(&key, error))?;
+        let (stored, payload, _) = self.read_segment(&key).await?;
+        if payload.encoding.is_empty() {
+            return Ok(stored);
         }
-        Ok(stored)
+
+        let bytes = self.decode(&key, payload.bytes).await?;
+        Stored::read(&bytes).map_err(|error| self.damaged(&key, error))
     }
 
     /// Returns the segment if it continues the history of the digests in `known`, and replaces those with its own.
@@ -77,6 +83,7 @@ impl Store {
             );
             return Err(self.damaged(&name.key(), reason));
         }
+
         *known = stored.digests;
         Ok(stored.segment)
     }
@@ -90,9 +97,11 @@ impl Store {
         let (StoreError::Damaged { place, .. } | StoreError::Failed { place, .. }) = error else {
             return None;
         };
-        names
-            .iter()
-            .find(|name| error.is_unusable_object() && self.named(&name.key()) == *place)
+        if !error.is_unusable_object() {
+            return None;
+        }
+
+        names.iter().find(|name| self.named(&name.key()) == *place)
     }
 
     /// Reads a segment without decoding it. Also returns whether it is encrypted.

@@ -19,6 +19,7 @@ use crate::{
         worker::{self, CHUNK_SIZE, Hashed},
     },
     flush::{STEP, flush},
+    keys::Identities,
     layout::{BackupLocation, Manifest},
 };
 
@@ -38,56 +39,38 @@ impl Store {
     /// Uploads a snapshot in the store's encoding. Returns the size and the SHA-256 of the stored object.
     pub(crate) async fn upload<E: From<StoreError> + From<SnapshotError>>(
         &self,
-        mut snapshot: Snapshot,
+        snapshot: Snapshot,
         location: &BackupLocation,
         on_progress: OnProgress<'_>,
     ) -> Result<(u64, String), E> {
-        let (size, encoding) = (snapshot.size(), self.protection.encoding.clone());
-        let key = location.encoded_snapshot(&encoding.names());
+        let size = snapshot.size();
+        let encoding = self.protection.encoding.names();
+        let key = location.encoded_snapshot(&encoding);
         self.create_dir(&location.folder).await?;
-        let started = self.bounded("writing", &key, self.inner.put_multipart(&path(&key))).await?;
+        let multipart = self.bounded("writing", &key, self.inner.put_multipart(&path(&key))).await?;
+
         // Encryption makes data that cannot be compressed slightly larger.
-        let part = PART.max((size + size / 100).div_ceil(PARTS));
-        let parts = WriteMultipart::new_with_chunk_size(started, usize::try_from(part).unwrap_or(usize::MAX));
-        let mut upload = Upload { store: self, key: key.clone(), parts, unflushed: 0 };
+        let part_size = PART.max((size + size / 100).div_ceil(PARTS));
+        let parts =
+            WriteMultipart::new_with_chunk_size(multipart, usize::try_from(part_size).unwrap_or(usize::MAX));
+        let mut upload = Upload { store: self, key, parts, unflushed: 0 };
+
         let mut done = 0;
-        let mut advance = |part: &[u8]| {
+        let on_part = |part: &[u8]| {
             done += part.len() as u64;
             on_progress("uploading", done, size);
         };
-        let sent = async {
-            if encoding.names().is_empty() {
-                while let Some(part) = snapshot.part().await? {
-                    upload.write(part.blob()).await?;
-                    advance(part.blob());
-                }
-                return Ok((size, snapshot.sha256()));
-            }
-            let ((sender, input), (output, mut receiver)) = (worker::input(), worker::output());
-            let received = async move {
-                // A send fails only if the worker has failed, which reports the cause.
-                while let Some(part) = snapshot.part().await?
-                    && sender.send(part.blob().to_vec()).await.is_ok()
-                {
-                    advance(part.blob());
-                }
-                Ok::<_, E>(())
-            };
-            let encoded = worker::run(move || {
-                let mut output = Hashed::new(output);
-                encoding.encode(input, &mut output).map(|()| output.finish())
-            });
-            let encoded = encoded.map_err(|error| E::from(self.failed("writing", &key, error.to_string())));
-            let written = async {
-                while let Some(bytes) = receiver.recv().await {
-                    upload.write(&bytes).await?;
-                }
-                Ok::<_, E>(())
-            };
-            futures::try_join!(received, encoded, written).map(|((), stored, ())| stored)
+        let result = if encoding.is_empty() {
+            upload.send_plain::<E>(snapshot, on_part).await
+        } else {
+            upload.send_encoded::<E>(snapshot, on_part).await
         };
-        match sent.await {
-            Ok(stored) => Ok(upload.finish().await.map(|()| stored)?),
+
+        match result {
+            Ok(stored) => {
+                upload.finish().await?;
+                Ok(stored)
+            }
             Err(error) => {
                 upload.abort().await;
                 Err(error)
@@ -142,12 +125,14 @@ impl Store {
             |error| StoreError::from(FileError::io("writing", file.unwrap_or(key.as_ref()), error));
         let path = path(key);
         self.check_size(key, size).await?;
-        let mut output = Local {
+
+        let output = LocalCopy {
             file: file.map(snapshot::private).transpose().map_err(write_error)?,
             sum: Checksum::default(),
             unflushed: 0,
         };
-        let ((sender, mut input), identities) = (worker::input(), self.identities.clone());
+
+        let (sender, input) = worker::input();
         let received = async move {
             let length = if self.base == DISK { DISK_RANGE } else { RANGE };
             let mut done = 0;
@@ -155,33 +140,25 @@ impl Store {
                 on_progress("fetching", done, size);
                 let range = done..size.min(done + length);
                 done = range.end;
-                for piece in self
-                    .bounded("reading", key, self.inner.get_range(&path, range))
-                    .await?
-                    .chunks(CHUNK_SIZE)
-                {
+
+                let bytes = self.bounded("reading", key, self.inner.get_range(&path, range)).await?;
+                for piece in bytes.chunks(CHUNK_SIZE) {
                     // A send fails only if the worker has failed, which reports the cause.
                     let _ = sender.send(piece.to_vec()).await;
                 }
             }
             Ok::<_, StoreError>(())
         };
-        let written = worker::run(move || {
-            if !is_encoded(input.fill_buf()?) {
-                decode(&identities, input, &mut output)?;
-                return Ok(output.sum.fits().then(|| output.sum.of_all()));
-            }
-            let mut input = Hashed::new(input);
-            decode(&identities, &mut input, &mut output)?;
-            Ok(output.sum.fits().then(|| input.finish().1))
-        });
+
+        let identities = self.identities.clone();
+        let written = worker::run(move || output.fill(input, &identities));
         let (received, written) = tokio::join!(received, written);
+
         // To the worker, a failed download looks like a truncated object.
         received?;
         match written {
-            Ok(sha256) => {
-                sha256.ok_or_else(|| self.damaged(key, "the trailing SHA-256 checksum does not match"))
-            }
+            Ok(Some(sha256)) => Ok(sha256),
+            Ok(None) => Err(self.damaged(key, "the trailing SHA-256 checksum does not match")),
             Err(DecodeError::Output(error)) => Err(write_error(error)),
             Err(error) => Err(self.undecodable(key, error)),
         }
@@ -206,14 +183,14 @@ impl Store {
 
     /// Checks that the object which the store's URL names can be decoded, by reading only its start.
     pub(crate) async fn check_object_key(&self, size: u64) -> Result<(), StoreError> {
-        let (key, range) = (self.prefix(), 0..size.min(DISK_RANGE));
-        let (start, identities) = (
-            self.bounded("reading", key, self.inner.get_range(&self.prefix, range)).await?,
-            self.identities.clone(),
-        );
+        let key = self.prefix();
+        let range = 0..size.min(DISK_RANGE);
+        let start = self.bounded("reading", key, self.inner.get_range(&self.prefix, range)).await?;
         if let Some(advice) = foreign_form(&start) {
             return Err(self.damaged(key, advice));
         }
+
+        let identities = self.identities.clone();
         match worker::run(move || decode(&identities, &*start, io::sink())).await {
             Err(error @ (DecodeError::NoKey | DecodeError::WrongKey)) => Err(self.undecodable(key, error)),
             _ => Ok(()),
@@ -222,22 +199,43 @@ impl Store {
 }
 
 /// The local copy of a snapshot. It is flushed in steps, as [`crate::flush`] explains.
-struct Local {
+struct LocalCopy {
     file: Option<fs::File>,
     sum: Checksum,
     unflushed: u64,
 }
 
-impl Write for Local {
+impl LocalCopy {
+    /// Decodes `input` into the copy. Returns the SHA-256 of the input, or `None` if the snapshot's checksum is wrong.
+    fn fill(
+        mut self,
+        mut input: worker::Input,
+        identities: &Identities,
+    ) -> Result<Option<String>, DecodeError> {
+        if !is_encoded(input.fill_buf()?) {
+            decode(identities, input, &mut self)?;
+            return Ok(self.sum.fits().then(|| self.sum.of_all()));
+        }
+
+        let mut input = Hashed::new(input);
+        decode(identities, &mut input, &mut self)?;
+        let (_, sha256) = input.finish();
+        Ok(self.sum.fits().then_some(sha256))
+    }
+}
+
+impl Write for LocalCopy {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if let Some(file) = &mut self.file {
             file.write_all(bytes)?;
         }
         self.sum.add(bytes);
+
         self.unflushed += bytes.len() as u64;
         if self.unflushed >= STEP {
             self.flush()?;
         }
+
         Ok(bytes.len())
     }
 
@@ -257,17 +255,74 @@ struct Upload<'s> {
 }
 
 impl Upload<'_> {
+    /// Sends a snapshot as it is. Returns its size and SHA-256.
+    async fn send_plain<E: From<StoreError> + From<SnapshotError>>(
+        &mut self,
+        mut snapshot: Snapshot,
+        mut on_part: impl FnMut(&[u8]),
+    ) -> Result<(u64, String), E> {
+        let size = snapshot.size();
+        while let Some(part) = snapshot.part().await? {
+            self.write(part.blob()).await?;
+            on_part(part.blob());
+        }
+
+        Ok((size, snapshot.sha256()))
+    }
+
+    /// Sends a snapshot through a worker that encodes it. Returns the size and the SHA-256 of the result.
+    async fn send_encoded<E: From<StoreError> + From<SnapshotError>>(
+        &mut self,
+        mut snapshot: Snapshot,
+        mut on_part: impl FnMut(&[u8]),
+    ) -> Result<(u64, String), E> {
+        let (sender, input) = worker::input();
+        let (output, mut receiver) = worker::output();
+
+        let receive = async move {
+            while let Some(part) = snapshot.part().await? {
+                // A send fails only if the worker has failed, which reports the cause.
+                if sender.send(part.blob().to_vec()).await.is_err() {
+                    break;
+                }
+                on_part(part.blob());
+            }
+            Ok::<_, E>(())
+        };
+
+        let store = self.store;
+        let key = self.key.clone();
+        let encoding = store.protection.encoding.clone();
+        let encode = worker::run(move || {
+            let mut output = Hashed::new(output);
+            encoding.encode(input, &mut output).map(|()| output.finish())
+        })
+        .map_err(|error| E::from(store.failed("writing", &key, error.to_string())));
+
+        let write = async {
+            while let Some(bytes) = receiver.recv().await {
+                self.write(&bytes).await?;
+            }
+            Ok::<_, E>(())
+        };
+
+        let ((), stored, ()) = futures::try_join!(receive, encode, write)?;
+        Ok(stored)
+    }
+
     /// Appends bytes. Waits while [`UPLOADS`] parts are in flight, which bounds the memory use.
     async fn write(&mut self, bytes: &[u8]) -> Result<(), StoreError> {
-        let free = self.parts.wait_for_capacity(UPLOADS);
-        self.store.bounded("writing", &self.key, free).await?;
+        let capacity = self.parts.wait_for_capacity(UPLOADS);
+        self.store.bounded("writing", &self.key, capacity).await?;
         self.parts.write(bytes);
+
         self.unflushed += bytes.len() as u64;
         if self.store.base == DISK && self.unflushed >= STEP {
             self.unflushed = 0;
             // Ignore errors here, because `finish` reports a disk failure.
             let _ = flush(self.store.staged(&self.key).as_ref()).await;
         }
+
         Ok(())
     }
 

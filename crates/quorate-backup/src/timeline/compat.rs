@@ -39,15 +39,17 @@ pub(super) fn supersedes(
 /// Returns how long a running cluster on this timeline could go without writing to the store.
 fn longest_silence(timeline: &StoredTimeline) -> SignedDuration {
     let times: Vec<Timestamp> = timeline.backups.iter().map(|backup| backup.place.time).collect();
+
     // The recorder of format 1 wrote nothing while the cluster was idle.
     let has_marks = timeline.header.is_some() || !timeline.log.marks.is_empty();
     if has_marks && timeline.log.last_time() >= times.last().copied() {
         return SILENT_LOG;
     }
+
     let intervals = times
         .iter()
         .zip(times.iter().skip(1))
-        .map(|(one, next)| next.duration_since(*one));
+        .map(|(time, next)| next.duration_since(*time));
     intervals.fold(BACKUP_INTERVAL, Ord::max).saturating_mul(2)
 }
 
@@ -56,9 +58,16 @@ pub(super) fn predecessor<'t>(
     timelines: &'t [StoredTimeline],
     timeline: &StoredTimeline,
 ) -> Option<&'t StoredTimeline> {
-    let is_format_1 = |timeline: &StoredTimeline| timeline.usable().any(|(_, manifest)| manifest.format == 1);
-    let earlier = timelines
+    if !is_format_1(timeline) {
+        return None;
+    }
+
+    timelines
         .iter()
-        .filter(|other| is_format_1(other) && other.last_active() < timeline.started());
-    earlier.max_by_key(|other| other.started()).filter(|_| is_format_1(timeline))
+        .filter(|other| is_format_1(other) && other.last_active() < timeline.started())
+        .max_by_key(|other| other.started())
+}
+
+fn is_format_1(timeline: &StoredTimeline) -> bool {
+    timeline.usable().any(|(_, manifest)| manifest.format == 1)
 }

@@ -22,10 +22,12 @@ pub enum Intent {
 impl Intent {
     /// Returns the intent of `spec.bootstrap.from`.
     pub fn of_bootstrap(drill: bool, backs_up_to_source: bool) -> Self {
-        match (drill, backs_up_to_source) {
-            (true, _) => Self::Drill,
-            (false, true) => Self::Successor,
-            (false, false) => Self::Independent,
+        if drill {
+            Self::Drill
+        } else if backs_up_to_source {
+            Self::Successor
+        } else {
+            Self::Independent
         }
     }
 
@@ -94,18 +96,23 @@ impl Provenance {
 
     /// Returns whether the store must learn of the restore even before the first backup.
     pub fn is_successor(&self) -> bool {
-        self.intent == Some(Intent::Successor)
-            || (self.intent == Some(Intent::Independent) && self.lineage.replaces.is_some())
+        match self.intent {
+            Some(Intent::Successor) => true,
+            Some(Intent::Independent) => self.lineage.replaces.is_some(),
+            Some(Intent::Drill) | None => false,
+        }
     }
 
     /// Returns the flags that pass the provenance to the Pods that write to the store.
     pub fn flags(&self) -> Vec<String> {
-        self.lineage
-            .flags()
-            .into_iter()
-            .chain(self.intent.map(|intent| format!("--intent={intent}")))
-            .chain(self.supersede.then(|| "--supersede".to_owned()))
-            .collect()
+        let mut flags = self.lineage.flags();
+        if let Some(intent) = self.intent {
+            flags.push(format!("--intent={intent}"));
+        }
+        if self.supersede {
+            flags.push("--supersede".to_owned());
+        }
+        flags
     }
 }
 

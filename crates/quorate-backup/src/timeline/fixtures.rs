@@ -27,7 +27,9 @@ pub(crate) fn timeline(backups: &[(i64, i64)]) -> StoredTimeline {
             encoding: Vec::new(),
         }
     };
+
     let header = Some(Header { started: at(0), lineage: Lineage::default() });
-    let (id, backups) = (ClusterId(1).into(), backups.iter().map(backup).collect());
+    let id = ClusterId(1).into();
+    let backups = backups.iter().map(backup).collect();
     Timeline { id, directory: "_/demo/1".into(), header, backups, log: Log::default() }.into()
 }

@@ -48,21 +48,25 @@ impl Lineage {
 
     /// Describes the lineage in the notes of a restore. Releases up to 08effe3 parse this exact wording.
     pub fn notes(&self) -> Vec<(String, String)> {
-        let parent = self.parent.map(|Branch { timeline, revision }| {
-            ("parent".to_owned(), format!("timeline {timeline} at revision {revision}"))
-        });
-        parent
-            .into_iter()
-            .chain(self.replaces.map(|id| ("replaces".to_owned(), format!("timeline {id}"))))
-            .collect()
+        let mut notes = Vec::new();
+        if let Some(Branch { timeline, revision }) = self.parent {
+            notes.push(("parent".to_owned(), format!("timeline {timeline} at revision {revision}")));
+        }
+        if let Some(id) = self.replaces {
+            notes.push(("replaces".to_owned(), format!("timeline {id}")));
+        }
+        notes
     }
 
     /// Returns the flags that pass the lineage to `quorate backup pod` and `quorate backup record`.
     pub fn flags(&self) -> Vec<String> {
-        let parent = self.parent.map(|branch| format!("--parent={branch}"));
-        parent
-            .into_iter()
-            .chain(self.replaces.map(|id| format!("--replaces={id}")))
-            .collect()
+        let mut flags = Vec::new();
+        if let Some(branch) = self.parent {
+            flags.push(format!("--parent={branch}"));
+        }
+        if let Some(id) = self.replaces {
+            flags.push(format!("--replaces={id}"));
+        }
+        flags
     }
 }

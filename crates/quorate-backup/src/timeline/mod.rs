@@ -125,6 +125,7 @@ impl Timeline {
         let Some(Header { lineage: Lineage { parent, replaces }, .. }) = self.header else {
             return "origin unknown".to_owned();
         };
+
         let branch = parent.map(|Branch { timeline, revision }| match revision {
             0 => timeline.to_string(),
             _ => format!("{timeline} at revision {revision}"),
@@ -159,11 +160,10 @@ impl Timeline {
     }
 
     pub(crate) fn started(&self) -> Timestamp {
-        let first_backup = || self.backups.first().map(|backup| backup.place.time);
-        self.header
-            .map(|header| header.started)
-            .or_else(first_backup)
-            .unwrap_or(Timestamp::MAX)
+        match self.header {
+            Some(header) => header.started,
+            None => self.backups.first().map_or(Timestamp::MAX, |backup| backup.place.time),
+        }
     }
 
     /// Returns the last time at which the timeline's cluster is known to have run.

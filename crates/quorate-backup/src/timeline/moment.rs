@@ -49,79 +49,97 @@ impl Label {
         Self { revision, time, kind, may_be_slow: false, may_be_fast: false }
     }
 
-    fn is_doubtful(&self) -> bool {
+    fn is_unreliable(&self) -> bool {
         self.may_be_slow || self.may_be_fast
     }
 
     /// Returns the state that the cluster had reached by `time`, if this label shows it.
     fn reached(&self, time: Timestamp) -> Option<Point> {
         // The time of a mark precedes the read of its revision.
-        (self.time <= time && !self.may_be_slow && self.kind != Kind::Mark)
-            .then_some(Point { revision: self.revision, time: self.time })
+        if self.kind == Kind::Mark || self.may_be_slow || self.time > time {
+            return None;
+        }
+
+        Some(Point { revision: self.revision, time: self.time })
     }
 
     /// Returns the revision that the cluster had not passed at `time`, if this label shows it.
     fn limit(&self, time: Timestamp) -> Option<i64> {
+        if self.may_be_fast {
+            return None;
+        }
+
         match self.kind {
-            _ if self.may_be_fast => None,
-            Kind::Prompt => (self.time > time).then_some(self.revision - 1),
-            Kind::Recorded => None,
-            Kind::Mark | Kind::Backup => (self.time >= time).then_some(self.revision),
+            Kind::Prompt if self.time > time => Some(self.revision - 1),
+            Kind::Mark | Kind::Backup if self.time >= time => Some(self.revision),
+            _ => None,
         }
     }
 }
 
 /// Marks the labels whose times contradict their order.
-fn judged(mut labels: Vec<Label>, now: Timestamp) -> Vec<Label> {
-    let exceeds = |one: Timestamp, other: Timestamp| one.duration_since(other) > LATE;
-    let (mut latest, mut earliest) = (Timestamp::MIN, Timestamp::MAX);
+fn flag_clock_jumps(mut labels: Vec<Label>, now: Timestamp) -> Vec<Label> {
+    let mut latest = Timestamp::MIN;
     // A time that is still to come is wrong, and casts no doubt on the others.
     for label in labels.iter_mut().filter(|label| !is_future(label.time, now)) {
-        label.may_be_slow = exceeds(latest, label.time);
+        label.may_be_slow = latest.duration_since(label.time) > LATE;
         latest = latest.max(label.time);
     }
+
+    let mut earliest = Timestamp::MAX;
     for label in labels.iter_mut().rev() {
-        label.may_be_fast = is_future(label.time, now) || exceeds(label.time, earliest);
+        label.may_be_fast = is_future(label.time, now) || label.time.duration_since(earliest) > LATE;
         earliest = earliest.min(label.time);
     }
+
     labels
 }
 
 impl StoredTimeline {
     /// Returns what a time means, or `None` if no stored state is known to precede it.
     pub(crate) fn moment(&self, time: Timestamp) -> Option<Moment> {
-        let (log, backups) = (self.log_labels(time), self.backup_labels(time));
-        let limit = log.iter().filter_map(|label| label.limit(time)).min();
+        let log = self.log_labels(time);
+        let backups = self.backup_labels(time);
+        let mut limit = log.iter().filter_map(|label| label.limit(time)).min();
         let recorded = log.iter().rev().find_map(|label| label.reached(time));
+
         // Any machine can take a backup, so the change log outweighs its clock. It may also be the clock that has jumped.
-        let open = recorded.map_or(i64::MIN, |point| point.revision)..=limit.unwrap_or(i64::MAX);
-        let jump = log.iter().find(|label| label.is_doubtful() && open.contains(&label.revision));
-        let highest = jump.map_or(*open.end(), |label| label.revision - 1);
+        let possible = recorded.map_or(i64::MIN, |point| point.revision)..=limit.unwrap_or(i64::MAX);
+        let jump = log
+            .iter()
+            .find(|label| label.is_unreliable() && possible.contains(&label.revision));
+        let highest = jump.map_or(*possible.end(), |label| label.revision - 1);
         let backed_up = backups
             .iter()
             .filter_map(|label| label.reached(time))
             .rfind(|point| point.revision <= highest);
+
         let mut reached = backed_up
             .into_iter()
             .chain(recorded)
             .max_by_key(|point| (point.revision, point.time))?;
-        reached.revision = reached.revision.min(*open.end());
-        let later = backups.iter().filter_map(|label| label.limit(time));
-        let limit = later
-            .filter(|limit| jump.is_none() && *limit >= reached.revision)
-            .chain(limit)
-            .min();
+        reached.revision = reached.revision.min(*possible.end());
+
+        if jump.is_none() {
+            limit = backups
+                .iter()
+                .filter_map(|label| label.limit(time))
+                .filter(|limit| *limit >= reached.revision)
+                .chain(limit)
+                .min();
+        }
+
         let between = reached.revision..=limit.unwrap_or(i64::MAX);
         let jumped = log
             .iter()
             .chain(&backups)
-            .any(|label| label.is_doubtful() && between.contains(&label.revision));
+            .any(|label| label.is_unreliable() && between.contains(&label.revision));
+
         // The time of a state, as `quorate backup list` shows it, means that state.
-        let limit = if reached.time == time && !jumped {
-            Some(reached.revision)
-        } else {
-            limit
-        };
+        if reached.time == time && !jumped {
+            limit = Some(reached.revision);
+        }
+
         Some(Moment { reached, limit, jumped })
     }
 
@@ -133,45 +151,58 @@ impl StoredTimeline {
             .rev()
             .find_map(|label| label.reached(time))
             .map(|point| point.revision);
-        let is_later =
-            |label: &&Label| label.kind == Kind::Recorded && label.time > time && !label.may_be_fast;
-        let later = labels.iter().find(is_later).map(|label| label.revision);
-        let after = |revision: Option<i64>| {
-            self.log
-                .segments
-                .iter()
-                .filter(|name| Some(name.last) > revision)
-                .min_by_key(|name| name.last)
-        };
-        // The segment after the last one ends a run of revisions that were read late.
-        let around = later.into_iter().flat_map(|last| [after(Some(last - 1)), after(Some(last))]);
-        let mut found = Vec::from_iter([after(reached)].into_iter().chain(around).flatten().cloned());
-        found.sort_by_key(|name| name.last);
-        found.dedup();
-        found
+        let later = labels
+            .iter()
+            .find(|label| label.kind == Kind::Recorded && label.time > time && !label.may_be_fast);
+
+        let mut segments = Vec::from_iter(self.segment_after(reached));
+        if let Some(later) = later {
+            segments.extend(self.segment_after(Some(later.revision - 1)));
+            // The segment after the last one ends a run of revisions that were read late.
+            segments.extend(self.segment_after(Some(later.revision)));
+        }
+
+        segments.sort_by_key(|name| name.last);
+        segments.dedup();
+        segments
+    }
+
+    /// Returns the first segment that ends after `revision`, or the first of all.
+    fn segment_after(&self, revision: Option<i64>) -> Option<SegmentName> {
+        self.log
+            .segments
+            .iter()
+            .filter(|name| Some(name.last) > revision)
+            .min_by_key(|name| name.last)
+            .cloned()
     }
 
     /// Returns the last backup up to which no backup claims to be later than `time`.
     pub(crate) fn backup_before(&self, time: Timestamp) -> Option<Point> {
-        let present = self
+        let (backup, manifest) = self
             .usable()
-            .filter(|(backup, _)| !is_future(backup.place.time, self.present(time)));
-        let (backup, manifest) = present.take_while(|(backup, _)| backup.place.time <= time).last()?;
+            .filter(|(backup, _)| !is_future(backup.place.time, self.present(time)))
+            .take_while(|(backup, _)| backup.place.time <= time)
+            .last()?;
         Some(Point { revision: manifest.revision, time: backup.place.time })
     }
 
-    /// Returns for each backup the time by which it was taken, which is that of a later backup if its own is doubtful.
+    /// Returns for each backup the time by which it was taken, which is that of a later backup if its own is unreliable.
     pub(crate) fn taken_by(&self) -> Vec<Timestamp> {
         let labels = self.backups.iter().map(|backup| Label::new(0, backup.place.time, Kind::Backup));
-        let bounds =
-            judged(labels.collect(), self.loaded)
-                .into_iter()
-                .rev()
-                .scan(Timestamp::MAX, |bound, label| {
-                    *bound = if label.is_doubtful() { *bound } else { label.time };
-                    Some(*bound)
-                });
-        Vec::from_iter(bounds).into_iter().rev().collect()
+        let labels = flag_clock_jumps(labels.collect(), self.loaded);
+
+        let mut bounds = Vec::new();
+        let mut bound = Timestamp::MAX;
+        for label in labels.iter().rev() {
+            if !label.is_unreliable() {
+                bound = label.time;
+            }
+            bounds.push(bound);
+        }
+
+        bounds.reverse();
+        bounds
     }
 
     /// Someone who asks for a time in the future goes by another clock than this machine's.
@@ -194,20 +225,22 @@ impl StoredTimeline {
             .marks
             .iter()
             .map(|mark| Label::new(mark.revision, mark.time, Kind::Mark));
-        let revisions = self.outline.iter().map(|one| {
-            let time = Timestamp::from_duration(SignedDuration::from_millis(one.time)).unwrap_or_default();
-            Label::new(one.revision, time, if one.late { Kind::Recorded } else { Kind::Prompt })
+        let revisions = self.outline.iter().map(|entry| {
+            let time = Timestamp::from_duration(SignedDuration::from_millis(entry.time)).unwrap_or_default();
+            let kind = if entry.late { Kind::Recorded } else { Kind::Prompt };
+            Label::new(entry.revision, time, kind)
         });
+
         let mut labels: Vec<_> = segments.chain(marks).chain(revisions).collect();
         labels.sort_by_key(|label| (label.revision, label.kind, label.time));
-        judged(labels, self.present(time))
+        flag_clock_jumps(labels, self.present(time))
     }
 
     fn backup_labels(&self, time: Timestamp) -> Vec<Label> {
         let labels = self
             .usable()
             .map(|(backup, manifest)| Label::new(manifest.highest_revision, backup.place.time, Kind::Backup));
-        judged(labels.collect(), self.present(time))
+        flag_clock_jumps(labels.collect(), self.present(time))
     }
 }
 

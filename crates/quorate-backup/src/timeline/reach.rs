@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use super::{Backup, Refusal, StoredTimeline, Timeline, moment::Moment};
 use crate::{
     layout::{ChoiceError, Manifest, RecoveryTarget},
-    log::{Gap, SegmentName, chain},
+    log::{Chain, Gap, SegmentName, chain},
 };
 
 /// A state of a cluster.
@@ -53,13 +53,15 @@ pub struct Choice<'t> {
 impl Choice<'_> {
     /// Refuses a choice that falls short of the request, or turns the shortfall into a note.
     pub(super) fn accept(&mut self, nearest: bool) -> Result<(), Refusal> {
-        match self.shortfall.take() {
-            Some(reason) if !nearest => return Err(Refusal::Unreachable { why: reason, nearest: self.end }),
-            Some(reason) => self
-                .notes
-                .push(format!("restoring the nearest earlier point, because {reason}")),
-            None => {}
+        let Some(reason) = self.shortfall.take() else {
+            return Ok(());
+        };
+        if !nearest {
+            return Err(Refusal::Unreachable { why: reason, nearest: self.end });
         }
+
+        self.notes
+            .push(format!("restoring the nearest earlier point, because {reason}"));
         Ok(())
     }
 }
@@ -70,9 +72,12 @@ impl Timeline {
         let earlier = self.usable().filter(|(backup, manifest)| {
             at.is_none_or(|at| !at.is_before(manifest.highest_revision, backup.place.time))
         });
+
         // Clocks can be wrong, so revisions give the order. Only a timeline without a header can contain a rollback.
         earlier.max_by_key(|(backup, manifest)| {
-            (at == Some(RecoveryTarget::Time(backup.place.time)), self.header.map(|_| manifest.revision))
+            let is_exact_time = at == Some(RecoveryTarget::Time(backup.place.time));
+            let revision = self.header.is_some().then_some(manifest.revision);
+            (is_exact_time, revision)
         })
     }
 
@@ -109,14 +114,17 @@ impl Timeline {
 
     /// Explains why the change log does not lead from `end` to a target.
     fn describe_gap(&self, at: RecoveryTarget, end: Point, gap: Gap) -> String {
-        match (gap, self.usable().find(|(_, next)| next.revision > end.revision)) {
-            (Gap::Until(next, _), _) => describe_hole(end, next),
-            (Gap::End, Some((_, next))) => format!(
+        if let Gap::Until(next, _) = gap {
+            return describe_hole(end, next);
+        }
+
+        match self.usable().find(|(_, next)| next.revision > end.revision) {
+            Some((_, next)) => format!(
                 "{} is in a gap: nothing was recorded between {end} and the backup of revision {}",
                 at.describe(),
                 next.revision
             ),
-            (Gap::End, None) => {
+            None => {
                 format!("{} cannot be reached: nothing was recorded after {end}", at.describe())
             }
         }
@@ -145,6 +153,7 @@ impl Timeline {
             .usable()
             .map(|(backup, manifest)| (manifest.highest_revision, backup.place.time));
         let marks = self.log.marks.iter().map(|mark| (mark.revision, mark.time));
+
         backups
             .chain(marks)
             .filter(|(highest, _)| *highest == revision)
@@ -166,23 +175,28 @@ impl StoredTimeline {
             // The exact time of a backup selects that backup alone.
             Some(RecoveryTarget::Time(time)) => {
                 match self.usable().find(|(backup, _)| backup.place.time == time) {
-                    Some(base) => self.replay(base, Some(base.1.revision)),
+                    Some((backup, manifest)) => self.replay((backup, manifest), Some(manifest.revision)),
                     None => self.reach_time(time)?,
                 }
             }
         };
-        let passed = self
-            .after(choice.backup)
-            .filter(|other| at.is_none_or(|at| !at.is_before(0, other.place.time)));
-        let skipped = passed.filter(|other| other.usable().is_none()).map(|other| {
+
+        for other in self.after(choice.backup) {
+            let is_after_target = at.is_some_and(|at| at.is_before(0, other.place.time));
+            if is_after_target || other.usable().is_some() {
+                continue;
+            }
+
             let cause = if other.manifest.is_ok() {
                 "failed verification"
             } else {
                 "is damaged or archived"
             };
-            format!("skipped the backup of {:.3} because it {cause}", other.place.time)
-        });
-        choice.notes.extend(skipped);
+            choice
+                .notes
+                .push(format!("skipped the backup of {:.3} because it {cause}", other.place.time));
+        }
+
         Some(choice)
     }
 
@@ -194,40 +208,53 @@ impl StoredTimeline {
                 .rev()
                 .filter(|(_, manifest)| manifest.highest_revision <= revision)
         };
+
         // Users and roles change without a revision, so a backup from before the time is preferred.
-        let earlier = bases().find(|(backup, _)| backup.place.time <= time);
-        let any = bases().next().filter(|_| self.header.is_some());
-        let choices = earlier.into_iter().chain(any).map(|base| self.replay(base, Some(revision)));
-        let mut choice = choices.min_by_key(|choice| revision - choice.end.revision)?;
+        let mut candidates = Vec::from_iter(bases().find(|(backup, _)| backup.place.time <= time));
+        if self.header.is_some() {
+            candidates.extend(bases().next());
+        }
+        let mut choice = candidates
+            .into_iter()
+            .map(|base| self.replay(base, Some(revision)))
+            .min_by_key(|choice| revision - choice.end.revision)?;
+
         if choice.shortfall.is_none() {
-            choice.shortfall = self.describe_doubt(time, moment);
+            choice.shortfall = self.describe_ambiguity(time, moment);
             choice.end.time = if choice.shortfall.is_some() {
                 moment.reached.time
             } else {
                 time
             };
         }
+
         Some(choice)
     }
 
     /// Explains why a time does not identify one state, if it does not.
-    fn describe_doubt(&self, time: Timestamp, Moment { reached, limit, jumped }: Moment) -> Option<String> {
+    fn describe_ambiguity(&self, time: Timestamp, moment: Moment) -> Option<String> {
+        let Moment { reached, limit, jumped } = moment;
         if limit == Some(reached.revision) {
             return None;
         }
+
         let first = reached.revision + 1;
         let gap =
             chain(self.log.segments.clone(), reached.revision, Some(RecoveryTarget::Revision(first))).gap;
         let last = limit.or(self.highest_revision()).filter(|last| *last >= first);
-        let cause = match gap {
-            Some(gap) if !jumped || last.is_none() => {
-                return Some(self.describe_gap(RecoveryTarget::Time(time), self.end(reached, &[]), gap));
-            }
-            _ if jumped => {
-                format!("a clock has jumped, and the recorded times around {time} are out of order")
-            }
-            _ => format!("the recorder was down or delayed at {time}"),
+
+        if let Some(gap) = gap
+            && (!jumped || last.is_none())
+        {
+            return Some(self.describe_gap(RecoveryTarget::Time(time), self.end(reached, &[]), gap));
+        }
+
+        let cause = if jumped {
+            format!("a clock has jumped, and the recorded times around {time} are out of order")
+        } else {
+            format!("the recorder was down or delayed at {time}")
         };
+
         Some(format!(
             "{cause}, so any of the revisions {first} to {} may precede that time (--at also takes a revision)",
             last.unwrap_or(first)
@@ -241,9 +268,11 @@ impl StoredTimeline {
         until: Option<i64>,
     ) -> Choice<'t> {
         let base = Point { revision: manifest.revision, time: backup.place.time };
-        let found = chain(self.log.segments.clone(), base.revision, until.map(RecoveryTarget::Revision));
-        let mut end = self.end(base, &found.segments);
-        let shortfall = match (until, found.gap) {
+        let Chain { segments, gap } =
+            chain(self.log.segments.clone(), base.revision, until.map(RecoveryTarget::Revision));
+        let mut end = self.end(base, &segments);
+
+        let shortfall = match (until, gap) {
             (Some(revision), None) => {
                 end.revision = revision;
                 None
@@ -252,34 +281,28 @@ impl StoredTimeline {
                 Some(self.describe_gap(RecoveryTarget::Revision(revision), end, gap))
             }
             (None, Some(Gap::Until(next, _))) => Some(describe_hole(end, next)),
-            (None, _) => {
-                let is_later = |other: &&Backup| {
-                    other.place.time > end.time || self.revision_of(other) > Some(end.revision)
-                };
-                let lost = self
-                    .after(backup)
-                    .filter(is_later)
-                    .find_map(|other| other.manifest.clone().err());
-                let mark = self
-                    .log
-                    .marks
-                    .iter()
-                    .map(|mark| mark.revision)
-                    .max()
-                    .filter(|last| *last > end.revision);
-                lost.or(mark
-                    .map(|last| format!("the change log lacks the revisions {} to {last}", end.revision + 1)))
-            }
+            (None, _) => self.describe_lost_end(backup, end),
         };
-        Choice {
-            timeline: self,
-            backup,
-            manifest,
-            segments: found.segments,
-            end,
-            shortfall,
-            notes: Vec::new(),
+
+        Choice { timeline: self, backup, manifest, segments, end, shortfall, notes: Vec::new() }
+    }
+
+    /// Describes any evidence that the timeline went on after `end`, the last state that is reachable from `backup`.
+    fn describe_lost_end(&self, backup: &Backup, end: Point) -> Option<String> {
+        let damage = self
+            .after(backup)
+            .filter(|other| other.place.time > end.time || self.revision_of(other) > Some(end.revision))
+            .find_map(|other| other.manifest.as_ref().err());
+        if let Some(damage) = damage {
+            return Some(damage.clone());
         }
+
+        let last = self.log.marks.iter().map(|mark| mark.revision).max()?;
+        if last <= end.revision {
+            return None;
+        }
+
+        Some(format!("the change log lacks the revisions {} to {last}", end.revision + 1))
     }
 
     fn after<'t>(&'t self, backup: &'t Backup) -> impl Iterator<Item = &'t Backup> {

@@ -76,48 +76,72 @@ pub fn select<'t>(
 ) -> Result<Choice<'t>, Refusal> {
     let head = head(timelines, selection)?;
     let (timeline, reachable) = route(timelines, at, selection)?;
-    let mut choice = timeline.reach(reachable).ok_or_else(|| match at {
-        Some(at) => ancestry(timelines, timeline)
-            .into_iter()
-            .find_map(|earlier| earlier.unusable_base(at))
-            .unwrap_or(ChoiceError::Later(at).into()),
-        None if timelines.len() > 1 => Refusal::Unusable(timeline.id, describe(timelines)),
-        None => timeline.without_backup(),
-    })?;
-    match at {
-        _ if at == reachable => {}
-        Some(at) => {
-            choice.shortfall =
-                Some(format!("timeline {} has no backup at or before {}", head.id, at.describe()));
+    let Some(mut choice) = timeline.reach(reachable) else {
+        return Err(without_base(timelines, timeline, at));
+    };
+
+    if at != reachable {
+        match at {
+            Some(at) => {
+                choice.shortfall =
+                    Some(format!("timeline {} has no backup at or before {}", head.id, at.describe()));
+            }
+            None => choice.notes.push(format!(
+                "timeline {} was restored from this point, and has no backup of its own",
+                head.id
+            )),
         }
-        None => choice
-            .notes
-            .push(format!("timeline {} was restored from this point, and has no backup of its own", head.id)),
     }
+
     if let Some(cluster) = selection.version {
         check_version(&choice.manifest.etcd_version, cluster)?;
     }
+
     let others = unrelated(timelines, head);
     if !others.is_empty() && selection.timeline.is_none() {
         // A cluster that an earlier release recreated after a loss backs up its empty database.
-        if head.declaration.is_none() && at.is_none() && choice.end.revision <= 1 {
+        let may_be_recreated = head.declaration.is_none() && choice.end.revision <= 1;
+        if may_be_recreated && at.is_none() {
             return Err(Refusal::Ambiguous(describe(timelines)));
         }
         choice
             .notes
             .push(format!("the store also has other timelines of this cluster: {}", others.join(", ")));
     }
-    if candidates(timelines, selection).len() > 1 || !descends_from(timelines, head, timeline.id) {
+
+    let is_chosen_by_times =
+        candidates(timelines, selection).len() > 1 || !descends_from(timelines, head, timeline.id);
+    if is_chosen_by_times {
         choice.notes.push(compat::WARNING.to_owned());
     }
-    let newest = head.usable().next_back().filter(|_| at.is_some());
-    if let Some((_, newer)) = newest.filter(|(_, newest)| newest.time > choice.end.time) {
+
+    if at.is_some()
+        && let Some((_, newer)) = head.usable().next_back()
+        && newer.time > choice.end.time
+    {
         choice
             .notes
             .push(format!("the store has a newer backup, of revision {}", newer.revision));
     }
+
     choice.accept(selection.nearest)?;
     Ok(choice)
+}
+
+/// Returns the refusal for a timeline that has no usable backup before the target.
+fn without_base(
+    timelines: &[StoredTimeline],
+    timeline: &StoredTimeline,
+    at: Option<RecoveryTarget>,
+) -> Refusal {
+    match at {
+        Some(at) => ancestry(timelines, timeline)
+            .into_iter()
+            .find_map(|earlier| earlier.unusable_base(at))
+            .unwrap_or(ChoiceError::Later(at).into()),
+        None if timelines.len() > 1 => Refusal::Unusable(timeline.id, describe(timelines)),
+        None => timeline.without_backup(),
+    }
 }
 
 /// Returns the timeline that holds the target, and the target. A target between the branch point and the first backup
@@ -131,21 +155,36 @@ pub fn route<'t>(
     selection: &Selection,
 ) -> Result<(&'t StoredTimeline, Option<RecoveryTarget>), Refusal> {
     let head = head(timelines, selection)?;
-    let found = match at {
-        None => branch_point(timelines, head).filter(|_| head.is_empty() && head.log.marks.is_empty()),
+    let location = match at {
+        None if head.is_empty() && head.log.marks.is_empty() => branch_point(timelines, head),
+        None => None,
         Some(RecoveryTarget::Time(time)) => at_time(timelines, head, time, selection)?,
-        Some(RecoveryTarget::Revision(revision)) => holder(timelines, head, revision)?,
+        Some(RecoveryTarget::Revision(revision)) => at_revision(timelines, head, revision)?,
     };
-    let in_format_1 = || {
-        let oldest = ancestry(timelines, head).pop().filter(|_| selection.timeline.is_none());
-        std::iter::successors(oldest, |later| compat::predecessor(timelines, later))
-            .skip(1)
-            .find(|timeline| timeline.base_point(at).is_some())
-            .zip(at)
-    };
-    Ok(found
-        .or_else(in_format_1)
-        .map_or((head, at), |(timeline, at)| (timeline, Some(at))))
+    if let Some((timeline, target)) = location {
+        return Ok((timeline, Some(target)));
+    }
+
+    if selection.timeline.is_none()
+        && let Some(target) = at
+        && let Some(timeline) = in_format_1(timelines, head, target)
+    {
+        return Ok((timeline, at));
+    }
+
+    Ok((head, at))
+}
+
+/// Returns the last timeline of format 1 that precedes the ancestry of `head` and has a backup for the target.
+fn in_format_1<'t>(
+    timelines: &'t [StoredTimeline],
+    head: &'t StoredTimeline,
+    target: RecoveryTarget,
+) -> Option<&'t StoredTimeline> {
+    let oldest = ancestry(timelines, head).pop();
+    std::iter::successors(oldest, |later| compat::predecessor(timelines, later))
+        .skip(1)
+        .find(|timeline| timeline.base_point(Some(target)).is_some())
 }
 
 /// Returns the timelines that the request and the declarations leave to choose from.
@@ -153,18 +192,22 @@ fn candidates<'t>(timelines: &'t [StoredTimeline], selection: &Selection) -> Vec
     if let Some(id) = selection.timeline {
         return get(timelines, id).into_iter().collect();
     }
-    let own: Vec<_> = timelines
+
+    let mut own: Vec<_> = timelines
         .iter()
         .filter(|timeline| Some(timeline.id.cluster_id) == selection.replaces)
         .collect();
-    let mut left = own.clone();
-    left.retain(|timeline| !is_superseded(timelines, timeline));
-    match own.into_iter().max_by_key(|timeline| timeline.id) {
-        None => timelines.iter().filter(|timeline| is_current(timelines, timeline)).collect(),
+    let Some(&last) = own.iter().max_by_key(|timeline| timeline.id) else {
+        return timelines.iter().filter(|timeline| is_current(timelines, timeline)).collect();
+    };
+
+    own.retain(|timeline| !is_superseded(timelines, timeline));
+    if own.is_empty() {
         // The cluster still exists, whatever another cluster has declared.
-        Some(last) if left.is_empty() => vec![last],
-        Some(_) => left,
+        return vec![last];
     }
+
+    own
 }
 
 /// Returns the newest timeline of the history that a request means.
@@ -178,16 +221,28 @@ pub fn head<'t>(
     if let Some(id) = selection.timeline {
         return get(timelines, id).ok_or_else(|| Refusal::NoTimeline(id, describe(timelines)));
     }
+
     let candidates = candidates(timelines, selection);
-    let is_last = |head: &&StoredTimeline| {
-        candidates
-            .iter()
-            .all(|other| other.id == head.id || compat::supersedes(timelines, head, other))
+    let Some(&head) = candidates.iter().find(|head| supersedes_all(timelines, head, &candidates)) else {
+        return Err(Refusal::Ambiguous(describe(timelines)));
     };
-    let is_contested =
-        |head: &StoredTimeline| Some(head.id.cluster_id) == selection.replaces && has_rival(timelines, head);
-    let head = candidates.iter().copied().find(is_last).filter(|head| !is_contested(head));
-    head.ok_or_else(|| Refusal::Ambiguous(describe(timelines)))
+
+    let is_in_place = selection.replaces == Some(head.id.cluster_id);
+    if is_in_place && has_rival(timelines, head) {
+        return Err(Refusal::Ambiguous(describe(timelines)));
+    }
+
+    Ok(head)
+}
+
+fn supersedes_all(
+    timelines: &[StoredTimeline],
+    head: &StoredTimeline,
+    candidates: &[&StoredTimeline],
+) -> bool {
+    candidates
+        .iter()
+        .all(|other| other.id == head.id || compat::supersedes(timelines, head, other))
 }
 
 /// A timeline, and a target within it.
@@ -195,10 +250,12 @@ type Location<'t> = (&'t StoredTimeline, RecoveryTarget);
 
 /// Returns the state that a timeline began with, if a restore took it from this store.
 fn branch_point<'t>(timelines: &'t [StoredTimeline], timeline: &StoredTimeline) -> Option<Location<'t>> {
-    let parent = timeline
-        .lineage()
-        .parent
-        .filter(|parent| parent.timeline.cluster_id != timeline.id.cluster_id)?;
+    let parent = timeline.lineage().parent?;
+    let is_rollback = parent.timeline.cluster_id == timeline.id.cluster_id;
+    if is_rollback {
+        return None;
+    }
+
     Some((get(timelines, parent.timeline)?, RecoveryTarget::Revision(parent.revision)))
 }
 
@@ -215,19 +272,24 @@ fn at_time<'t>(
     else {
         return Ok(None);
     };
+
     // Two timelines claim the same time if their clocks differ.
     let former = timeline.lineage().replaces.and_then(|id| get(timelines, id));
-    if selection.timeline != Some(timeline.id) && former.is_some_and(|former| former.last_active() > time) {
+    let overlaps_former = former.is_some_and(|former| former.last_active() > time);
+    if overlaps_former && selection.timeline != Some(timeline.id) {
         return Err(Refusal::Ambiguous(describe(timelines)));
     }
-    let is_early = timeline.backups.iter().all(|backup| backup.place.time > time);
-    Ok(branch_point(timelines, timeline)
-        .filter(|_| is_early)
-        .or(Some((timeline, RecoveryTarget::Time(time)))))
+
+    let precedes_backups = timeline.backups.iter().all(|backup| backup.place.time > time);
+    if precedes_backups && let Some(location) = branch_point(timelines, timeline) {
+        return Ok(Some(location));
+    }
+
+    Ok(Some((timeline, RecoveryTarget::Time(time))))
 }
 
 /// Returns the timeline in the ancestry of `head` that a revision belongs to.
-fn holder<'t>(
+fn at_revision<'t>(
     timelines: &'t [StoredTimeline],
     head: &'t StoredTimeline,
     mut revision: i64,
@@ -238,6 +300,7 @@ fn holder<'t>(
         if timeline.usable().any(|(_, manifest)| manifest.highest_revision <= revision) {
             return Ok(Some((timeline, RecoveryTarget::Revision(revision))));
         }
+
         let Lineage { parent, replaces } = timeline.lineage();
         let former = replaces.and_then(|id| get(timelines, id));
         let source = parent.and_then(|parent| get(timelines, parent.timeline));
@@ -261,11 +324,13 @@ fn holder<'t>(
             // A restore skips revisions, so the numbers before it are unambiguous.
             _ => former.or(source),
         };
+
         let Some(before) = before else {
             break;
         };
         timeline = before;
     }
+
     Ok(None)
 }
 

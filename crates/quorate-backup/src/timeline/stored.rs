@@ -97,25 +97,31 @@ impl StoredTimeline {
 
     /// Returns the revision of one of the timeline's backups, unless its manifest is unreadable.
     pub(crate) fn revision_of(&self, backup: &Backup) -> Option<i64> {
-        let stored = || self.details.get(&backup.place.time)?.revision;
-        backup.manifest.as_ref().map(|manifest| manifest.revision).ok().or_else(stored)
+        match &backup.manifest {
+            Ok(manifest) => Some(manifest.revision),
+            Err(_) => self.details.get(&backup.place.time)?.revision,
+        }
     }
 
     /// Puts the backups in the order of the history. Their times decide only between equal revisions, and in a timeline
     /// without a header, which can contain a rollback.
     pub(crate) fn sort_backups(&mut self) {
-        let (mut backups, mut revision) = (std::mem::take(&mut self.timeline.backups), None);
-        backups.sort_by_key(|backup| backup.place.time);
-        if self.header.is_some() {
-            let keyed = backups.into_iter().map(|backup| {
-                revision = self.revision_of(&backup).or(revision);
-                ((revision, !is_future(backup.place.time, self.loaded)), backup)
-            });
-            let mut keyed: Vec<_> = keyed.collect();
-            keyed.sort_by_key(|(key, _)| *key);
-            backups = keyed.into_iter().map(|(_, backup)| backup).collect();
+        self.backups.sort_by_key(|backup| backup.place.time);
+        if self.header.is_none() {
+            return;
         }
-        self.backups = backups;
+
+        let mut keyed = Vec::new();
+        let mut revision = None;
+        for backup in std::mem::take(&mut self.backups) {
+            // A backup with an unreadable manifest stays behind the backup before it.
+            revision = self.revision_of(&backup).or(revision);
+            let is_past = !is_future(backup.place.time, self.loaded);
+            keyed.push(((revision, is_past), backup));
+        }
+
+        keyed.sort_by_key(|(key, _)| *key);
+        self.backups = keyed.into_iter().map(|(_, backup)| backup).collect();
     }
 
     /// Treats the snapshots and segments in which damage was found as lost.
@@ -128,12 +134,14 @@ impl StoredTimeline {
         if keys.is_empty() {
             return;
         }
+
         for backup in &mut self.backups {
             if backup.manifest.is_ok() && keys.contains(&backup.place.snapshot()) {
                 backup.manifest =
                     Err(format!("the backup of {:.3} is damaged or archived", backup.place.time));
             }
         }
+
         let log = &mut self.timeline.log;
         // The name of a segment still shows how far the cluster had come.
         let lost = log.segments.extract_if(.., |name| keys.contains(&name.key()));
@@ -161,8 +169,8 @@ impl StoredTimeline {
 
     /// Returns whether the timeline has data, and not all of its backups are archived.
     pub fn has_online_data(&self) -> bool {
-        !self.is_empty()
-            && (self.backups.is_empty() || self.details.values().any(|details| !details.archived))
+        let is_archived = !self.backups.is_empty() && self.details.values().all(|details| details.archived);
+        !self.is_empty() && !is_archived
     }
 
     /// Drops what a restore of `revision` does not need, and requires the change log to reach that revision.
@@ -181,25 +189,31 @@ impl StoredTimeline {
     /// Describes what tells the timeline from others: its origin, its time range and its key count.
     pub(crate) fn summary(&self) -> String {
         let ranges = self.ranges();
-        let range = ranges.first().zip(ranges.last()).map_or_else(
-            || "no usable backup".to_owned(),
-            |(first, last)| format!("from {:.0} up to {}", first.from.time, last.until),
-        );
+        let range = match (ranges.first(), ranges.last()) {
+            (Some(first), Some(last)) => format!("from {:.0} up to {}", first.from.time, last.until),
+            _ => "no usable backup".to_owned(),
+        };
+
         let keys = self.usable().next_back().and_then(|(backup, manifest)| {
-            Some(format!(
-                ", key count {} at revision {}",
-                self.details(backup).facts.keys?,
-                manifest.revision
-            ))
+            let count = self.details(backup).facts.keys?;
+            Some(format!(", key count {count} at revision {}", manifest.revision))
         });
+
         format!("{} ({}, {range}{})", self.id, self.declared_origin(), keys.unwrap_or_default())
     }
 }
 
 impl From<Timeline> for StoredTimeline {
     fn from(timeline: Timeline) -> Self {
-        let (details, unfinished, damaged, outline) = Default::default();
-        Self { timeline, declaration: None, details, unfinished, damaged, outline, loaded: Timestamp::MAX }
+        Self {
+            timeline,
+            declaration: None,
+            details: BTreeMap::new(),
+            unfinished: Vec::new(),
+            damaged: BTreeSet::new(),
+            outline: Vec::new(),
+            loaded: Timestamp::MAX,
+        }
     }
 }
 

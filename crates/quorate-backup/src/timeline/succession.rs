@@ -24,18 +24,22 @@ fn ancestry_until<'t>(
     head: &'t StoredTimeline,
     is_last: impl Fn(&StoredTimeline) -> bool,
 ) -> Vec<&'t StoredTimeline> {
-    let (mut line, mut pending) = (Vec::<&StoredTimeline>::new(), vec![head]);
+    let mut ancestors = Vec::<&StoredTimeline>::new();
+    let mut pending = vec![head];
     while let Some(timeline) = pending.pop() {
-        if line.iter().all(|seen| seen.id != timeline.id) {
-            line.push(timeline);
+        if ancestors.iter().any(|ancestor| ancestor.id == timeline.id) {
+            continue;
+        }
+
+        ancestors.push(timeline);
+        if !is_last(timeline) {
             let Lineage { parent, replaces } = timeline.lineage();
-            let before = parent.map(|parent| parent.timeline).into_iter().chain(replaces);
-            if !is_last(timeline) {
-                pending.extend(before.filter_map(|id| get(timelines, id)));
-            }
+            pending.extend(parent.and_then(|parent| get(timelines, parent.timeline)));
+            pending.extend(replaces.and_then(|id| get(timelines, id)));
         }
     }
-    line
+
+    ancestors
 }
 
 pub(super) fn descends_from(timelines: &[StoredTimeline], head: &StoredTimeline, id: TimelineId) -> bool {
@@ -71,9 +75,10 @@ enum Succession {
 
 impl Succession {
     /// `former` is the last timeline of the replaced cluster, and `parent` the timeline that the data came from.
-    fn of(
+    fn new(
         existing: &[StoredTimeline],
-        (intent, supersede): (Intent, bool),
+        intent: Intent,
+        supersede: bool,
         former: Option<&StoredTimeline>,
         parent: Option<&StoredTimeline>,
     ) -> Self {
@@ -93,8 +98,10 @@ impl Succession {
 
 /// Returns whether `head` descends from `past` and is the original cluster, not a copy.
 fn is_own_past(timelines: &[StoredTimeline], head: &StoredTimeline, past: &StoredTimeline) -> bool {
-    let is_copy = |step: &&StoredTimeline| stands_alone(step) && step.lineage().parent.is_some();
-    descends_from(timelines, head, past.id) && !ancestry(timelines, head).iter().any(is_copy)
+    let is_copy = ancestry(timelines, head)
+        .iter()
+        .any(|step| stands_alone(step) && step.lineage().parent.is_some());
+    !is_copy && descends_from(timelines, head, past.id)
 }
 
 /// Returns the header of the new timeline `id`, given the existing timelines with the ends of their logs.
@@ -109,10 +116,12 @@ pub(crate) fn new_header(
         let ids = existing.iter().map(|timeline| timeline.id);
         *replaced = ids.filter(|id| id.cluster_id == replaced.cluster_id).max().unwrap_or(*replaced);
     }
+
     if lineage == Lineage::default() {
         intent.get_or_insert(Intent::Independent);
     }
-    let declaration = intent.map(|intent| declare(existing, id, lineage, (intent, supersede)));
+
+    let declaration = intent.map(|intent| declare(existing, id, lineage, intent, supersede));
     StoredHeader { header: Header { started, lineage }, declaration }
 }
 
@@ -121,7 +130,8 @@ fn declare(
     existing: &[StoredTimeline],
     id: TimelineId,
     lineage: Lineage,
-    requested: (Intent, bool),
+    intent: Intent,
+    supersede: bool,
 ) -> Declaration {
     let former = lineage.replaces.and_then(|id| get(existing, id));
     let parent = lineage.parent.and_then(|branch| get(existing, branch.timeline));
@@ -141,7 +151,7 @@ fn declare(
         .flat_map(|declaration| declaration.supersedes.iter().copied())
         .filter(|ended| !is_former(ended.timeline) && get(existing, ended.timeline).is_some());
 
-    let (intent, supersedes) = match Succession::of(existing, requested, former, parent) {
+    let (intent, supersedes) = match Succession::new(existing, intent, supersede, former, parent) {
         Succession::Drill if former.is_some_and(is_drill) => (Intent::Drill, own.chain(earlier).collect()),
         Succession::Drill => (Intent::Drill, earlier.collect()),
         Succession::Choice => (Intent::Successor, all.collect()),
@@ -153,33 +163,47 @@ fn declare(
 
 /// Returns the timelines that have to become drills, so that a restore uses the timeline `chosen`.
 pub(crate) fn rivals(mut timelines: Vec<StoredTimeline>, chosen: TimelineId) -> Vec<StoredTimeline> {
-    let mut found = Vec::new();
-    loop {
-        let is_rival = |other: &StoredTimeline| {
-            let ended = other.declaration.iter().flat_map(|declaration| &declaration.supersedes);
-            other.id != chosen
-                && (is_current(&timelines, other) || ended.map(|ended| ended.timeline).any(|id| id == chosen))
-        };
-        // The declarations of a rival end with it, so the timelines that it has superseded count again.
-        let Some(rival) = timelines.iter().position(is_rival).and_then(|index| timelines.get_mut(index))
-        else {
-            return found;
-        };
-        found.push(rival.clone());
+    let mut rivals = Vec::new();
+    // The declarations of a rival end with it, so the timelines that it has superseded count again.
+    while let Some(index) = timelines.iter().position(|other| is_rival(&timelines, other, chosen))
+        && let Some(rival) = timelines.get_mut(index)
+    {
+        rivals.push(rival.clone());
         rival.set_aside();
     }
+
+    rivals
+}
+
+fn is_rival(timelines: &[StoredTimeline], other: &StoredTimeline, chosen: TimelineId) -> bool {
+    if other.id == chosen {
+        return false;
+    }
+
+    is_current(timelines, other) || declared_ends(other).any(|ended| ended.timeline == chosen)
+}
+
+fn declared_ends(timeline: &StoredTimeline) -> impl Iterator<Item = &Superseded> {
+    timeline.declaration.iter().flat_map(|declaration| &declaration.supersedes)
 }
 
 /// Returns whether another timeline has declared the end of this one, and nothing was written to it since.
 pub fn is_superseded(timelines: &[StoredTimeline], timeline: &StoredTimeline) -> bool {
-    let declarations = timelines.iter().filter_map(|other| other.declaration.as_ref());
-    declarations.flat_map(|declaration| &declaration.supersedes).any(|ended| {
-        let highest = || match ended.stopped {
-            true => timeline.usable().map(|(_, manifest)| manifest.revision).max(),
-            false => timeline.highest_revision(),
-        };
-        ended.timeline == timeline.id && highest() <= Some(ended.revision)
-    })
+    timelines
+        .iter()
+        .flat_map(declared_ends)
+        .any(|ended| ended.timeline == timeline.id && !has_continued(timeline, ended))
+}
+
+/// Returns whether a timeline was written to after its declared end.
+fn has_continued(timeline: &StoredTimeline, ended: &Superseded) -> bool {
+    let highest = if ended.stopped {
+        // Only a backup counts, because the recorder may still have uploaded its buffer.
+        timeline.usable().map(|(_, manifest)| manifest.revision).max()
+    } else {
+        timeline.highest_revision()
+    };
+    highest > Some(ended.revision)
 }
 
 /// Returns whether a timeline can be meant by a user who has not named it.
@@ -191,19 +215,22 @@ pub(super) fn is_current(timelines: &[StoredTimeline], timeline: &StoredTimeline
 /// whose name it has taken, or the later writes of the cluster that it is a copy of.
 pub(super) fn has_rival(timelines: &[StoredTimeline], own: &StoredTimeline) -> bool {
     // An ancestor that has not ended is another cluster.
-    let line = Vec::from_iter(
-        ancestry_until(timelines, own, stands_alone)
-            .into_iter()
-            .filter(|step| step.id == own.id || !is_current(timelines, step)),
-    );
-    let is_offshoot = |other| line.iter().any(|step| descends_from(timelines, other, step.id));
-    let is_contained = |other: &StoredTimeline| {
-        let mut branches = ancestry(timelines, own).into_iter().filter_map(|step| step.lineage().parent);
-        branches
-            .any(|branch| branch.timeline == other.id && other.highest_revision() <= Some(branch.revision))
-    };
-    line.iter().any(|step| stands_alone(step))
-        && timelines
-            .iter()
-            .any(|other| is_current(timelines, other) && !is_offshoot(other) && !is_contained(other))
+    let mut own_past = ancestry_until(timelines, own, stands_alone);
+    own_past.retain(|step| step.id == own.id || !is_current(timelines, step));
+    if !own_past.iter().any(|step| stands_alone(step)) {
+        return false;
+    }
+
+    timelines.iter().filter(|other| is_current(timelines, other)).any(|other| {
+        let is_offshoot = own_past.iter().any(|step| descends_from(timelines, other, step.id));
+        !is_offshoot && !contains_all_of(timelines, own, other)
+    })
+}
+
+/// Returns whether the ancestry of `own` branched off `other` after its last stored revision.
+fn contains_all_of(timelines: &[StoredTimeline], own: &StoredTimeline, other: &StoredTimeline) -> bool {
+    ancestry(timelines, own)
+        .into_iter()
+        .filter_map(|step| step.lineage().parent)
+        .any(|branch| branch.timeline == other.id && other.highest_revision() <= Some(branch.revision))
 }
