@@ -2,7 +2,7 @@
 //!
 //! A timeout proves nothing, because a busy machine causes timeouts too. So the load asks the member itself, and records an
 //! [`Interruption`] only on the evidence of its answers. A member that does not answer is never evidence.
-//! The rounds of questions advance only while the disk syncs and the member answers.
+//! The rounds of probes advance only while the disk syncs and the member answers.
 //!
 //! This detects a missing leadership transfer, quorum check or wait for DNS caches. `assert_drained` detects a missing drain.
 
@@ -48,7 +48,8 @@ pub(super) async fn watch(shared: Arc<Shared>) {
 }
 
 async fn watch_member(shared: Arc<Shared>, url: String) {
-    let (mut committed, mut rounds) = (None, 0);
+    let mut committed = None;
+    let mut rounds = 0;
     loop {
         let acknowledged = shared.acknowledged_by(&url);
         next_round(&shared).await;
@@ -56,19 +57,23 @@ async fn watch_member(shared: Arc<Shared>, url: String) {
             return;
         }
         if shared.acknowledged_by(&url) > acknowledged {
-            (committed, rounds) = (None, 0);
+            committed = None;
+            rounds = 0;
             continue;
         }
-        let Ok(Some(answer)) = timeout(PUT_TIMEOUT, ask(&shared, &url)).await else {
+
+        let Ok(Some(state)) = timeout(PUT_TIMEOUT, probe(&shared, &url)).await else {
             continue;
         };
-        rounds = if committed.replace(answer.committed) == Some(answer.committed) {
-            rounds + 1
+        if committed == Some(state.committed) {
+            rounds += 1;
         } else {
-            0
-        };
+            committed = Some(state.committed);
+            rounds = 0;
+        }
+
         let interruption = match rounds {
-            ROUNDS_FOR_HANDOVER.. if answer.leader_has_left => Interruption::LeaderLeftWithoutTransfer,
+            ROUNDS_FOR_HANDOVER.. if state.leader_has_left => Interruption::LeaderLeftWithoutTransfer,
             ROUNDS_FOR_ELECTION.. => Interruption::NoCommits,
             _ => continue,
         };
@@ -90,17 +95,18 @@ async fn next_round(shared: &Shared) {
 }
 
 /// What a member knows without asking its leader.
-struct Answer {
+struct RaftState {
     /// The raft index of the last committed entry.
     committed: u64,
     leader_has_left: bool,
 }
 
-async fn ask(shared: &Shared, url: &str) -> Option<Answer> {
+async fn probe(shared: &Shared, url: &str) -> Option<RaftState> {
     let mut client = shared.client(url).await?;
     // In this order, a leader that is missing from the list was still followed after its removal.
     let list = client.member_list().await.ok()?;
     let status = client.status().await.ok()?;
+
     let leader = status.leader();
     let is_removed = leader != 0 && list.members().iter().all(|member| member.id() != leader);
     let leader_url = shared.urls.lock().unwrap().get(&leader).cloned();
@@ -108,7 +114,8 @@ async fn ask(shared: &Shared, url: &str) -> Option<Answer> {
         Some(url) if !is_removed => refuses_connections(&url).await,
         _ => false,
     };
-    Some(Answer { committed: status.raft_index(), leader_has_left: is_removed || is_stopped })
+
+    Some(RaftState { committed: status.raft_index(), leader_has_left: is_removed || is_stopped })
 }
 
 /// Connects to an endpoint that has just been withdrawn, like a client that has not noticed that yet.
@@ -116,9 +123,9 @@ pub(super) async fn check_drain(shared: Arc<Shared>, url: String) {
     let was_stopped = refuses_connections(&url).await;
     let mut outcome = shared.outcome.lock().unwrap();
     if was_stopped {
-        outcome.undrained.push(url)
+        outcome.undrained.push(url);
     } else {
-        outcome.drained += 1
+        outcome.drained += 1;
     }
 }
 

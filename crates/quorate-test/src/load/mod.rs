@@ -22,7 +22,7 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use quorate_etcd::tls_config;
 use quorate_pki::SecretKey;
 use rustls::{ClientConfig, pki_types::ServerName};
-use tokio::sync::OnceCell;
+use tokio::{sync::OnceCell, task::JoinSet};
 use tower::{ServiceExt, util::BoxCloneSyncService};
 
 pub use self::outcome::Outcome;
@@ -90,17 +90,23 @@ impl Load {
             syncs: AtomicUsize::new(0),
         });
         let stop = Arc::new(AtomicBool::new(false));
+
         // Several processes may write to one cluster.
         let number = LOADS.fetch_add(1, Ordering::Relaxed);
         let prefix = format!("load/{}/{number}/", std::process::id());
+
         let thread = {
-            let (stop, target, prefix) = (Arc::clone(&stop), Arc::clone(&target), prefix.clone());
+            let stop = Arc::clone(&stop);
+            let target = Arc::clone(&target);
+            let prefix = prefix.clone();
             std::thread::spawn(move || run(target, &prefix, rate, &stop))
         };
         let disk = {
-            let (stop, target) = (Arc::clone(&stop), Arc::clone(&target));
+            let stop = Arc::clone(&stop);
+            let target = Arc::clone(&target);
             std::thread::spawn(move || slowest_sync(&stop, &target.syncs))
         };
+
         Self { stop, thread, disk, target, prefix }
     }
 
@@ -138,14 +144,15 @@ fn slowest_sync(stop: &AtomicBool, syncs: &AtomicUsize) -> Duration {
     let mut slowest = Duration::ZERO;
     while !stop.load(Ordering::Relaxed) {
         let start = Instant::now();
-        file.rewind()
-            .and_then(|()| file.write_all(&[0; 4096]))
-            .and_then(|()| file.sync_data())
-            .unwrap();
+        file.rewind().unwrap();
+        file.write_all(&[0; 4096]).unwrap();
+        file.sync_data().unwrap();
+
         slowest = slowest.max(start.elapsed());
         syncs.fetch_add(1, Ordering::Relaxed);
         std::thread::sleep(DISK_INTERVAL);
     }
+
     slowest
 }
 
@@ -176,10 +183,12 @@ pub async fn connect_with(url: &str, tls: &Path) -> Option<Client> {
     if !url.starts_with("https://") {
         return connect(url).await;
     }
+
     let read = |name: &str| std::fs::read_to_string(tls.join(name)).ok();
     let key = SecretKey::new(read("client.key")?);
     let config = tls_config(&read("ca.crt")?, Some((&read("client.crt")?, &key))).ok()?;
-    connect_to(url, config, read("name").and_then(|name| ServerName::try_from(name).ok())).await
+    let name = read("name").and_then(|name| ServerName::try_from(name).ok());
+    connect_to(url, config, name).await
 }
 
 /// Connects to a member with the given TLS configuration.
@@ -202,6 +211,7 @@ pub fn channel_to(url: &str, mut config: ClientConfig, name: Option<ServerName<'
     let mut tcp = HttpConnector::new();
     tcp.enforce_http(false);
     tcp.set_nodelay(true);
+
     let endpoint = tonic::transport::Endpoint::from_shared(url.to_owned())
         .ok()?
         .connect_timeout(PUT_TIMEOUT);
@@ -209,6 +219,7 @@ pub fn channel_to(url: &str, mut config: ClientConfig, name: Option<ServerName<'
         Some(name) => HttpsConnector::new(tcp, config, false, Arc::new(FixedServerNameResolver::new(name))),
         None => HttpsConnector::from((tcp, Arc::new(config))),
     };
+
     let channel = endpoint.connect_with_connector_lazy(connector);
     Some(Channel::Custom(BoxCloneSyncService::new(channel.map_err(tower::BoxError::from))))
 }
@@ -264,42 +275,61 @@ fn run(target: Arc<Target>, prefix: &str, rate: u32, stop: &AtomicBool) -> Outco
         outcome: Mutex::default(),
         turn: AtomicUsize::new(0),
     });
-    runtime().block_on(tokio::task::LocalSet::new().run_until(async {
-        let mut tick = tokio::time::interval(Duration::from_secs(1) / rate);
-        // Catching up on missed ticks after a short stall would overload the cluster or the client.
-        tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
-        let (mut followed, mut started) = (Instant::now(), Instant::now());
-        shared.outcome.lock().unwrap().started_at = Some(started);
-        let mut tasks = tokio::task::JoinSet::new();
-        tokio::task::spawn_local(interruptions::watch(Arc::clone(&shared)));
-        let mut number = 0;
-        while !stop.load(Ordering::Relaxed) {
-            tick.tick().await;
-            let waited = std::mem::replace(&mut started, Instant::now()).elapsed();
-            {
-                let mut outcome = shared.outcome.lock().unwrap();
-                outcome.longest_stall = outcome.longest_stall.max(waited);
-            }
-            if followed.elapsed() >= ENDPOINTS_INTERVAL {
-                followed = Instant::now();
-                let now = (shared.target.endpoints)();
-                if !now.is_empty() {
-                    for withdrawn in shared.offered().into_iter().filter(|url| !now.contains(url)) {
-                        tasks.spawn_local(interruptions::check_drain(Arc::clone(&shared), withdrawn));
-                    }
-                    shared.clients.lock().unwrap().retain(|(url, _), _| now.contains(url));
-                    *shared.endpoints.lock().unwrap() = now;
-                }
-            }
-            tasks.spawn_local(put(Arc::clone(&shared), number));
-            number += 1;
-            while tasks.try_join_next().is_some() {}
-        }
-        shared.outcome.lock().unwrap().finished_at = Some(Instant::now());
-        while tasks.join_next().await.is_some() {}
-    }));
+
+    runtime().block_on(tokio::task::LocalSet::new().run_until(send_puts(&shared, rate, stop)));
+
     let mut outcome = shared.outcome.lock().unwrap();
     std::mem::take(&mut *outcome)
+}
+
+/// Starts `rate` puts per second until `stop` is set, and then waits for them.
+async fn send_puts(shared: &Arc<Shared>, rate: u32, stop: &AtomicBool) {
+    let mut tick = tokio::time::interval(Duration::from_secs(1) / rate);
+    // Catching up on missed ticks after a short stall would overload the cluster or the client.
+    tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
+
+    let mut last_refresh = Instant::now();
+    let mut last_tick = Instant::now();
+    shared.outcome.lock().unwrap().started_at = Some(last_tick);
+    tokio::task::spawn_local(interruptions::watch(Arc::clone(shared)));
+
+    let mut tasks = JoinSet::new();
+    let mut number = 0;
+    while !stop.load(Ordering::Relaxed) {
+        tick.tick().await;
+        let stall = std::mem::replace(&mut last_tick, Instant::now()).elapsed();
+        {
+            let mut outcome = shared.outcome.lock().unwrap();
+            outcome.longest_stall = outcome.longest_stall.max(stall);
+        }
+
+        if last_refresh.elapsed() >= ENDPOINTS_INTERVAL {
+            last_refresh = Instant::now();
+            refresh_endpoints(shared, &mut tasks);
+        }
+
+        tasks.spawn_local(put(Arc::clone(shared), number));
+        number += 1;
+        while tasks.try_join_next().is_some() {}
+    }
+
+    shared.outcome.lock().unwrap().finished_at = Some(Instant::now());
+    while tasks.join_next().await.is_some() {}
+}
+
+/// Switches to the current endpoints, if there are any, and checks that the withdrawn ones were drained.
+fn refresh_endpoints(shared: &Arc<Shared>, tasks: &mut JoinSet<()>) {
+    let current = (shared.target.endpoints)();
+    if current.is_empty() {
+        return;
+    }
+
+    for withdrawn in shared.offered().into_iter().filter(|url| !current.contains(url)) {
+        tasks.spawn_local(interruptions::check_drain(Arc::clone(shared), withdrawn));
+    }
+
+    shared.clients.lock().unwrap().retain(|(url, _), _| current.contains(url));
+    *shared.endpoints.lock().unwrap() = current;
 }
 
 /// The result of sending a put to one endpoint.
@@ -331,7 +361,9 @@ async fn put(shared: Arc<Shared>, number: usize) {
         shared.target.acknowledged.fetch_add(1, Ordering::Relaxed);
     } else {
         outcome.failed += 1;
-        outcome.rejected += usize::from(first == Attempt::Rejected && last == Attempt::Rejected);
+        if first == Attempt::Rejected && last == Attempt::Rejected {
+            outcome.rejected += 1;
+        }
     }
 
     // A leader that hands over drops the proposals that followers forward, and tells nobody.
@@ -393,14 +425,14 @@ fn lost(target: &Target, prefix: &str, acked: &BTreeMap<usize, Instant>) -> usiz
     let start = Instant::now();
     let found = loop {
         let urls = (target.endpoints)();
-        match runtime().block_on(read(&urls, &target.tls, prefix)) {
-            Some(found) => break found,
-            None => {
-                assert!(start.elapsed() < READ_TIMEOUT, "no member of {urls:?} answers a linearizable read")
-            }
+        if let Some(keys) = runtime().block_on(read(&urls, &target.tls, prefix)) {
+            break keys;
         }
+
+        assert!(start.elapsed() < READ_TIMEOUT, "no member of {urls:?} answers a linearizable read");
         std::thread::sleep(ENDPOINTS_INTERVAL);
     };
+
     acked.keys().filter(|number| !found.contains(&key(prefix, **number))).count()
 }
 
@@ -410,18 +442,14 @@ async fn read(endpoints: &[String], tls: &Path, prefix: &str) -> Option<HashSet<
         let Some(mut client) = connect_with(url, tls).await else {
             continue;
         };
+
         let options = GetOptions::new().with_prefix().with_keys_only();
         let response = tokio::time::timeout(PUT_TIMEOUT * 5, client.get(prefix, Some(options))).await;
-        let Ok(Ok(found)) = response else {
-            continue;
-        };
-        return Some(
-            found
-                .kvs()
-                .iter()
-                .map(|kv| String::from_utf8_lossy(kv.key()).into_owned())
-                .collect(),
-        );
+        if let Ok(Ok(response)) = response {
+            let keys = response.kvs().iter().map(|kv| String::from_utf8_lossy(kv.key()).into_owned());
+            return Some(keys.collect());
+        }
     }
+
     None
 }

@@ -54,6 +54,7 @@ impl Outcome {
     fn gaps_with_start(&self) -> Vec<(Duration, Instant)> {
         let mut times: Vec<_> = self.acked_in_time().chain(self.started_at).chain(self.finished_at).collect();
         times.sort_unstable();
+
         let mut gaps: Vec<_> = times.windows(2).map(|pair| (pair[1] - pair[0], pair[0])).collect();
         gaps.sort_unstable_by(|a, b| b.cmp(a));
         gaps
@@ -97,7 +98,8 @@ impl Outcome {
 
     /// Asserts that most puts were acknowledged. Otherwise the absence of lost writes proves little.
     pub fn assert_most_acknowledged(&self, description: &str) {
-        let (puts, acknowledged) = (self.puts, self.acknowledged());
+        let puts = self.puts;
+        let acknowledged = self.acknowledged();
         assert!(
             acknowledged * 2 > puts,
             "{description}: only {acknowledged} of {puts} puts were acknowledged"
@@ -114,6 +116,7 @@ impl fmt::Display for Outcome {
             .map(|(_, start)| start.elapsed())
             .unwrap_or_default();
         let slowest_ago = self.slowest.map(|(_, start)| start.elapsed()).unwrap_or_default();
+
         write!(
             f,
             "{} puts, {} acknowledged, slowest put {} ms at {}, longest gap {} ms at {}, \

@@ -122,11 +122,9 @@ impl Login {
                 let options = user
                     .as_ref()
                     .map(|(user, password)| ConnectOptions::new().with_user(user, password));
-                Client::from_channel(
-                    channel_to(url, config.unwrap(), name).expect("the URL is valid"),
-                    options,
-                )
-                .await
+
+                let channel = channel_to(url, config.unwrap(), name).expect("the URL is valid");
+                Client::from_channel(channel, options).await
             }
         }
     }
@@ -135,10 +133,13 @@ impl Login {
 /// Reads the files of some directories below `root`. The administrator's `client.*` are returned as `tls.*`.
 pub fn read_files(root: &Path, dirs: &[&str]) -> Files {
     let entries = dirs.iter().flat_map(|dir| fs::read_dir(root.join(dir))).flatten().flatten();
-    let read = |entry: fs::DirEntry| {
-        Some((entry.file_name().to_str()?.replace("client.", "tls."), fs::read_to_string(entry.path()).ok()?))
-    };
-    entries.filter_map(read).collect()
+    entries
+        .filter_map(|entry| {
+            let name = entry.file_name().to_str()?.replace("client.", "tls.");
+            let contents = fs::read_to_string(entry.path()).ok()?;
+            Some((name, contents))
+        })
+        .collect()
 }
 
 fn file(files: &Files, name: &str) -> Result<String, String> {
@@ -152,8 +153,8 @@ async fn range(client: &mut Client, prefix: &str) -> Result<GetResponse, Error> 
     client.get(prefix, Some(GetOptions::new().with_prefix())).await
 }
 
-fn keys(found: &GetResponse) -> Keys {
-    found
+fn keys(response: &GetResponse) -> Keys {
+    response
         .kvs()
         .iter()
         .map(|kv| (kv.key_str().unwrap().into(), kv.value_str().unwrap().into()))

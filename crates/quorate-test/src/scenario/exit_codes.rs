@@ -78,35 +78,42 @@ pub const ROWS: &[(&str, &str, i32, &str)] = &[
 /// Runs the rows of the platform with this `letter`, and reports all that fail. `special` sees each line first. It makes
 /// the platform's preparations, and returns the output if it has run the command itself.
 pub fn run(platform: &dyn Platform, letter: char, special: impl Fn(&str) -> Option<Output>) {
-    let wait_for = |condition: &str| {
-        eventually(condition, || {
-            let output = command(platform, "status -o json");
-            let status = serde_json::from_slice::<ClusterStatus>(&output.stdout).ok();
-            let member = status
-                .filter(|status| status.is(condition))
-                .and_then(|mut status| status.members.pop());
-            member.map(|member| member.name).ok_or_else(|| printed(&output))
-        })
-    };
-    let (mut member, mut failures) = (String::new(), Vec::new());
+    let mut member = String::new();
+    let mut failures = Vec::new();
     for &(_, line, code, expected) in ROWS.iter().filter(|(platforms, ..)| platforms.contains(letter)) {
         match line {
-            "@ready" => member = wait_for("Ready"),
-            "@paused" => member = wait_for("Paused"),
+            "@ready" => member = wait_for(platform, "Ready"),
+            "@paused" => member = wait_for(platform, "Paused"),
             _ if line.starts_with('@') => _ = special(line),
             _ => {
                 let output =
                     special(line).unwrap_or_else(|| command(platform, &line.replace("MEMBER", &member)));
                 println!("$ quorate {line}\n{}{}", printed(&output), output.status);
-                if output.status.code() != Some(code)
-                    || !String::from_utf8_lossy(&output.stderr).contains(expected)
-                {
+
+                let stderr = String::from_utf8_lossy(&output.stderr);
+                if output.status.code() != Some(code) || !stderr.contains(expected) {
                     failures.push(format!("{line}: expected {code} and {expected:?}, but got {output:?}"));
                 }
             }
         }
     }
+
     assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+/// Waits until a condition is true, and returns the name of a member.
+fn wait_for(platform: &dyn Platform, condition: &str) -> String {
+    eventually(condition, || {
+        let output = command(platform, "status -o json");
+        if let Ok(status) = serde_json::from_slice::<ClusterStatus>(&output.stdout)
+            && status.is(condition)
+            && let Some(member) = status.members.last()
+        {
+            return Ok(member.name.clone());
+        }
+
+        Err(printed(&output))
+    })
 }
 
 fn command(platform: &dyn Platform, line: &str) -> Output {
@@ -117,6 +124,7 @@ fn command(platform: &dyn Platform, line: &str) -> Output {
         .flags(words[0])
         .into_iter()
         .map(|flag| flag.replace("--to=", "--store="));
+
     let mut command = Command::new("timeout");
     command.arg(TIMEOUT.to_string()).arg(quorate_path()).args(&words).args(flags);
     command.env_remove("QUORATE_DIR").env_remove("QUORATE_ETCD").output().unwrap()

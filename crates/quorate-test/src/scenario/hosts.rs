@@ -44,8 +44,11 @@ impl Platform for Hosts {
     fn flags(&self, command: &str) -> Vec<String> {
         let store = self.temp_dir.path().join("store");
         let mut flags = vec![format!("--dir={}", self.dir().display())];
-        flags.extend((command == "backup").then(|| format!("--to={}", store.display())));
-        flags.extend((command == "restore").then(|| format!("--from={}", store.display())));
+        match command {
+            "backup" => flags.push(format!("--to={}", store.display())),
+            "restore" => flags.push(format!("--from={}", store.display())),
+            _ => {}
+        }
         flags
     }
 
@@ -78,6 +81,7 @@ impl Platform for Hosts {
             .iter()
             .map(|member| (number(&member.node), &member.name, self.process(member)))
             .collect();
+
         // Suspend all of them first. Otherwise the first could be replaced while the quorum still exists.
         for (host, _, pid) in &lost {
             self.sh(*host, &format!("kill -STOP {pid}"));
@@ -86,6 +90,7 @@ impl Platform for Hosts {
             // The agent may be quicker to kill a member that has no data.
             self.sh(*host, &format!("rm -r {MEMBERS}/{name}/data; kill -KILL {pid} || true"));
         }
+
         wait_until("the outage is noticed", || {
             self.leader_status().is_none_or(|(_, status)| !status.is("Available"))
         });
@@ -105,6 +110,7 @@ impl Platform for Hosts {
                 Err(super::printed(&output))
             }
         };
+
         // A drain is refused while a member misses a response.
         super::eventually("the drain", || run(&["host", "drain", &member.node]));
         self.switch("off", &[number(&member.node)]);
@@ -131,6 +137,7 @@ fn up(hosts: &Hosts, fields: &[&str], extra_documents: &str) {
 fn try_up(hosts: &Hosts, fields: &[&str], extra_documents: &str) -> Output {
     let manifest = hosts.manifest(&format!("size: 3, {}", fields.join(", ")), HOSTS);
     fs::write(&manifest, fs::read_to_string(&manifest).unwrap() + extra_documents).unwrap();
+
     let output = super::command(hosts, &["up", "-f", &manifest, "--etcd", &etcds(), "--timeout", "180"]);
     println!("$ quorate up\n{output:?}");
     output

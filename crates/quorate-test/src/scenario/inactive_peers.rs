@@ -23,11 +23,14 @@ pub fn run(platform: &mut dyn Platform, fields: &'static [&'static str]) {
 
 /// Neither of the two remaining voters accepts a learner, and a restart of either would be an outage.
 fn repair(scenario: &mut Scenario<'_>) {
-    let (leader, [survivor, lost]) = (scenario.leader(), followers(scenario));
+    let leader = scenario.leader();
+    let [survivor, lost] = followers(scenario);
     let processes = || [&leader, &survivor].map(|member| Etcd::for_member(member).pid);
     let before = processes();
+
     mark_inactive(scenario, [(&leader, &survivor), (&survivor, &leader)]);
     Etcd::for_member(&lost).lose_data();
+
     scenario.wait_ready(3, |status| status.members.iter().all(|member| member.name != lost.name));
     scenario.expect_members(3, 2);
     assert_eq!(processes(), before, "a voter was restarted");
@@ -35,7 +38,9 @@ fn repair(scenario: &mut Scenario<'_>) {
 
 /// The leader refuses a removal, because it counts too few of the voters that stay.
 fn scale_in(scenario: &mut Scenario<'_>) {
-    let (leader, [first, second]) = (scenario.leader(), followers(scenario));
+    let leader = scenario.leader();
+    let [first, second] = followers(scenario);
+
     scenario.scale(5);
     mark_inactive(scenario, [(&leader, &first), (&leader, &second)]);
     scenario.scale(3);
@@ -51,10 +56,12 @@ fn followers(scenario: &Scenario<'_>) -> [MemberStatus; 2] {
 fn mark_inactive(scenario: &Scenario<'_>, pairs: [(&MemberStatus, &MemberStatus); 2]) {
     let leader = pairs[0].0;
     let messages = pairs.map(|(from, to)| hold_message(scenario, leader, from, to));
+
     // etcd rejects a change for 5 s after any new connection. A later rejection proves the mark.
     sleep(SECONDS(7));
     drop(messages);
     sleep(SECONDS(2));
+
     for (member, _) in pairs {
         let added = scenario.admin.call(&scenario.platform.endpoint(member), async |client| {
             client
@@ -79,49 +86,54 @@ fn hold_message(
     route.connect(endpoint.url.trim_start_matches("https://")).unwrap();
     let listener = TcpListener::bind((route.local_addr().unwrap().ip(), 0)).unwrap();
     listener.set_nonblocking(true).unwrap();
+
     let set_urls = |urls: Vec<String>| {
         scenario
             .admin
             .call(&endpoint, async |client| client.member_update(id(to), urls).await)
     };
-    let is_message = |connection: &mut TcpStream| {
-        let mut head = [0; 1024];
-        connection.set_read_timeout(Some(SECONDS(1))).unwrap();
-        let length = connection.read(&mut head).unwrap_or(0);
-        let head = String::from_utf8_lossy(&head[..length]);
-        head.starts_with("POST /raft ") && head.contains(from.id.as_ref().unwrap())
-    };
     let message = eventually("a message is sent to the listener", || {
         restore_leader(scenario, leader)?;
         set_urls(vec![format!("http://{}", listener.local_addr().unwrap()), to.peer_url.clone()])?;
         Etcd::for_member(from).interrupt_streams(from.peer_url.rsplit_once(':').unwrap().1);
-        let mut connections = listener.incoming().map_while(Result::ok);
-        connections
-            .find_map(|mut one| is_message(&mut one).then_some(one))
-            .ok_or("no message".into())
+
+        for mut connection in listener.incoming().map_while(Result::ok) {
+            let head = read_head(&mut connection);
+            if head.starts_with("POST /raft ") && head.contains(from.id.as_ref().unwrap()) {
+                return Ok(connection);
+            }
+        }
+        Err("no message".into())
     });
+
     drop(listener);
     eventually("the peer URL is restored", || set_urls(vec![to.peer_url.clone()]));
     eventually("the leader is restored", || restore_leader(scenario, leader));
+
     message
+}
+
+/// Reads the start of an HTTP request.
+fn read_head(connection: &mut TcpStream) -> String {
+    let mut head = [0; 1024];
+    connection.set_read_timeout(Some(SECONDS(1))).unwrap();
+    let length = connection.read(&mut head).unwrap_or(0);
+    String::from_utf8_lossy(&head[..length]).into_owned()
 }
 
 /// On a busy machine, interrupted streams can cause an election, and followers send no messages to each other.
 fn restore_leader(scenario: &Scenario<'_>, leader: &MemberStatus) -> Result<(), String> {
-    let transfers = |member| {
+    for member in &scenario.status.members {
         let endpoint = scenario.platform.endpoint(member);
-        scenario
+        let transfer = scenario
             .admin
-            .call(&endpoint, async |client| client.move_leader(id(leader)).await)
-            .is_ok()
-    };
-    scenario
-        .status
-        .members
-        .iter()
-        .any(transfers)
-        .then_some(())
-        .ok_or("no member transfers leadership".into())
+            .call(&endpoint, async |client| client.move_leader(id(leader)).await);
+        if transfer.is_ok() {
+            return Ok(());
+        }
+    }
+
+    Err("no member transfers leadership".into())
 }
 
 fn id(member: &MemberStatus) -> u64 {

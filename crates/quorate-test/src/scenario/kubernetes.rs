@@ -17,6 +17,7 @@ impl Platform for TestNamespace {
         self.apply_as_user(PVC);
         self.apply("demo", &format!("size: 3\n{}", fields.join("\n")));
         self.wait_ready("demo", 3);
+
         let status = super::printed(&super::command(&*self, &["status"]));
         assert!(!status.contains("the age of the status is unknown"), "{status}");
     }
@@ -31,7 +32,9 @@ impl Platform for TestNamespace {
 
     fn flags(&self, command: &str) -> Vec<String> {
         let mut flags = vec![format!("--namespace={}", self.kubectl.name())];
-        flags.extend(["backup", "restore"].contains(&command).then(|| "--claim=backups".to_owned()));
+        if matches!(command, "backup" | "restore") {
+            flags.push("--claim=backups".to_owned());
+        }
         flags.extend(self.user_flag());
         flags
     }
@@ -76,6 +79,7 @@ impl Platform for TestNamespace {
     fn lose(&mut self, members: &[&MemberStatus]) {
         let names: Vec<_> = members.iter().map(|member| member.name.as_str()).collect();
         self.delete_all_with_data(&names);
+
         self.wait("demo", "the loss of data is reported", |status| {
             let lost = status.condition("QuorumLost");
             // The deleted members keep their quorum until the kubelet has stopped them.
@@ -86,6 +90,7 @@ impl Platform for TestNamespace {
     fn after_recovery(&mut self, survivor: &MemberStatus, output: &str) {
         let label = "quorate.dev/former-data-of=demo";
         assert!(output.contains(label), "the output must tell how to find the old volumes");
+
         let retained = self.kubectl.must(&["get", "pvc", "--selector", label, "--output=name"], "");
         // The restore has left three more.
         assert!(
@@ -97,15 +102,17 @@ impl Platform for TestNamespace {
 
     /// The Events of Pods and PVCs come from Kubernetes, which warns about the readiness probe at every start.
     fn logs(&self) -> String {
-        let own = "--field-selector=involvedObject.apiVersion=quorate.dev/v1alpha1";
+        let selector = "--field-selector=involvedObject.apiVersion=quorate.dev/v1alpha1";
         let format =
             r#"--output=jsonpath={range .items[*]}{.type} {.action} {.reason}: {.message}{"\n"}{end}"#;
-        let events = self.kubectl.must(&["get", "events", own, format], "");
+        let events = self.kubectl.must(&["get", "events", selector, format], "");
+
         let log = self
             .kubectl
             .run(&["logs", "--namespace=quorate-system", "deployment/quorate"], "")
             .out;
         let lines = log.lines().filter(|line| line.contains(self.kubectl.name()));
+
         let guards =
             String::from_iter(self.status("demo").members.iter().map(|member| guard_log(self, &member.name)));
         Vec::from_iter(lines.chain(events.lines()).chain(guards.lines())).join("\n")
@@ -127,6 +134,10 @@ fn guard_log(namespace: &TestNamespace, member: &str) -> String {
     if !log.ok {
         println!("cannot read the log of {member}: {}", log.err);
     }
-    let own = log.out.lines().filter(|line| !line.starts_with('{'));
-    own.flat_map(|line| [member, " ", line, "\n"]).collect()
+
+    log.out
+        .lines()
+        .filter(|line| !line.starts_with('{'))
+        .flat_map(|line| [member, " ", line, "\n"])
+        .collect()
 }

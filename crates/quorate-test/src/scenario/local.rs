@@ -29,11 +29,15 @@ impl Platform for Up {
     fn flags(&self, command: &str) -> Vec<String> {
         let store = self.dir().with_file_name("store");
         let mut flags = vec![format!("--dir={}", self.dir().display())];
-        flags.extend((command == "backup").then(|| format!("--to={}", store.display())));
-        flags.extend((command == "restore").then(|| format!("--from={}", store.display())));
+        match command {
+            "backup" => flags.push(format!("--to={}", store.display())),
+            "restore" => flags.push(format!("--from={}", store.display())),
+            _ => {}
+        }
         if ["restore", "recover"].contains(&command) {
             flags.extend([format!("--etcd={}", self.binary.path.display()), format!("--port={}", self.port)]);
         }
+
         flags
     }
 
@@ -61,7 +65,10 @@ impl Platform for Up {
         let output = super::command(&*self, &["down"]);
         assert!(output.status.success(), "{}", super::printed(&output));
         assert_eq!(self.join(), Some(0));
-        members.iter().for_each(|member| self.delete_data(&member.name));
+
+        for member in members {
+            self.delete_data(&member.name);
+        }
     }
 
     fn after_recovery(&mut self, _: &MemberStatus, _: &str) {

@@ -148,44 +148,62 @@ fn run_steps(
         user: None,
         has_rejected_edit: false,
     };
+
     for &(name, step) in steps {
         let start = Instant::now();
         println!("--- step {name}");
-        let outcome = catch_unwind(AssertUnwindSafe(|| {
-            let keeps_data = !["create", "restore", "recover"].contains(&name);
-            let is_planned = name != "recover" && STEPS.iter().any(|(known, _)| *known == name);
-            let before = (is_strict && keeps_data)
-                .then(|| (scenario.processes(), (name == "restart").then(|| scenario.leader().name)));
-            let watch = Watch::start(
-                (is_planned && name != "create")
-                    .then(|| prepared(scenario.platform, &["status", "-o", "json"])),
-            );
-            step(&mut scenario);
-            scenario.write(name);
-            scenario.check();
-            if scenario.has_rejected_edit {
-                rejected_edit::check(&scenario);
-            }
-            let seen = watch.finish();
-            if is_planned {
-                noise.add(name, &seen, &scenario.platform.logs());
-            }
-            if let Some((before, requested)) = before {
-                seen.assert_no_fault(requested.as_deref());
-                let mut restarted = scenario.processes();
-                restarted.retain(|member, process| before.get(member).is_some_and(|known| known != process));
-                assert_eq!(restarted.len(), usize::from(name == "restart"), "restarted: {restarted:?}");
-            }
-        }));
+
+        let outcome =
+            catch_unwind(AssertUnwindSafe(|| run_step(&mut scenario, name, step, is_strict, &mut noise)));
         if let Err(panic) = outcome {
             let status = printed(&scenario.command(&["status", "-o", "wide"]));
             eprintln!("{}\n{status}\nstep {name} failed with {setup:?}", scenario.platform.diagnostics());
             eprintln!("reported so far:\n{}", noise.unexcused());
             resume_unwind(panic);
         }
+
         println!("--- step {name} took {:.1?}", start.elapsed());
     }
+
     noise
+}
+
+/// Runs one step, and checks the cluster afterwards.
+fn run_step(scenario: &mut Scenario<'_>, name: &str, step: Step, is_strict: bool, noise: &mut Noise) {
+    let keeps_data = !["create", "restore", "recover"].contains(&name);
+    let is_planned = name != "recover" && STEPS.iter().any(|(known, _)| *known == name);
+
+    let mut processes_before = None;
+    let mut requested = None;
+    if is_strict && keeps_data {
+        processes_before = Some(scenario.processes());
+        if name == "restart" {
+            requested = Some(scenario.leader().name);
+        }
+    }
+
+    let watches_status = is_planned && name != "create";
+    let status_command = watches_status.then(|| build_command(scenario.platform, &["status", "-o", "json"]));
+    let watch = Watch::start(status_command);
+
+    step(scenario);
+    scenario.write(name);
+    scenario.check();
+    if scenario.has_rejected_edit {
+        rejected_edit::check(scenario);
+    }
+
+    let seen = watch.finish();
+    if is_planned {
+        noise.add(name, &seen, &scenario.platform.logs());
+    }
+
+    if let Some(before) = processes_before {
+        seen.assert_no_fault(requested.as_deref());
+        let mut restarted = scenario.processes();
+        restarted.retain(|member, process| before.get(member).is_some_and(|known| known != process));
+        assert_eq!(restarted.len(), usize::from(name == "restart"), "restarted: {restarted:?}");
+    }
 }
 
 type Step = fn(&mut Scenario<'_>);
@@ -215,13 +233,15 @@ impl Scenario<'_> {
     }
 
     fn add_user(&mut self) {
-        self.platform
-            .add_user(&self.fields(), &user(USER, &format!("{{prefix: {PREFIX}, may: ReadWrite}}")));
+        let manifest = user(USER, &format!("{{prefix: {PREFIX}, may: ReadWrite}}"));
+        self.platform.add_user(&self.fields(), &manifest);
+
         self.user = Some(eventually("the user's credentials", || {
             let files = self.platform.user_files();
             files.get("username").ok_or("the user has no files")?;
             self.login(&files)
         }));
+
         self.expect_members(3, 3);
     }
 
@@ -236,6 +256,7 @@ impl Scenario<'_> {
         let leader = self.leader().name;
         let output = self.request(&["replace", &leader], 3);
         assert!(output.starts_with(&format!("member {leader} will be replaced by a new member\n")));
+
         self.expect_members(3, 2);
         assert!(self.status.members.iter().all(|member| member.name != leader), "{leader} is still a member");
     }
@@ -267,6 +288,7 @@ impl Scenario<'_> {
                 .contains("lost      every write after revision")
         );
         self.check();
+
         self.succeed(&["restore", "--yes"]);
         self.keys = self.backed_up.clone();
         self.expect_new_cluster();
@@ -274,10 +296,12 @@ impl Scenario<'_> {
 
     /// The survivor is a follower. It has every key, because [`Self::check`] has read them from it.
     fn recover(&mut self) {
-        let (leader, members) = (self.leader(), self.status.members.clone());
+        let leader = self.leader();
+        let members = self.status.members.clone();
         let survivor = members.iter().find(|member| member.name != leader.name).unwrap();
-        self.platform
-            .lose(&Vec::from_iter(members.iter().filter(|member| member.name != survivor.name)));
+        let lost: Vec<_> = members.iter().filter(|member| member.name != survivor.name).collect();
+        self.platform.lose(&lost);
+
         let output = self.succeed(&["recover", "--yes"]);
         self.platform.after_recovery(survivor, &output);
         self.expect_new_cluster();
@@ -288,9 +312,12 @@ impl Scenario<'_> {
     fn expect_members(&mut self, size: usize, retained: usize) {
         let now = self.wait_ready(size, |_| true);
         assert_eq!(now.cluster_id, self.status.cluster_id, "the cluster ID changed");
-        let (before, after) = (identities(&self.status), identities(&now));
+
+        let before = identities(&self.status);
+        let after = identities(&now);
         let same = after.iter().filter(|(name, id)| before.get(*name) == Some(id)).count();
         assert_eq!(same, retained, "the number of members that stayed: {before:?} → {after:?}");
+
         for gone in self.status.members.iter().filter(|member| !after.contains_key(&member.name)) {
             eventually(&format!("the storage of {} is deleted", gone.name), || {
                 if self.platform.has_storage(gone) {
@@ -300,22 +327,26 @@ impl Scenario<'_> {
                 }
             });
         }
+
         self.status = now;
     }
 
     /// Expects a new cluster ID and three new members.
     fn expect_new_cluster(&mut self) {
         let now = self.wait_ready(3, |status| status.cluster_id != self.status.cluster_id);
-        let (before, after) = (identities(&self.status), identities(&now));
+        let before = identities(&self.status);
+        let after = identities(&now);
         assert!(after.keys().all(|name| !before.contains_key(name)), "{before:?} → {after:?}");
         self.status = now;
     }
 
     /// Writes one more key, as the user once it exists.
     fn write(&mut self, step: &str) {
-        let (key, value) = (format!("{PREFIX}{step}"), format!("written after {step}"));
-        let (login, endpoint) =
-            (self.user.as_ref().unwrap_or(&self.admin), self.platform.endpoint(&self.leader()));
+        let key = format!("{PREFIX}{step}");
+        let value = format!("written after {step}");
+        let login = self.user.as_ref().unwrap_or(&self.admin);
+        let endpoint = self.platform.endpoint(&self.leader());
+
         eventually(&format!("a put to {}", endpoint.url), || login.put(&endpoint, &key, &value));
         self.keys.insert(key, value);
     }
@@ -328,12 +359,16 @@ impl Scenario<'_> {
             members: BTreeSet::from_iter(identities(&self.status).into_keys()),
             keys: self.keys.clone(),
         };
+
         for member in &self.status.members {
-            let (name, endpoint) = (&member.name, self.platform.endpoint(member));
+            let name = &member.name;
+            let endpoint = self.platform.endpoint(member);
             assert_eq!(endpoint.url.starts_with("https://"), tls, "{name} serves {}", endpoint.url);
+
             let found =
                 eventually(&format!("the admin reads {name}"), || self.admin.contents(&endpoint, PREFIX));
             assert_eq!(found, expected, "the contents of {name} (left) are not as expected (right)");
+
             // The member has just answered, so a closed TLS connection is a refusal and not an outage.
             let refusal = if tls {
                 Some("")
@@ -345,12 +380,14 @@ impl Scenario<'_> {
                 anonymous.get(&endpoint, PREFIX)
             });
         }
+
         // One member is enough for the user, because each password check costs 100 ms of CPU time.
         let Some(user) = &self.user else {
             return;
         };
         let endpoint = self.platform.endpoint(self.status.members.last().unwrap());
         assert_eq!(eventually("the user reads its prefix", || user.get(&endpoint, PREFIX)), self.keys);
+
         let refusal = auth.then_some("permission denied");
         expect_read("the user outside its prefix", refusal, || user.get(&endpoint, "/other/"));
     }
@@ -361,9 +398,16 @@ impl Scenario<'_> {
         } else {
             "tls: {peer: {mode: Disabled}, client: {mode: Disabled}}"
         };
-        let auth = self.setup.auth.then_some("auth: {mode: Enabled}");
-        let tls = self.fields.iter().all(|field| !field.starts_with("tls:")).then_some(tls);
-        tls.into_iter().chain(auth).chain(self.fields.iter().copied()).collect()
+
+        let mut fields = Vec::new();
+        if !self.fields.iter().any(|field| field.starts_with("tls:")) {
+            fields.push(tls);
+        }
+        if self.setup.auth {
+            fields.push("auth: {mode: Enabled}");
+        }
+        fields.extend(self.fields);
+        fields
     }
 
     fn processes(&self) -> BTreeMap<String, String> {
@@ -375,17 +419,23 @@ impl Scenario<'_> {
     }
 
     fn login(&self, files: &Files) -> Result<Login, String> {
-        match self.setup {
-            Setup { tls: true, .. } => Login::certificate(files),
-            Setup { auth: true, .. } => Login::password(files),
+        if self.setup.tls {
+            Login::certificate(files)
+        } else if self.setup.auth {
+            Login::password(files)
+        } else {
             // etcd rejects a login while authentication is disabled.
-            _ => Ok(Login::None),
+            Ok(Login::None)
         }
     }
 
     fn leader(&self) -> MemberStatus {
-        let leads = |one: &&MemberStatus| Some(&one.name) == self.status.leader.as_ref();
-        self.status.members.iter().find(leads).expect("the leader is a member").clone()
+        self.status
+            .members
+            .iter()
+            .find(|member| Some(&member.name) == self.status.leader.as_ref())
+            .expect("the leader is a member")
+            .clone()
     }
 
     /// Waits until `quorate status` shows `size` ready members and satisfies `also`.
@@ -394,15 +444,19 @@ impl Scenario<'_> {
             let output = self.command(&["status", "-o", "json"]);
             let status: ClusterStatus =
                 serde_json::from_slice(&output.stdout).map_err(|_| printed(&output))?;
-            let complete = status.members.len() == size && status.members.iter().all(|member| member.ready);
+
+            let is_complete =
+                status.members.len() == size && status.members.iter().all(|member| member.ready);
             let is_ready = if self.has_rejected_edit {
                 rejected_edit::is_otherwise_ready(&status)
             } else {
                 status.is("Ready")
             };
-            match complete && is_ready && status.leader.is_some() && also(&status) {
-                true => Ok(status),
-                false => Err(printed(&output)),
+
+            if is_complete && is_ready && status.leader.is_some() && also(&status) {
+                Ok(status)
+            } else {
+                Err(printed(&output))
             }
         })
     }
@@ -430,10 +484,10 @@ impl Scenario<'_> {
 
 /// Runs `quorate` on the cluster.
 fn command(platform: &dyn Platform, arguments: &[&str]) -> Output {
-    prepared(platform, arguments).output().unwrap()
+    build_command(platform, arguments).output().unwrap()
 }
 
-fn prepared(platform: &dyn Platform, arguments: &[&str]) -> Command {
+fn build_command(platform: &dyn Platform, arguments: &[&str]) -> Command {
     let mut command = Command::new("timeout");
     command
         .arg(TIMEOUT.to_string())

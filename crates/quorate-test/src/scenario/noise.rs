@@ -86,6 +86,7 @@ impl Noise {
             })
             .collect();
         lines.extend(seen.errors.iter().cloned());
+
         for line in logs.lines() {
             let is_warning =
                 line.starts_with("Warning ") || line.contains(" WARN ") || line.contains(" ERROR ");
@@ -93,6 +94,7 @@ impl Noise {
                 lines.push(line.to_owned());
             }
         }
+
         self.found.extend(lines.into_iter().map(|line| (step.to_owned(), line)));
     }
 
@@ -116,20 +118,25 @@ impl Noise {
     pub fn unexcused(&self) -> String {
         let mut unexcused = String::new();
         for (step, line) in &self.found {
-            let exception = EXCEPTIONS
-                .iter()
-                .find(|(only, text, _)| (only.is_empty() || *only == step.as_str()) && line.contains(text));
-            let is_overload =
-                self.overloaded.contains(step) && OVERLOAD.iter().any(|text| line.contains(text));
-            match exception
-                .map(|(_, _, reason)| *reason)
-                .or(is_overload.then_some("the machine is overloaded"))
-            {
+            match self.excuse(step, line) {
                 Some(reason) => println!("excused, because {reason}: [{step}] {line}"),
                 None => unexcused += &format!("[{step}] {line}\n"),
             }
         }
         unexcused
+    }
+
+    /// Returns why a line is correct to report in this step.
+    fn excuse(&self, step: &str, line: &str) -> Option<&'static str> {
+        for (only_step, text, reason) in EXCEPTIONS {
+            let applies = only_step.is_empty() || only_step == step;
+            if applies && line.contains(text) {
+                return Some(reason);
+            }
+        }
+
+        let is_overload = self.overloaded.contains(step) && OVERLOAD.iter().any(|text| line.contains(text));
+        is_overload.then_some("the machine is overloaded")
     }
 
     pub(super) fn assert_quiet(&self) {
@@ -144,6 +151,7 @@ fn is_fault(condition: &Condition) -> bool {
         Asleep, AtRisk, Available, CpuPressure, Degraded, Evicted, MemoryPressure, Paused, Progressing,
         QuorumLost, Ready,
     };
+
     match condition.kind() {
         // These show progress, or repeat another condition.
         Some(Ready | Progressing | Paused | Asleep) => false,

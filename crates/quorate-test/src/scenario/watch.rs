@@ -74,22 +74,25 @@ impl Seen {
     pub(super) fn assert_no_fault(&self, restarted: Option<&str>) {
         let mut faults = self.errors.clone();
         for status in &self.statuses {
-            let is_expected = |condition: &Condition| {
-                let mut others =
-                    status.members.iter().filter(|member| Some(member.name.as_str()) != restarted);
-                matches!(condition.reason(), Some(Reason::MembersUnhealthy | Reason::Operation(_)))
-                    && others.all(|member| !condition.message.contains(&member.name))
-            };
-            faults.extend(
-                status
-                    .conditions
-                    .iter()
-                    .filter(|condition| !is_expected(condition))
-                    .filter_map(fault),
-            );
+            let unexpected = status
+                .conditions
+                .iter()
+                .filter(|condition| !is_expected(condition, status, restarted));
+            faults.extend(unexpected.filter_map(fault));
         }
+
         assert!(faults.is_empty(), "the status reported faults: {faults:#?}");
     }
+}
+
+/// Returns whether a condition reports unhealthy members or an operation, and names no member but `restarted`.
+fn is_expected(condition: &Condition, status: &ClusterStatus, restarted: Option<&str>) -> bool {
+    let names_other_member = status
+        .members
+        .iter()
+        .filter(|member| Some(member.name.as_str()) != restarted)
+        .any(|member| condition.message.contains(&member.name));
+    matches!(condition.reason(), Some(Reason::MembersUnhealthy | Reason::Operation(_))) && !names_other_member
 }
 
 /// Returns how long tasks have waited for each resource. Asks the kernel, so that Quorate cannot excuse itself.

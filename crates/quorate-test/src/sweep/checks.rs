@@ -57,26 +57,26 @@ pub(super) fn step(operation: Operation, copies: &[String], before: &Observation
     if matches!(operation, Operation::Restore | Operation::Uninstall) {
         return;
     }
+
     let became = |state| {
         now.voters()
             .find(|voter| voter.state == state && before.is(&voter.name, State::Up))
     };
     if let Some(Member { name, .. }) = became(State::Stopped) {
         let is_out = |other: &&Member| {
-            other.name != *name
-                && (other.state == State::Stopped
-                    || other.state == State::Down && !before.is(&other.name, State::Up))
+            let stayed_down = other.state == State::Down && !before.is(&other.name, State::Up);
+            other.name != *name && (other.state == State::Stopped || stayed_down)
         };
         assert_eq!(now.voters().find(is_out), None, "{name} was stopped while another voter was down");
     }
+
     let has_ended = before.has_quorum() && !now.has_quorum();
     assert!(!has_ended || became(State::Down).is_some(), "Quorate ended the quorum");
 
     let remaining = now.voters().filter(|voter| voter.has_data).count();
     for Member { name, .. } in before.members.iter().filter(|member| member.has_data && !member.is_released) {
-        if copies.contains(name)
-            && !now.member(name).is_some_and(|member| member.has_data || member.is_released)
-        {
+        let is_deleted = !now.member(name).is_some_and(|member| member.has_data || member.is_released);
+        if copies.contains(name) && is_deleted {
             assert!(remaining >= 3, "the intact data of {name} was deleted, which leaves {remaining} copies");
         }
     }

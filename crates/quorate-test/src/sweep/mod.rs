@@ -12,6 +12,7 @@ mod selection;
 mod table;
 
 use std::{
+    any::Any,
     collections::{BTreeMap, BTreeSet},
     hash::{BuildHasher, RandomState},
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
@@ -91,48 +92,72 @@ pub fn run<S: Subject>(selection: Selection) {
         Ok(text) => text.parse::<u64>().expect("QUORATE_SWEEP_SEED is a number"),
         Err(_) => RandomState::new().hash_one(0_u8) % 1_000_000,
     };
-    let (mut cells, mut excluded) = (Vec::new(), BTreeMap::<_, usize>::new());
-    for cell in Cell::shuffled(seed) {
-        match S::exclusion(cell) {
-            Some(reason) => *excluded.entry(reason).or_default() += 1,
-            None => cells.push(cell),
-        }
-    }
-    excluded
-        .iter()
-        .for_each(|(reason, count)| println!("excluded {count} cells: {reason}"));
-    match (std::env::var("QUORATE_SWEEP_CELLS"), selection) {
-        (Ok(patterns), _) => cells.retain(|cell| cell.matches(&patterns)),
-        (Err(_), Selection::Covering) => cells = covering(seed, |cell| S::exclusion(cell).is_none()),
-        (Err(_), Selection::All) => {}
-    }
+    let cells = select_cells::<S>(selection, seed);
     assert!(!cells.is_empty(), "no cell is selected");
     println!("QUORATE_SWEEP_SEED={seed}: {}", Vec::from_iter(cells.iter().map(Cell::to_string)).join(","));
-    let (pending, failed) = (Mutex::new(cells.iter()), Mutex::new(Vec::new()));
-    let next = || pending.lock().unwrap().next().copied();
-    let work = || {
-        while let Some(cell) = next() {
-            if let Err(panic) = catch_unwind(|| run_cell::<S>(cell)) {
-                let cause = panic
-                    .downcast_ref::<String>()
-                    .map(String::as_str)
-                    .or(panic.downcast_ref::<&str>().copied());
-                println!(
-                    "FAILED {cell}: {}",
-                    cause.and_then(|cause| cause.lines().next()).unwrap_or_default()
-                );
-                failed.lock().unwrap().push(cell.to_string());
-            }
-        }
-    };
-    thread::scope(|scope| (0..S::PARALLEL).for_each(|_| drop(scope.spawn(work))));
-    let failed = failed.into_inner().unwrap();
+
+    let failed = run_cells::<S>(&cells);
     println!("{} of {} cells passed with seed {seed}", cells.len() - failed.len(), cells.len());
     assert!(
         failed.is_empty(),
         "repeat the run with QUORATE_SWEEP_SEED={seed}, or the failed cells with QUORATE_SWEEP_CELLS={}",
         failed.join(",")
     );
+}
+
+fn select_cells<S: Subject>(selection: Selection, seed: u64) -> Vec<Cell> {
+    let mut cells = Vec::new();
+    let mut excluded = BTreeMap::<_, usize>::new();
+    for cell in Cell::shuffled(seed) {
+        match S::exclusion(cell) {
+            Some(reason) => *excluded.entry(reason).or_default() += 1,
+            None => cells.push(cell),
+        }
+    }
+    for (reason, count) in excluded {
+        println!("excluded {count} cells: {reason}");
+    }
+
+    if let Ok(patterns) = std::env::var("QUORATE_SWEEP_CELLS") {
+        cells.retain(|cell| cell.matches(&patterns));
+        return cells;
+    }
+
+    match selection {
+        Selection::Covering => covering(seed, |cell| S::exclusion(cell).is_none()),
+        Selection::All => cells,
+    }
+}
+
+/// Runs cells in parallel, and returns the names of those that failed.
+fn run_cells<S: Subject>(cells: &[Cell]) -> Vec<String> {
+    let pending = Mutex::new(cells.iter());
+    let failed = Mutex::new(Vec::new());
+
+    // The closure releases the lock before the cell runs.
+    let next = || pending.lock().unwrap().next().copied();
+    let work = || {
+        while let Some(cell) = next() {
+            if let Err(panic) = catch_unwind(|| run_cell::<S>(cell)) {
+                println!("FAILED {cell}: {}", panic_message(&*panic).lines().next().unwrap_or_default());
+                failed.lock().unwrap().push(cell.to_string());
+            }
+        }
+    };
+
+    thread::scope(|scope| {
+        for _ in 0..S::PARALLEL {
+            scope.spawn(work);
+        }
+    });
+    failed.into_inner().unwrap()
+}
+
+fn panic_message(panic: &(dyn Any + Send)) -> &str {
+    match panic.downcast_ref::<String>() {
+        Some(message) => message,
+        None => panic.downcast_ref::<&str>().copied().unwrap_or_default(),
+    }
 }
 
 /// Runs one cell, and panics if it fails.
@@ -163,31 +188,10 @@ impl<S: Subject> Run<S> {
         self.observe();
         let phrases = self.subject.inject();
         self.observe();
+
         let refusal = self.subject.begin().err();
-        let told = |now: &Observation| format!("{}\n{}", refusal.as_deref().unwrap_or_default(), now.report);
-        let names = |line: &&str| {
-            phrases
-                .iter()
-                .any(|phrase| line.to_lowercase().contains(&phrase.to_lowercase()))
-        };
-        let named = |now: &Observation| told(now).lines().find(names).map(str::to_owned);
-        let may_stay_down = S::is_unforeseeable(self.cell) || self.cell.operation == Operation::Uninstall;
-        let stranded = |now: &Observation| {
-            let stopped = now.voters().find(|voter| voter.state == State::Stopped && !may_stay_down)?;
-            Some(format!("Quorate stopped {}, which stays down", stopped.name))
-        };
-        self.watch(|now| {
-            stranded(now)
-                .or_else(|| named(now).is_none().then(|| format!("Quorate reports none of {phrases:?}")))
-        });
-        let mut outcome = "completed despite the fault".to_owned();
-        if !self.last.is_done {
-            outcome = named(&self.last).unwrap_or_default();
-            for command in advice(&told(&self.last)) {
-                self.subject.follow(command);
-                self.watch(stranded);
-            }
-        }
+        let outcome = self.watch_during_fault(&phrases, refusal.as_deref().unwrap_or_default());
+
         self.subject.remove_fault();
         if refusal.is_some() {
             self.subject
@@ -198,20 +202,54 @@ impl<S: Subject> Run<S> {
         if self.cell.operation != Operation::Uninstall {
             self.subject.check_keys();
         }
+
         outcome
+    }
+
+    /// Waits until the operation completes or Quorate names the fault, and follows Quorate's advice. `refusal` is the
+    /// output of the operation's command, if that has failed.
+    fn watch_during_fault(&mut self, phrases: &[String], refusal: &str) -> String {
+        let full_report = |now: &Observation| format!("{refusal}\n{}", now.report);
+        let may_stay_down = S::is_unforeseeable(self.cell) || self.cell.operation == Operation::Uninstall;
+
+        self.watch(|now| {
+            if let Some(problem) = describe_stranded_voter(now, may_stay_down) {
+                return Some(problem);
+            }
+            if line_with_any(&full_report(now), phrases).is_none() {
+                return Some(format!("Quorate reports none of {phrases:?}"));
+            }
+            None
+        });
+        if self.last.is_done {
+            return "completed despite the fault".to_owned();
+        }
+
+        let report = full_report(&self.last);
+        for command in advice(&report) {
+            self.subject.follow(command);
+            self.watch(|now| describe_stranded_voter(now, may_stay_down));
+        }
+
+        line_with_any(&report, phrases).unwrap_or_default().to_owned()
     }
 
     /// Observes until the operation is done, or until the members stay unchanged and there is no `problem`.
     fn watch(&mut self, problem: impl Fn(&Observation) -> Option<String>) {
-        let (start, mut changed) = (Instant::now(), Instant::now());
+        let start = Instant::now();
+        let mut changed = Instant::now();
         loop {
-            if self.observe() {
+            let has_changed = self.observe();
+            if has_changed {
                 changed = Instant::now();
             }
+
             let problem = problem(&self.last);
-            if self.last.is_done || problem.is_none() && changed.elapsed() >= S::QUIET {
+            let is_waiting = problem.is_none() && changed.elapsed() >= S::QUIET;
+            if self.last.is_done || is_waiting {
                 return;
             }
+
             assert!(
                 changed.elapsed() < S::TIMEOUT && start.elapsed() < 5 * S::TIMEOUT,
                 "{}",
@@ -225,22 +263,43 @@ impl<S: Subject> Run<S> {
     fn observe(&mut self) -> bool {
         let before = std::mem::replace(&mut self.last, self.subject.observe());
         checks::step(self.cell.operation, &self.copies, &before, &self.last);
+
         for voter in self.last.voters() {
             if voter.state == State::Up && !self.copies.contains(&voter.name) {
                 self.copies.push(voter.name.clone());
             }
         }
+
         before.members != self.last.members
     }
 }
 
+fn describe_stranded_voter(now: &Observation, may_stay_down: bool) -> Option<String> {
+    if may_stay_down {
+        return None;
+    }
+
+    let stopped = now.voters().find(|voter| voter.state == State::Stopped)?;
+    Some(format!("Quorate stopped {}, which stays down", stopped.name))
+}
+
+/// Returns the first line of a report that contains one of the phrases, ignoring case.
+fn line_with_any<'r>(report: &'r str, phrases: &[String]) -> Option<&'r str> {
+    report.lines().find(|line| {
+        let line = line.to_lowercase();
+        phrases.iter().any(|phrase| line.contains(&phrase.to_lowercase()))
+    })
+}
+
 /// Returns the quoted command lines in a report, except those with a placeholder such as `FILE`.
 fn advice(report: &str) -> BTreeSet<&str> {
-    let is_placeholder =
-        |word: &str| word.ends_with("=ADDRESS") || word.chars().all(|letter| letter.is_ascii_uppercase());
     let quoted = report.lines().flat_map(|line| line.split('`').skip(1).step_by(2));
     quoted
         .filter(|text| text.starts_with("quorate ") || text.starts_with("kubectl "))
         .filter(|text| !text.split_whitespace().any(is_placeholder))
         .collect()
+}
+
+fn is_placeholder(word: &str) -> bool {
+    word.ends_with("=ADDRESS") || word.chars().all(|letter| letter.is_ascii_uppercase())
 }

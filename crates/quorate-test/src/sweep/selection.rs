@@ -7,6 +7,7 @@ use super::{Cell, Fault, Operation};
 pub fn covering(seed: u64, applies: impl Fn(Cell) -> bool) -> Vec<Cell> {
     let mut cells = Cell::shuffled(seed);
     cells.retain(|cell| applies(*cell));
+
     // A minimum edge cover is a maximum matching, plus one edge for each vertex that the matching leaves out.
     let mut chosen: Vec<Cell> = Vec::new();
     for cell in &cells {
@@ -14,13 +15,15 @@ pub fn covering(seed: u64, applies: impl Fn(Cell) -> bool) -> Vec<Cell> {
             assign(cell.fault, &cells, &mut chosen, &mut Vec::new());
         }
     }
+
     for cell in cells {
-        if chosen.iter().all(|other| other.operation != cell.operation)
-            || chosen.iter().all(|other| other.fault != cell.fault)
-        {
+        let adds_operation = chosen.iter().all(|other| other.operation != cell.operation);
+        let adds_fault = chosen.iter().all(|other| other.fault != cell.fault);
+        if adds_operation || adds_fault {
             chosen.push(cell);
         }
     }
+
     chosen
 }
 
@@ -31,12 +34,18 @@ fn assign(fault: Fault, cells: &[Cell], chosen: &mut Vec<Cell>, tried: &mut Vec<
             continue;
         }
         tried.push(cell.operation);
-        let holder = chosen.iter().copied().find(|other| other.operation == cell.operation);
-        if holder.is_none_or(|holder| assign(holder.fault, cells, chosen, tried)) {
-            chosen.retain(|other| Some(*other) != holder);
-            chosen.push(cell);
-            return true;
+
+        if let Some(&holder) = chosen.iter().find(|other| other.operation == cell.operation) {
+            let has_moved = assign(holder.fault, cells, chosen, tried);
+            if !has_moved {
+                continue;
+            }
+            chosen.retain(|other| *other != holder);
         }
+
+        chosen.push(cell);
+        return true;
     }
+
     false
 }

@@ -68,8 +68,8 @@ impl Cell {
     /// Returns all cells, in an order that depends only on `seed`.
     pub fn shuffled(seed: u64) -> Vec<Self> {
         use {Fault::*, Operation::*};
-        let mut cells = Vec::new();
-        for operation in [
+
+        let operations = [
             Create,
             ScaleOut,
             ScaleIn,
@@ -80,21 +80,26 @@ impl Cell {
             Restore,
             Adoption,
             Uninstall,
-        ] {
-            for fault in [
-                PermissionDenied,
-                IoError,
-                FullDisk,
-                ReadOnlyDisk,
-                MissingFile,
-                AdmissionRefusal,
-                MachineDown,
-                TruncatedDatabase,
-                OtherUser,
-            ] {
+        ];
+        let faults = [
+            PermissionDenied,
+            IoError,
+            FullDisk,
+            ReadOnlyDisk,
+            MissingFile,
+            AdmissionRefusal,
+            MachineDown,
+            TruncatedDatabase,
+            OtherUser,
+        ];
+
+        let mut cells = Vec::new();
+        for operation in operations {
+            for fault in faults {
                 cells.extend([Scope::One, Scope::All].map(|scope| Self { operation, fault, scope }));
             }
         }
+
         cells.sort_by_cached_key(|cell| {
             digest(&SHA256, format!("{seed} {cell}").as_bytes()).as_ref().to_vec()
         });

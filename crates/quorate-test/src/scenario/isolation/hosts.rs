@@ -14,9 +14,9 @@ pub const HOSTS: [usize; 3] = [1, 2, 3];
 
 /// Adds a variable to the agents' environment.
 pub fn set(hosts: &Hosts, (name, value): (&str, &str)) {
-    HOSTS
-        .iter()
-        .for_each(|host| _ = hosts.sh(*host, &format!("echo {name}={value} >>/etc/default/quorate")));
+    for host in HOSTS {
+        hosts.sh(host, &format!("echo {name}={value} >>/etc/default/quorate"));
+    }
 }
 
 pub fn manifest(hosts: &Hosts, fields: &[&str], users: &str) -> String {
@@ -25,10 +25,11 @@ pub fn manifest(hosts: &Hosts, fields: &[&str], users: &str) -> String {
 
 impl Isolated for Hosts {
     fn prepare(&mut self) -> String {
-        STORE_DOWN
-            .into_iter()
-            .chain([("QUORATE_HTTP", "0.0.0.0:9180")])
-            .for_each(|variable| set(self, variable));
+        for variable in STORE_DOWN {
+            set(self, variable);
+        }
+        set(self, ("QUORATE_HTTP", "0.0.0.0:9180"));
+
         "{url: /var/share/store}".into()
     }
 
@@ -58,7 +59,9 @@ impl Isolated for Hosts {
     }
 
     fn wipe(&mut self, member: &MemberStatus) {
-        let (pid, name) = (self.process(member), &member.name);
+        let pid = self.process(member);
+        let name = &member.name;
+
         // The agent may be quicker to kill a member that has no data.
         let script = format!("kill -STOP {pid}; rm -r {MEMBERS}/{name}/data; kill -KILL {pid} || true");
         self.sh(number(&member.node), &script);

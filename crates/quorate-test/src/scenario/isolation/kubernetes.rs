@@ -49,8 +49,9 @@ impl Isolated for TestNamespace {
     /// Deletes the Pods, as a node upgrade does.
     fn reboot(&mut self, members: &[&MemberStatus]) {
         let names: Vec<_> = members.iter().map(|member| member.name.as_str()).collect();
-        self.kubectl
-            .must(&[&["delete", "pod", "--grace-period=1", "--wait=false"], &names[..]].concat(), "");
+        let arguments = [&["delete", "pod", "--grace-period=1", "--wait=false"], &names[..]].concat();
+        self.kubectl.must(&arguments, "");
+
         wait_until("the new Pods are ready", || names.iter().all(|name| self.pod_recreated(name)));
     }
 
@@ -59,11 +60,19 @@ impl Isolated for TestNamespace {
     }
 
     fn in_service(&self, status: &ClusterStatus) -> usize {
-        endpoints(self).min(status.members.iter().filter(|member| self.pod_ready(&member.name)).count())
+        let endpoints = endpoints(self);
+        let ready_pods = status.members.iter().filter(|member| self.pod_ready(&member.name)).count();
+        endpoints.min(ready_pods)
     }
 
     fn metrics(&self) -> Option<String> {
-        let (all, own) = (operator::metrics(&self.kubectl), format!("\"{}\"", self.kubectl.name()));
-        Some(all.split_inclusive('\n').filter(|line| line.contains(&own)).collect())
+        let metrics = operator::metrics(&self.kubectl);
+        let label_value = format!("\"{}\"", self.kubectl.name());
+        Some(
+            metrics
+                .split_inclusive('\n')
+                .filter(|line| line.contains(&label_value))
+                .collect(),
+        )
     }
 }

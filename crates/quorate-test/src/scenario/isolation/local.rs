@@ -41,12 +41,17 @@ impl Isolated for Up {
 
     fn reboot(&mut self, members: &[&MemberStatus]) {
         let pids: Vec<_> = members.iter().map(|member| self.member_pid(&member.name).unwrap()).collect();
-        if members.len() > 1 {
+        let is_whole_machine = members.len() > 1;
+
+        if is_whole_machine {
             self.kill();
         }
-        members.iter().for_each(|member| self.signal_member(&member.name, Signal::KILL));
+        for member in members {
+            self.signal_member(&member.name, Signal::KILL);
+        }
         wait_until("the members have exited", || self.processes().iter().all(|pid| !pids.contains(pid)));
-        if members.len() > 1 {
+
+        if is_whole_machine {
             start(self);
         }
     }

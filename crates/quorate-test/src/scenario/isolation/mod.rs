@@ -67,14 +67,17 @@ pub struct Cluster<P> {
 impl<P: Isolated> Cluster<P> {
     /// Creates the healthy cluster, and writes one key.
     pub fn healthy(mut platform: P) -> Self {
-        let (store, password) = (platform.prepare(), platform.store_password(PASSWORD));
+        let store = platform.prepare();
+        let password = platform.store_password(PASSWORD);
         let mut cluster = Self { platform, store, password, expected: Vec::new() };
+
         cluster.edit(&[], "");
         cluster.wait("the cluster is healthy", |status| {
             ["Ready", "AuthReady", "Recording", "BackedUp"]
                 .iter()
                 .all(|kind| status.is(kind))
         });
+
         cluster.writes();
         cluster
     }
@@ -92,10 +95,13 @@ impl<P: Isolated> Cluster<P> {
     /// Adds fields to the spec, and more users.
     pub fn edit(&mut self, fields: &[&str], users: &str) -> &mut Self {
         let backup = format!("backup: {{continuous: true, schedule: '0 0 29 2 *', store: {}}}", self.store);
-        let mut all = [&["tls: {}", "auth: {mode: Enabled}"], fields].concat();
-        all.extend(Some(&*backup).filter(|_| !fields.iter().any(|field| field.starts_with("backup: "))));
-        self.platform
-            .edit(&all, &(users::app(USER, &format!("password: {}", self.password)) + users));
+        let mut spec = [&["tls: {}", "auth: {mode: Enabled}"], fields].concat();
+        if !fields.iter().any(|field| field.starts_with("backup: ")) {
+            spec.push(&backup);
+        }
+
+        let users = users::app(USER, &format!("password: {}", self.password)) + users;
+        self.platform.edit(&spec, &users);
         self
     }
 
@@ -103,20 +109,18 @@ impl<P: Isolated> Cluster<P> {
     pub fn reports(&mut self, condition: &'static str, words: &'static str) -> &mut Self {
         self.expected.push((condition, words));
         self.wait(&format!("{condition} reports {words:?}"), |status| self.has_expected_conditions(status));
+
         if condition != "MetricsReady" {
             eventually(&format!("the metric of {condition} is 0"), || {
                 let metrics = self.platform.metrics().unwrap_or_default();
-                let is_zero = |line: &str| {
-                    line.starts_with("quorate_cluster_condition{")
-                        && line.ends_with(&format!("\"{condition}\"}} 0"))
-                };
-                if metrics.lines().any(is_zero) {
+                if metrics.lines().any(|line| is_zero_sample(line, condition)) {
                     Ok(())
                 } else {
                     Err(metrics)
                 }
             });
         }
+
         self
     }
 
@@ -124,6 +128,7 @@ impl<P: Isolated> Cluster<P> {
     pub fn survives(&mut self) -> &mut Self {
         let lost = self.survives_restarts().serves().members.remove(0);
         self.platform.wipe(&lost);
+
         self.wait("the member is replaced", |status| {
             status.ready_members == 3 && status.members.iter().all(|member| member.name != lost.name)
         });
@@ -135,22 +140,24 @@ impl<P: Isolated> Cluster<P> {
     pub fn survives_restarts(&mut self) -> &mut Self {
         let members = self.serves().members;
         let all: Vec<_> = members.iter().collect();
+
         for group in all.chunks(1).chain([&all[..]]) {
             let before: Vec<_> = group.iter().map(|member| self.platform.run_id(member)).collect();
             self.platform.reboot(group);
+
             self.serves();
             for (member, before) in group.iter().zip(before) {
                 assert_ne!(self.platform.run_id(member), before, "{} was not restarted", member.name);
             }
         }
+
         self
     }
 
     /// Writes the key.
     pub fn writes(&self) {
-        let endpoint = self
-            .platform
-            .endpoint(&self.wait("a member", |status| status.size > 0).members[0]);
+        let status = self.wait("a member", |status| status.size > 0);
+        let endpoint = self.platform.endpoint(&status.members[0]);
         eventually("a put", || self.user()?.put(&endpoint, PREFIX, "kept"));
     }
 
@@ -172,18 +179,18 @@ impl<P: Isolated> Cluster<P> {
 
     /// Waits until three members are in service, and each serves the key to the user.
     fn serves(&self) -> ClusterStatus {
-        let read = |member: &MemberStatus| {
-            let keys = self.user()?.get(&self.platform.endpoint(member), PREFIX)?;
-            assert_eq!(keys, Keys::from([(PREFIX.into(), "kept".into())]), "on {}", member.name);
-            Ok(())
-        };
         eventually("all members serve", || {
             let status = self.wait("three members are in service, and the fault is reported", |status| {
                 status.members.len() == 3
                     && self.platform.in_service(status) == 3
                     && self.has_expected_conditions(status)
             });
-            status.members.iter().try_for_each(read).map(|()| status)
+
+            for member in &status.members {
+                let keys = self.user()?.get(&self.platform.endpoint(member), PREFIX)?;
+                assert_eq!(keys, Keys::from([(PREFIX.into(), "kept".into())]), "on {}", member.name);
+            }
+            Ok(status)
         })
     }
 
@@ -203,6 +210,10 @@ impl<P: Isolated> Cluster<P> {
     }
 }
 
+fn is_zero_sample(line: &str, condition: &str) -> bool {
+    line.starts_with("quorate_cluster_condition{") && line.ends_with(&format!("\"{condition}\"}} 0"))
+}
+
 /// Waits until `quorate status` satisfies `done`.
 pub fn wait(
     platform: &dyn Platform,
@@ -211,10 +222,10 @@ pub fn wait(
 ) -> ClusterStatus {
     eventually(description, || {
         let output = command(platform, &["status", "-o", "json"]);
-        serde_json::from_slice(&output.stdout)
-            .ok()
-            .filter(&done)
-            .ok_or_else(|| printed(&output))
+        match serde_json::from_slice(&output.stdout) {
+            Ok(status) if done(&status) => Ok(status),
+            _ => Err(printed(&output)),
+        }
     })
 }
 
@@ -251,6 +262,7 @@ pub fn enables_authentication_despite_a_long_password(mut platform: impl Isolate
         users::app("a-first-user", &format!("password: {password}")) + &users::app(USER, "secret: {}");
     platform
         .edit(&["tls: {peer: {mode: Disabled}, client: {mode: Disabled}}", "auth: {mode: Enabled}"], &users);
+
     let status = wait(&platform, "the cluster is ready", |status| {
         status.is("Ready")
             && status
@@ -258,6 +270,7 @@ pub fn enables_authentication_despite_a_long_password(mut platform: impl Isolate
                 .is_some_and(|condition| condition.reason == "NoPassword")
     });
     assert!(status.condition("AuthReady").unwrap().message.contains("a-first-user"));
+
     let endpoint = platform.endpoint(&status.members[0]);
     assert!(Login::None.get(&endpoint, PREFIX).unwrap_err().contains("user name is empty"));
     eventually("the other user writes", || {
@@ -281,8 +294,9 @@ fn scrape(address: &str) -> Option<String> {
         .args(["-sf", "--noproxy", "*", "-m", "5", &url])
         .output()
         .unwrap();
-    output
-        .status
-        .success()
-        .then(|| String::from_utf8_lossy(&output.stdout).into_owned())
+    if !output.status.success() {
+        return None;
+    }
+
+    Some(String::from_utf8_lossy(&output.stdout).into_owned())
 }
