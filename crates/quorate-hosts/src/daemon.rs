@@ -68,20 +68,29 @@ pub async fn run(
     stop: impl Future<Output = ()>,
     show: &mut dyn FnMut(Update<'_>),
 ) -> Result<(), DaemonError> {
-    let (dir, recording, check) =
-        (platform.dir().clone(), Arc::clone(&platform.recording), Arc::clone(&platform.check));
+    let dir = platform.dir().clone();
+    let recording = Arc::clone(&platform.recording);
+    let check = Arc::clone(&platform.check);
     let published = files::read_yaml(&dir.status()).ok().flatten();
     let mut engine = Engine::new(platform, test_timers::apply(Policy::default()), metrics, published);
     let backups = Backups::new(&dir, &dir, &recording, &check, engine.platform().backlog.clone());
-    let (serves, generation) = watch::channel(None);
+    let (backup_generation, generation) = watch::channel(None);
+
     let members = async {
         // The driver is dropped only after the members have stopped, because that ends the change log.
-        let mut driver =
-            LocalDriver { lock: &mut lock, health, serves, available: false, stops_backups: false, show };
+        let mut driver = LocalDriver {
+            lock: &mut lock,
+            health,
+            backup_generation,
+            available: false,
+            stops_backups: false,
+            show,
+        };
         tokio::select! {
             () = engine.run(&mut driver) => {}
             () = stop => {}
         }
+
         (driver.show)(Update::Stopping);
         // If the lock is lost, the directory may belong to another process. Write nothing to it, and stop only
         // the members that this process knows.
@@ -90,21 +99,25 @@ pub async fn run(
             engine.platform().members.stop_known().await?;
             return Err(DaemonError::Lock(error));
         }
+
         backups.close().await;
         info!("stopping the members, the leader last; their data is kept");
         Ok(engine.platform().members.stop_all().await?)
     };
     tokio::join!(Box::pin(members), Box::pin(backups.follow(generation))).0?;
+
     Ok(publish_stopped(engine).await?)
 }
 
 async fn publish_stopped(mut engine: Engine<ProcessPlatform>) -> Result<(), ProcessError> {
     files::remove(&engine.platform().dir().down_request())?;
     files::remove(&engine.platform().dir().heartbeat())?;
+
     let (mut world, generation) = engine.observe().await?;
     for member in &mut world.incarnations {
         member.blocker.get_or_insert(plan::Blocker::Stopped);
     }
+
     let stopped = Decision::Wait {
         on: WaitingOn::Administrator,
         operation: None,
@@ -118,12 +131,35 @@ async fn publish_stopped(mut engine: Engine<ProcessPlatform>) -> Result<(), Proc
 struct LocalDriver<'d> {
     lock: &'d mut Lock,
     health: Arc<Health>,
-    serves: watch::Sender<Option<i64>>,
+    backup_generation: watch::Sender<Option<i64>>,
     /// Whether the last successful pass found the cluster available, with a member that takes clients.
     available: bool,
     /// Whether the manifest stopped the backups in that pass.
     stops_backups: bool,
     show: &'d mut dyn FnMut(Update<'_>),
+}
+
+impl LocalDriver<'_> {
+    /// Announces a cluster that has become available, and passes the status on to the backups.
+    fn record_success(&mut self, platform: &ProcessPlatform, status: &ClusterStatus) {
+        self.health.stage(Stage::Synced);
+
+        let available =
+            status.holds(ConditionType::Available) && status.members.iter().any(|member| member.ready);
+        if available && !self.available {
+            info!("the cluster is ready: {}", etcdctl(status, platform.dir()));
+        }
+        self.available = available;
+
+        policy::notify(&self.backup_generation, status);
+
+        // A rejected edit does not change the generation.
+        let stops_backups = platform.stops_backups.load(Ordering::Relaxed);
+        let has_changed = self.stops_backups != stops_backups;
+        self.stops_backups = stops_backups;
+        self.backup_generation
+            .send_if_modified(|generation| has_changed && generation.is_some());
+    }
 }
 
 impl Driver<ProcessPlatform> for LocalDriver<'_> {
@@ -155,21 +191,16 @@ impl Driver<ProcessPlatform> for LocalDriver<'_> {
 
     fn end(&mut self, platform: &ProcessPlatform, result: Result<&Pass, &ClusterStatus>) -> ControlFlow<()> {
         if let Ok(Pass { status, .. }) = result {
-            self.health.stage(Stage::Synced);
-            let available =
-                status.holds(ConditionType::Available) && status.members.iter().any(|member| member.ready);
-            if available && !self.available {
-                info!("the cluster is ready: {}", etcdctl(status, platform.dir()));
-            }
-            self.available = available;
-            policy::notify(&self.serves, status);
-            // A rejected edit does not change the generation.
-            let stops_backups = platform.stops_backups.load(Ordering::Relaxed);
-            let has_changed = std::mem::replace(&mut self.stops_backups, stops_backups) != stops_backups;
-            self.serves.send_if_modified(|generation| has_changed && generation.is_some());
+            self.record_success(platform, status);
         }
+
         heartbeat::beat(platform.dir());
-        (self.show)(Update::Status(result.map_or_else(|status| status, |pass| &pass.status.released)));
+        let status = match result {
+            Ok(pass) => &pass.status.released,
+            Err(status) => status,
+        };
+        (self.show)(Update::Status(status));
+
         if matches!(files::exists(&platform.dir().down_request()), Ok(true)) {
             ControlFlow::Break(())
         } else {
@@ -202,10 +233,12 @@ impl EtcdctlAccess {
             .filter(|member| member.ready)
             .map(|member| member.client_url.as_str())
             .collect();
+
         let uses_tls = urls.iter().any(|url| Scheme::of(url) == Scheme::Https);
         let record = files::read_yaml::<RecordFile>(&dir.record()).ok().flatten();
         let server_only = record.is_some_and(|record| Tls::server_only(record.spec.tls.as_ref()));
         let uses_password = (!uses_tls || server_only) && status.get(ConditionType::AuthReady).is_some();
+
         Self { endpoints: urls.join(","), uses_tls, uses_password }
     }
 
@@ -223,6 +256,7 @@ impl EtcdctlAccess {
                 quoted(dir.login().join("password").display())
             ));
         }
+
         format!("export {}", variables.join(" "))
     }
 }

@@ -15,6 +15,7 @@ pub(crate) fn apply(policy: Policy) -> Policy {
     if !cfg!(debug_assertions) || std::env::var_os(VARIABLE).is_none_or(|value| value != "short") {
         return policy;
     }
+
     warn!("{VARIABLE} is set, so real clients may get errors during a rolling update; use it only in tests");
     Policy {
         drain: Duration::from_millis(500),

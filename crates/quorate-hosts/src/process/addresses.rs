@@ -15,17 +15,18 @@ pub(crate) fn of_this_host() -> BTreeSet<IpAddr> {
 /// Parses the kernel's address tables. Skips IPv6 link-local addresses, because every container that starts
 /// adds one.
 pub(crate) fn listed(fib_trie: &str, if_inet6: &str) -> BTreeSet<IpAddr> {
-    let local = fib_trie.split("|-- ").filter(|leaf| leaf.contains("/32 host LOCAL"));
-    let v4 = local.filter_map(|leaf| leaf.lines().next()?.parse().ok());
+    let v4 = fib_trie
+        .split("|-- ")
+        .filter(|leaf| leaf.contains("/32 host LOCAL"))
+        .filter_map(|leaf| leaf.lines().next()?.parse().ok());
     let v6 = if_inet6
         .lines()
-        .filter_map(|line| u128::from_str_radix(line.get(..32)?, 16).ok());
-    v4.chain(
-        v6.map(Ipv6Addr::from)
-            .filter(|address| !address.is_unicast_link_local())
-            .map(IpAddr::V6),
-    )
-    .collect()
+        .filter_map(|line| u128::from_str_radix(line.get(..32)?, 16).ok())
+        .map(Ipv6Addr::from)
+        .filter(|address| !address.is_unicast_link_local())
+        .map(IpAddr::V6);
+
+    v4.chain(v6).collect()
 }
 
 #[cfg(test)]

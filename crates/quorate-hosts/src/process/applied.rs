@@ -27,17 +27,19 @@ pub fn not_applied(spec: &EtcdClusterSpec, members: &Path, here: &str) -> Vec<St
         auth: _,
         maintenance: _,
     } = spec;
-    let external = |side| Tls::external_source(tls.as_ref(), side).is_some();
-    let of_backup = |has: fn(&BackupPolicy) -> bool| backup.as_ref().is_some_and(has);
+
+    let is_external = |side| Tls::external_source(tls.as_ref(), side).is_some();
+    let backup_has = |has: fn(&BackupPolicy) -> bool| backup.as_ref().is_some_and(has);
     let no_secrets = "Secrets exist only on Kubernetes; use Managed or Disabled";
     let storage_reason = format!("the data is stored in {}", members.display());
-    [
+
+    let fields = [
         ("storage", storage.is_some(), storage_reason.as_str()),
         ("image", image.is_some(), "members run the etcd binary given to `quorate up --etcd`"),
         ("imagePullPolicy", image_pull_policy.is_some(), "no image is pulled"),
         ("podTemplate", pod_template.is_some(), "Pods exist only on Kubernetes"),
-        ("tls.peer.mode", external(Side::Peer), no_secrets),
-        ("tls.client.mode", external(Side::Client), no_secrets),
+        ("tls.peer.mode", is_external(Side::Peer), no_secrets),
+        ("tls.client.mode", is_external(Side::Client), no_secrets),
         (
             "services",
             services.is_some(),
@@ -51,17 +53,17 @@ pub fn not_applied(spec: &EtcdClusterSpec, members: &Path, here: &str) -> Vec<St
         ),
         (
             "backup.store.claimName",
-            of_backup(|policy| policy.store.claim_name.is_some()),
+            backup_has(|policy| policy.store.claim_name.is_some()),
             "PVCs exist only on Kubernetes; specify a directory with url: file:///DIRECTORY",
         ),
         (
             "backup.store.secretName",
-            of_backup(|policy| policy.store.secret_name.is_some()),
+            backup_has(|policy| policy.store.secret_name.is_some()),
             "the settings of the backup store are read from environment variables",
         ),
         (
             "backup.podTemplate",
-            of_backup(|policy| policy.pod_template.is_some()),
+            backup_has(|policy| policy.pod_template.is_some()),
             "Pods exist only on Kubernetes",
         ),
         (
@@ -69,12 +71,14 @@ pub fn not_applied(spec: &EtcdClusterSpec, members: &Path, here: &str) -> Vec<St
             bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.adopt),
             "PVCs exist only on Kubernetes; members in the cluster directory are always adopted",
         ),
-    ]
-    .into_iter()
-    .filter(|(_, set, _)| *set)
-    .map(|(field, _, reason)| format!("spec.{field} is not applied {here}: {reason}"))
-    .chain(unusable_schedule(spec))
-    .collect()
+    ];
+
+    fields
+        .into_iter()
+        .filter(|(_, is_set, _)| *is_set)
+        .map(|(field, _, reason)| format!("spec.{field} is not applied {here}: {reason}"))
+        .chain(unusable_schedule(spec))
+        .collect()
 }
 
 /// Like [`not_applied`], for the added fields.

@@ -44,21 +44,24 @@ impl BackupsFile {
 
     /// Records the outcome of a backup. Only a verified backup clears a failure.
     pub fn note(&mut self, outcome: Result<&Outcome, String>) {
-        if let Err(error) = &outcome {
-            self.failure = Some(error.clone());
+        let Outcome { place: path, manifest, .. } = match outcome {
+            Ok(outcome) => outcome,
+            Err(error) => {
+                self.failure = Some(error);
+                return;
+            }
+        };
+        if manifest.verified.is_none() {
+            return;
         }
-        if let Ok(Outcome { place: path, manifest, .. }) = outcome
-            && manifest.verified.is_some()
-        {
-            let (bytes, time) = (manifest.size.cast_signed(), format!("{:.3}", manifest.time));
-            self.failure = None;
-            self.newest = Some(VerifiedBackup {
-                place: path.clone(),
-                revision: manifest.revision,
-                bytes,
-                time,
-                restorable: None,
-            });
-        }
+
+        self.failure = None;
+        self.newest = Some(VerifiedBackup {
+            place: path.clone(),
+            revision: manifest.revision,
+            bytes: manifest.size.cast_signed(),
+            time: format!("{:.3}", manifest.time),
+            restorable: None,
+        });
     }
 }

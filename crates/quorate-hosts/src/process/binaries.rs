@@ -32,6 +32,12 @@ struct Probe {
     version: Option<EtcdVersion>,
 }
 
+impl Probe {
+    fn is_valid_for(&self, file: FileStamp) -> bool {
+        self.file == file && (self.version.is_some() || self.at.elapsed() < RETRY_INTERVAL)
+    }
+}
+
 /// The device, inode, size and change time of a file. They differ after any replacement or write.
 type FileStamp = (u64, u64, u64, i64, i64);
 
@@ -73,15 +79,9 @@ impl Binaries {
     /// Returns an error if a binary is unusable, or if `paths` is empty and there is no etcd.
     pub async fn find(paths: &[PathBuf]) -> Result<Self, BinaryError> {
         if paths.is_empty() {
-            let installed = Self::installed(INSTALLED.as_ref());
-            let found = in_path("etcd")
-                .ok_or(BinaryError::None)
-                .and_then(|path| Ok(Self::at(probe(&path)?, path)));
-            return match found {
-                Err(_) if !installed.is_empty() => Ok(installed),
-                found => Ok(found?.or(installed)),
-            };
+            return Self::find_default();
         }
+
         let mut found = Vec::new();
         for path in paths {
             let path = std::path::absolute(path).unwrap_or_else(|_| path.clone());
@@ -89,6 +89,20 @@ impl Binaries {
             found.insert(0, (probe(&path)?, path));
         }
         Ok(Self { paths: found })
+    }
+
+    fn find_default() -> Result<Self, BinaryError> {
+        let installed = Self::installed(INSTALLED.as_ref());
+        let from_path = match in_path("etcd") {
+            Some(path) => probe(&path).map(|version| Self::at(version, path)),
+            None => Err(BinaryError::None),
+        };
+
+        match from_path {
+            Ok(binaries) => Ok(binaries.or(installed)),
+            Err(_) if !installed.is_empty() => Ok(installed),
+            Err(error) => Err(error),
+        }
     }
 
     /// Returns the binaries in a directory that contains `VERSION/etcd` for each version.
@@ -130,23 +144,25 @@ impl Binaries {
     /// Returns the binary for this version, or else for the newest patch release of its minor version. All patch
     /// releases use the same data format.
     pub(crate) fn compatible(&self, version: EtcdVersion) -> Option<&Path> {
-        let fits = |other: &EtcdVersion| other.minor() == version.minor() && other.never_ready().is_none();
-        self.get(version).or_else(|| self.get(self.versions().filter(fits).max()?))
+        if let Some(path) = self.get(version) {
+            return Some(path);
+        }
+
+        let newest_patch = self
+            .versions()
+            .filter(|other| other.minor() == version.minor() && other.never_ready().is_none())
+            .max()?;
+        self.get(newest_patch)
     }
 
     /// Returns the binary that may open the data directory of a member with this version, or the reason why there
     /// is none. After [`io::ErrorKind::TimedOut`], that is unknown.
     pub(crate) fn for_member(&self, version: EtcdVersion, data: &Path) -> io::Result<&Path> {
-        // If etcd was upgraded without Quorate, the member's configured version can no longer read its data.
-        let upgraded = data_minor(data).filter(|minor| *minor > version.minor());
-        let choose = || {
-            let newer =
-                upgraded.and_then(|minor| self.versions().filter(|other| other.minor() == minor).max());
-            let path = self.compatible(newer.unwrap_or(version))?;
-            Some((path, version_of(path)?))
+        let Some((path, found)) = self.choose_for_data(version, data) else {
+            return Err(io::Error::other(self.missing(version)));
         };
+
         // A wrapper script stays the same when the binary behind it is replaced, so the cache is not enough.
-        let (path, found) = choose().ok_or_else(|| io::Error::other(self.missing(version)))?;
         match probe(path) {
             Ok(current) if current == found => {}
             Err(BinaryError::NotRunnable(_, error)) if error.kind() == io::ErrorKind::TimedOut => {
@@ -155,11 +171,22 @@ impl Binaries {
             Err(error @ BinaryError::NotRunnable(..)) => return Err(io::Error::other(error)),
             _ => return Err(io::Error::other(self.missing(version))),
         }
+
         if found != version {
             let path = path.display();
             tracing::warn!(%path, %found, configured = %version, "using another etcd version than configured");
         }
         Ok(path)
+    }
+
+    /// Returns the binary for a data directory, with its cached version.
+    fn choose_for_data(&self, configured: EtcdVersion, data: &Path) -> Option<(&Path, EtcdVersion)> {
+        // If etcd was upgraded without Quorate, the member's configured version can no longer read its data.
+        let upgraded = data_minor(data).filter(|minor| *minor > configured.minor());
+        let newer = upgraded.and_then(|minor| self.versions().filter(|other| other.minor() == minor).max());
+
+        let path = self.compatible(newer.unwrap_or(configured))?;
+        Some((path, version_of(path)?))
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -184,10 +211,14 @@ impl Binaries {
         } else {
             known.join(", ")
         };
+
         let replaced = self.paths.iter().find(|(expected, _)| *expected == version).map(|(_, path)| {
-            let now = version_of(path).map_or("no longer works".into(), |now| format!("is now etcd {now}"));
-            format!(", because {} {now}", path.display())
+            match version_of(path) {
+                Some(current) => format!(", because {} is now etcd {current}", path.display()),
+                None => format!(", because {} no longer works", path.display()),
+            }
         });
+
         format!(
             "no etcd binary found for version {version} (available: {known}){}; specify one with `quorate up \
              --etcd PATH` (download it with `quorate-get-etcd {version}`, or scripts/etcd in the source \
@@ -217,38 +248,42 @@ fn stamp(path: &Path) -> io::Result<FileStamp> {
 /// Returns the version of a binary, from the cache if the file has not changed.
 pub(super) fn version_of(path: &Path) -> Option<EtcdVersion> {
     let file = stamp(path).ok()?;
-    let holds = |probe: &&Probe| {
-        probe.file == file && (probe.version.is_some() || probe.at.elapsed() < RETRY_INTERVAL)
-    };
-    let cached = PROBES.lock().get(path).filter(holds).map(|probe| probe.version);
-    cached.unwrap_or_else(|| probe(path).ok())
+    if let Some(cached) = PROBES.lock().get(path)
+        && cached.is_valid_for(file)
+    {
+        return cached.version;
+    }
+
+    probe(path).ok()
+}
+
+fn has_reported_version(path: &Path, file: FileStamp) -> bool {
+    PROBES
+        .lock()
+        .get(path)
+        .is_some_and(|last| last.file == file && last.version.is_some())
 }
 
 /// Runs `etcd --version`, and updates the cache.
 fn probe(path: &Path) -> Result<EtcdVersion, BinaryError> {
     let not_runnable = |source| BinaryError::NotRunnable(path.to_owned(), source);
     let file = stamp(path).map_err(not_runnable)?;
-    let found = match version_line(path, "--version") {
+
+    let result = match version_line(path, "--version") {
         Ok(line) => match version_in(&line) {
             Some(text) => text.parse().map_err(|source| BinaryError::Unsupported(path.to_owned(), source)),
             None => Err(BinaryError::NotEtcd(path.to_owned(), shorten(&line))),
         },
         // On an overloaded machine, a timeout does not disprove what the same file has reported before.
-        Err(error)
-            if PROBES
-                .lock()
-                .get(path)
-                .is_some_and(|last| last.file == file && last.version.is_some()) =>
-        {
-            return Err(not_runnable(error));
-        }
+        Err(error) if has_reported_version(path, file) => return Err(not_runnable(error)),
         Err(error) if error.kind() == io::ErrorKind::TimedOut => Err(BinaryError::Silent(path.to_owned())),
         // This is not cached, because it takes no time and may be temporary.
         Err(error) => return Err(not_runnable(error)),
     };
-    let version = found.as_ref().ok().copied();
+
+    let version = result.as_ref().ok().copied();
     PROBES
         .lock()
         .insert(path.to_owned(), Probe { file, at: Instant::now(), version });
-    found
+    result
 }

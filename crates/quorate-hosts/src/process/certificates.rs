@@ -13,7 +13,7 @@ use quorate_etcd::{
     http::{Http, HttpError},
     tls_config,
 };
-use quorate_pki::Authorities;
+use quorate_pki::{Authorities, Issued};
 use quorate_plan::{
     Side, Sides, TrialError,
     certificates::Certificates,
@@ -45,19 +45,24 @@ impl Members {
     /// seconds for a thousand new users.
     pub(crate) fn distribute_credentials(&self, files: &UserFiles) -> Option<impl FnOnce() + use<>> {
         // The observation reports this error.
-        let Ok(known) = tls::read_authorities(&self.dir, Side::Client) else {
+        let Ok(authorities) = tls::read_authorities(&self.dir, Side::Client) else {
             return None;
         };
+
         let mut last = self.last_distribution.lock();
-        if last.as_ref().is_some_and(|(same, mark, at)| {
-            same == files && *mark == known.mark() && at.elapsed() < USERS_INTERVAL
-        }) {
+        let is_up_to_date = last.as_ref().is_some_and(|(last_files, mark, at)| {
+            last_files == files && *mark == authorities.mark() && at.elapsed() < USERS_INTERVAL
+        });
+        if is_up_to_date {
             return None;
         }
-        *last = Some((files.clone(), known.mark(), Instant::now()));
-        let (files, dir, lifetime) = (files.clone(), self.dir.clone(), self.policy.leaf_life);
+        *last = Some((files.clone(), authorities.mark(), Instant::now()));
+
+        let files = files.clone();
+        let dir = self.dir.clone();
+        let lifetime = self.policy.leaf_life;
         Some(move || {
-            if let Err(error) = files.keep(&dir, &known, lifetime) {
+            if let Err(error) = files.keep(&dir, &authorities, lifetime) {
                 tracing::warn!(%error, "failed to write user credentials");
             }
         })
@@ -71,26 +76,28 @@ impl Members {
     /// Returns the credentials for connecting to the members.
     pub(super) fn credentials(&self) -> Result<Credentials, ProcessError> {
         let identities = tls::identities(&self.dir, self.authorities()?)?;
-        let credentials =
-            self.certificates
-                .credentials(&identities, &Sides::default(), self.policy.leaf_life);
-        Ok(credentials
-            .map_err(TlsError::from)?
-            .with_password(tls::read_password(&self.dir)?))
+        let credentials = self
+            .certificates
+            .credentials(&identities, &Sides::default(), self.policy.leaf_life)
+            .map_err(TlsError::from)?;
+        Ok(credentials.with_password(tls::read_password(&self.dir)?))
     }
 
     /// Returns the state of the CAs and certificates for the planner.
     pub(crate) fn observe_certificates(&self) -> Result<Sides<Certificates>, ProcessError> {
-        let known = self.authorities()?;
+        let authorities = self.authorities()?;
         let members = readable_members(&self.dir)?;
-        let mut observed = Sides { peer: known.peer.observed(), client: known.client.observed() };
+
+        let mut observed = Sides { peer: authorities.peer.observed(), client: authorities.client.observed() };
         for side in Side::ALL {
-            let holders = members.iter().filter(|(_, file)| under_tls(file, side));
-            let mut leaves =
-                Vec::from_iter(holders.map(|(dir, file)| tls::leaf(dir, &file.name, side, known.get(side))));
-            if side == Side::Client && !known.client.certificates().is_empty() {
-                leaves.push(tls::client_leaf(&self.dir, &known.client));
+            let holders = members.iter().filter(|(_, file)| uses_tls(file, side));
+            let mut leaves = Vec::from_iter(
+                holders.map(|(dir, file)| tls::leaf(dir, &file.name, side, authorities.get(side))),
+            );
+            if side == Side::Client && !authorities.client.certificates().is_empty() {
+                leaves.push(tls::client_leaf(&self.dir, &authorities.client));
             }
+
             let observed = observed.get_mut(side);
             observed.shortcoming.clone_from(self.renewal_failures.lock().get(side));
             for leaf in leaves {
@@ -100,6 +107,7 @@ impl Members {
                 }
             }
         }
+
         Ok(observed)
     }
 
@@ -111,6 +119,7 @@ impl Members {
                 .renew_side(side)
                 .err()
                 .map(|error| format!("cannot issue a {side} certificate: {error}"));
+
             let previous = std::mem::replace(self.renewal_failures.lock().get_mut(side), failure.clone());
             if failure != previous
                 && let Some(error) = failure
@@ -122,15 +131,19 @@ impl Members {
 
     /// A failure affects no other holder, and the first error is returned.
     fn renew_side(&self, side: Side) -> Result<(), TlsError> {
-        let known = tls::read_authorities(&self.dir, side)?;
+        let authorities = tls::read_authorities(&self.dir, side)?;
+
         let mut result = Ok(());
-        for (dir, file) in readable_members(&self.dir)?.iter().filter(|(_, file)| under_tls(file, side)) {
-            result = result.and(self.renew_leaf(dir, file, side, &known));
+        for (dir, file) in readable_members(&self.dir)?.iter().filter(|(_, file)| uses_tls(file, side)) {
+            result = result.and(self.renew_leaf(dir, file, side, &authorities));
         }
-        if side == Side::Client && known.issuer().is_some() {
+
+        if side == Side::Client && authorities.issuer().is_some() {
             let admin = self.names.lock().admin;
-            result = result.and(tls::renew_client_leaf(&self.dir, &known, admin, self.policy.leaf_life));
+            result =
+                result.and(tls::renew_client_leaf(&self.dir, &authorities, admin, self.policy.leaf_life));
         }
+
         result
     }
 
@@ -139,10 +152,10 @@ impl Members {
         dir: &MemberDir,
         file: &MemberFile,
         side: Side,
-        known: &Authorities,
+        authorities: &Authorities,
     ) -> Result<(), TlsError> {
         if let Some(issued) =
-            tls::next_leaf(dir, file, side, known, &self.names.lock(), self.policy.leaf_life)?
+            tls::next_leaf(dir, file, side, authorities, &self.names.lock(), self.policy.leaf_life)?
         {
             tls::write_leaf(dir, side, &issued)?;
             tracing::info!(member = %file.name, usage = %side.name(), "issued certificate");
@@ -152,13 +165,16 @@ impl Members {
 
     /// Writes the TLS files that etcd reads at startup: the member's certificates and the trusted CAs.
     pub(super) fn prepare_certificates(&self, dir: &MemberDir, file: &MemberFile) -> Result<(), TlsError> {
-        for side in Side::ALL.into_iter().filter(|side| under_tls(file, *side)) {
-            let known = tls::read_authorities(&self.dir, side)?;
-            let renewed = self.renew_leaf(dir, file, side, &known);
-            tls::write_trust(dir, side, &tls::trust_bundle(side, &file.transport.get(side).trust, &known)?)?;
+        for side in Side::ALL.into_iter().filter(|side| uses_tls(file, *side)) {
+            let authorities = tls::read_authorities(&self.dir, side)?;
+            let renewed = self.renew_leaf(dir, file, side, &authorities);
+            let bundle = tls::trust_bundle(side, &file.transport.get(side).trust, &authorities)?;
+            tls::write_trust(dir, side, &bundle)?;
+
             // A failed renewal does not keep a member with a certificate from starting.
             if let Err(missing) = tls::stored_leaf(dir, side) {
-                return renewed.and(Err(missing));
+                renewed?;
+                return Err(missing);
             }
         }
         Ok(())
@@ -171,16 +187,18 @@ impl Members {
         file: &MemberFile,
         network: &Network,
     ) -> Result<(), TlsError> {
-        for side in Side::ALL.into_iter().filter(|side| under_tls(file, *side)) {
-            let known = tls::read_authorities(&self.dir, side)?;
-            let trusted = tls::trust_bundle(side, &file.transport.get(side).trust, &known)?;
-            let certificate =
-                match tls::next_leaf(dir, file, side, &known, &self.names.lock(), self.policy.leaf_life)? {
-                    Some(issued) => issued.certificate,
-                    None => tls::stored_leaf(dir, side)?,
-                };
-            let optional = network.optional_client_certificates;
-            tls::verify_leaf(&certificate, side, &trusted, tls::usages(side, optional))?;
+        for side in Side::ALL.into_iter().filter(|side| uses_tls(file, *side)) {
+            let authorities = tls::read_authorities(&self.dir, side)?;
+            let trusted = tls::trust_bundle(side, &file.transport.get(side).trust, &authorities)?;
+            let renewal =
+                tls::next_leaf(dir, file, side, &authorities, &self.names.lock(), self.policy.leaf_life)?;
+            let certificate = match renewal {
+                Some(issued) => issued.certificate,
+                None => tls::stored_leaf(dir, side)?,
+            };
+
+            let usages = tls::usages(side, network.optional_client_certificates);
+            tls::verify_leaf(&certificate, side, &trusted, usages)?;
             tls::check_writable(dir, side)?;
         }
         Ok(())
@@ -188,7 +206,7 @@ impl Members {
 
     /// Tries a trusted CA before it issues any certificate that is used. The future certificate of each member on this
     /// machine is verified, and presented to the running member `other`, or else to its own member. The inner result
-    /// is that member's verdict.
+    /// is that member's response.
     pub(crate) async fn try_authority(
         &self,
         side: Side,
@@ -197,25 +215,25 @@ impl Members {
     ) -> Result<Result<(), TrialError>, TlsError> {
         let issuer = tls::read_authority(&self.dir, side, id)?;
         let trusted = tls::read_authorities(&self.dir, side)?.bundle();
+
         for (dir, file) in readable_members(&self.dir)? {
-            if !under_tls(&file, side) || self.running_since(&file.name, Timestamp::now()).is_none() {
+            if !uses_tls(&file, side) || self.running_since(&file.name, Timestamp::now()).is_none() {
                 continue;
             }
-            let (site, request) =
-                (Site::of(&dir, &file)?, tls::leaf_request(&file, side, &issuer, &self.names.lock()));
+
+            let site = Site::of(&dir, &file)?;
+            let request = tls::leaf_request(&file, side, &issuer, &self.names.lock());
             let issued = issuer.issue(&request, Timestamp::now(), self.policy.leaf_life)?;
             let usages = tls::usages(side, site.network.optional_client_certificates);
             tls::verify_leaf(&issued.certificate, side, issuer.certificate(), usages)?;
-            let config = tls_config(&trusted, Some((&issued.certificate, &issued.key)));
-            let config = Some(Arc::new(config.map_err(|error| TlsError::Authority(error.to_string()))?));
-            let http =
-                Http::with(Credentials { peer: config.clone(), client: config, ..Credentials::default() });
+
+            let http = trial_client(&trusted, &issued)?;
             let endpoint = other.cloned().unwrap_or_else(|| site.endpoint(&file.transport));
-            let url = if side == Side::Peer {
-                endpoint.peer_url
-            } else {
-                endpoint.client_url
+            let url = match side {
+                Side::Peer => endpoint.peer_url,
+                Side::Client => endpoint.client_url,
             };
+
             if let Err(error) = http.get_as(side, &format!("{url}/version"), TRIAL_TIMEOUT).await {
                 let cause = format!(
                     "etcd at {url} does not accept a trial certificate of {} from the new {side} CA {id}, so the \
@@ -229,10 +247,19 @@ impl Members {
                 }));
             }
         }
+
         Ok(Ok(()))
     }
 }
 
-fn under_tls(file: &MemberFile, side: Side) -> bool {
+/// Returns a client that presents `issued` on both the peer and the client port.
+fn trial_client(trusted: &str, issued: &Issued) -> Result<Http, TlsError> {
+    let config = tls_config(trusted, Some((&issued.certificate, &issued.key)))
+        .map_err(|error| TlsError::Authority(error.to_string()))?;
+    let config = Some(Arc::new(config));
+    Ok(Http::with(Credentials { peer: config.clone(), client: config, ..Credentials::default() }))
+}
+
+fn uses_tls(file: &MemberFile, side: Side) -> bool {
     file.transport.get(side).listen != Listen::Plain
 }

@@ -22,7 +22,7 @@ use rustix::{
 use serde::{Deserialize, Serialize};
 
 /// Clock ticks per second in `/proc`, on every architecture that Rust supports.
-const TICKS: u64 = 100;
+const TICKS_PER_SECOND: u64 = 100;
 
 /// The largest difference between the recorded start time and the start time derived from ticks that does not
 /// count as the clock having been set back. NTP corrections are smaller.
@@ -59,14 +59,15 @@ impl ProcessId {
     /// Returns the start time according to the current clock. If the clock has been set back since the start,
     /// the recorded time is too late, and the time is derived from the monotonic ticks instead.
     pub fn started(&self, now: Timestamp) -> Timestamp {
-        let start = Duration::from_millis(self.start_ticks.saturating_mul(1000 / TICKS));
+        let start = Duration::from_millis(self.start_ticks.saturating_mul(1000 / TICKS_PER_SECOND));
         let age = uptime().unwrap_or_default().saturating_sub(start);
-        let Ok(ticked) = now.checked_sub(age) else {
+        let Ok(from_ticks) = now.checked_sub(age) else {
             return self.since.min(now);
         };
-        let set_back = self.since > now || self.since.duration_since(ticked) > MAX_CLOCK_DRIFT;
-        if self.start_ticks > 0 && set_back {
-            ticked
+
+        let was_clock_set_back = self.since > now || self.since.duration_since(from_ticks) > MAX_CLOCK_DRIFT;
+        if self.start_ticks > 0 && was_clock_set_back {
+            from_ticks
         } else {
             self.since
         }
@@ -99,6 +100,7 @@ impl ProcessId {
         let Some(pid) = Pid::from_raw(self.pid) else {
             return Ok(());
         };
+
         // Open the pidfd first and check the identity afterwards, so that PID reuse cannot redirect the
         // signal.
         #[cfg(target_os = "linux")]
@@ -106,6 +108,7 @@ impl ProcessId {
         if !self.exists().map_err(io::Error::other)? {
             return Ok(());
         }
+
         #[cfg(not(target_os = "linux"))]
         let sent = kill_process(pid, signal);
         #[cfg(target_os = "linux")]
@@ -115,6 +118,7 @@ impl ProcessId {
             Err(error) if error != Errno::SRCH => kill_process(pid, signal),
             sent => sent,
         };
+
         match sent {
             Ok(()) | Err(Errno::SRCH) => Ok(()),
             Err(error) => Err(error.into()),
@@ -125,14 +129,14 @@ impl ProcessId {
 /// Finds a member's process by its name and working directory, regardless of who started it. This recovers a
 /// process after a crash between starting it and recording its PID.
 pub fn find(name: &MemberName, dir: &Path) -> Result<Option<ProcessId>, FileError> {
-    Ok(of_member(name)?.into_iter().find(|process| has_working_dir(process.pid, dir)))
+    Ok(with_name(name)?.into_iter().find(|process| has_working_dir(process.pid, dir)))
 }
 
 /// Finds a process for the same member in another directory, which means that one directory is a copy of the
 /// other.
 #[expect(clippy::disallowed_methods, reason = "the path is only displayed")]
 pub fn find_elsewhere(name: &MemberName, dir: &Path) -> Result<Option<(i32, PathBuf)>, FileError> {
-    for ProcessId { pid, .. } in of_member(name)? {
+    for ProcessId { pid, .. } in with_name(name)? {
         if runs_outside(pid, dir)? {
             return Ok(Some((pid, fs::read_link(working_dir(pid)).unwrap_or(working_dir(pid)))));
         }
@@ -166,19 +170,19 @@ fn working_dir(pid: i32) -> PathBuf {
 }
 
 /// Returns the running processes whose `--name` is this member's. Member names are never reused.
-fn of_member(name: &MemberName) -> Result<Vec<ProcessId>, FileError> {
+fn with_name(name: &MemberName) -> Result<Vec<ProcessId>, FileError> {
     let flag = format!("--name={name}");
     with_argument(move |argument| argument == flag.as_bytes())
 }
 
-fn with_argument(desired: impl Fn(&[u8]) -> bool) -> Result<Vec<ProcessId>, FileError> {
-    let mut found = Vec::new();
+fn with_argument(is_match: impl Fn(&[u8]) -> bool) -> Result<Vec<ProcessId>, FileError> {
+    let mut processes = Vec::new();
     for pid in files::names(Path::new("/proc"))?.iter().flat_map(|name| name.parse::<i32>()) {
-        if command_line(pid)?.split(|byte| *byte == 0).any(&desired) {
-            found.extend(ProcessId::of(pid, Timestamp::now())?);
+        if command_line(pid)?.split(|byte| *byte == 0).any(&is_match) {
+            processes.extend(ProcessId::of(pid, Timestamp::now())?);
         }
     }
-    Ok(found)
+    Ok(processes)
 }
 
 fn command_line(pid: i32) -> Result<Vec<u8>, FileError> {
@@ -195,20 +199,21 @@ fn read_proc(name: &str) -> Result<Vec<u8>, FileError> {
 }
 
 fn boot_id() -> Result<String, FileError> {
-    Ok(String::from_utf8_lossy(&read_proc("sys/kernel/random/boot_id")?)
-        .trim()
-        .to_owned())
+    let bytes = read_proc("sys/kernel/random/boot_id")?;
+    Ok(String::from_utf8_lossy(&bytes).trim().to_owned())
 }
 
 #[expect(clippy::disallowed_methods, reason = "the recorded start time is used instead")]
 fn uptime() -> Option<Duration> {
     let text = fs::read_to_string("/proc/uptime").ok()?;
-    Duration::try_from_secs_f64(text.split_whitespace().next()?.parse().ok()?).ok()
+    let seconds = text.split_whitespace().next()?.parse().ok()?;
+    Duration::try_from_secs_f64(seconds).ok()
 }
 
 /// Returns the start time of a running process, or `None` if it does not exist or is a zombie.
 fn start_ticks(pid: i32) -> Result<Option<u64>, FileError> {
-    Ok(start_ticks_in(&String::from_utf8_lossy(&read_proc(&format!("{pid}/stat"))?)))
+    let stat = read_proc(&format!("{pid}/stat"))?;
+    Ok(start_ticks_in(&String::from_utf8_lossy(&stat)))
 }
 
 #[expect(clippy::disallowed_methods, reason = "the kernel writes a number")]
@@ -217,11 +222,14 @@ fn start_ticks_in(stat: &str) -> Option<u64> {
     // `)`.
     let (_, rest) = stat.rsplit_once(')')?;
     let mut fields = rest.split_whitespace();
-    let (state, threads) = (fields.next()?, fields.nth(16)?);
+    let state = fields.next()?;
+    let threads = fields.nth(16)?;
+
     // The state describes only the main thread. Files, locks and ports are held until the last thread exits.
     if matches!(state, "Z" | "X") && matches!(threads, "0" | "1") {
         return None;
     }
+
     fields.nth(1)?.parse().ok()
 }
 
@@ -232,7 +240,7 @@ pub(super) mod tests {
     use super::*;
 
     /// Starts a process that looks like a member's, and exits when its standard input is closed.
-    pub(in crate::process) fn stand_in(name: &MemberName, dir: &Path) -> Child {
+    pub(in crate::process) fn spawn_fake_member(name: &MemberName, dir: &Path) -> Child {
         let child = Command::new("sh")
             .args(["-c", "read line", &format!("--name={name}")])
             .current_dir(dir)
@@ -287,7 +295,7 @@ pub(super) mod tests {
         std::os::unix::fs::symlink(&expected, &link).unwrap();
         let name = MemberName(format!("test-{}", std::process::id()));
         assert_eq!((find(&name, &expected), find_elsewhere(&name, &expected)), (None, None));
-        let mut child = stand_in(&name, &expected);
+        let mut child = spawn_fake_member(&name, &expected);
         let pid = i32::try_from(child.id()).unwrap();
         assert_eq!(find(&name, &expected), Some(pid));
         assert_eq!(find(&name, &link), Some(pid), "by another path");
@@ -302,7 +310,7 @@ pub(super) mod tests {
     #[test]
     fn a_process_that_exits_after_it_was_found_is_not_a_copy() {
         let dir = tempfile::tempdir().unwrap();
-        let mut child = stand_in(&MemberName(format!("exiting-{}", std::process::id())), dir.path());
+        let mut child = spawn_fake_member(&MemberName(format!("exiting-{}", std::process::id())), dir.path());
         let pid = i32::try_from(child.id()).unwrap();
         child.kill().unwrap();
         while start_ticks(pid).unwrap().is_some() {

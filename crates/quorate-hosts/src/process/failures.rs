@@ -13,10 +13,12 @@ impl Failures {
     /// Records why a task fails, or with `None` that it works. Returns whether that is a change, which is worth a log
     /// line.
     pub fn set(&self, part: OptionalPart, task: &str, failure: Option<String>) -> bool {
-        let (mut all, key) = (self.0.lock(), (part, task.to_owned()));
+        let key = (part, task.to_owned());
+        let mut failures = self.0.lock();
+
         let before = match &failure {
-            Some(reason) => all.insert(key, reason.clone()),
-            None => all.remove(&key),
+            Some(reason) => failures.insert(key, reason.clone()),
+            None => failures.remove(&key),
         };
         before != failure
     }

@@ -30,6 +30,7 @@ impl<'a> Handover<'a> {
             files::rename(&dir.restore_request(), &refused)?;
             files::remove_dir(&refused)?;
         }
+
         files::rename(prepared, &dir.restore_request())?;
         Ok(Self(dir))
     }
@@ -39,13 +40,16 @@ impl<'a> Handover<'a> {
     /// # Errors
     /// Returns an error if the cluster directory cannot be read.
     pub fn answer(&self) -> Result<Answer, FileError> {
-        Ok(match files::read(&refusal(self.0))? {
-            Some(reason) => Answer::Refused(reason),
-            None if files::exists(&self.0.restore_request())? || files::exists(&self.0.restored())? => {
-                Answer::Pending
-            }
-            None => Answer::Switched,
-        })
+        if let Some(reason) = files::read(&refusal(self.0))? {
+            return Ok(Answer::Refused(reason));
+        }
+
+        let is_pending = files::exists(&self.0.restore_request())? || files::exists(&self.0.restored())?;
+        if is_pending {
+            Ok(Answer::Pending)
+        } else {
+            Ok(Answer::Switched)
+        }
     }
 
     /// Deletes the request, so that a later `up` does not carry it out. Returns `false` if `up` has already taken it.
@@ -76,10 +80,12 @@ fn refusal(dir: &ClusterDir) -> PathBuf {
 
 /// Answers a pending request. A refusal is final, so that the data is not replaced at some later time.
 pub(super) async fn serve(members: &Members) -> Result<(), ProcessError> {
-    let (request, refusal) = (members.dir.restore_request(), refusal(&members.dir));
+    let request = members.dir.restore_request();
+    let refusal = refusal(&members.dir);
     if !files::exists(&request)? || files::exists(&refusal)? {
         return Ok(());
     }
+
     match restore::switch(members, &request).await {
         Err(error) if files::exists(&request)? => Ok(files::write(&refusal, &error.to_string())?),
         result => result.map(drop),

@@ -29,17 +29,24 @@ pub fn obstacle(dir: &ClusterDir) -> Option<String> {
         .flatten()
         .and_then(|text| text.trim().parse().ok());
     let root = dir.root().display();
-    match pid {
-        Some(pid) if threads::is_suspended(pid) => {
-            Some(format!("`quorate up` is suspended; resume it with `kill -CONT {pid}`"))
+
+    if let Some(pid) = pid {
+        if threads::is_suspended(pid) {
+            return Some(format!("`quorate up` is suspended; resume it with `kill -CONT {pid}`"));
         }
-        Some(pid) if threads::waits_for_disk(pid) => {
-            Some(format!("`quorate up` is waiting for the disk that holds {root}, which is slow or hung"))
+        if threads::waits_for_disk(pid) {
+            return Some(format!(
+                "`quorate up` is waiting for the disk that holds {root}, which is slow or hung"
+            ));
         }
-        _ => quorate_member::space(dir.root())
-            .filter(|space| space.available < MIN_FREE_BYTES)
-            .map(|_| {
-                format!("the disk that holds {root} is full; free some space, and `quorate up` resumes")
-            }),
     }
+
+    let space = quorate_member::space(dir.root())?;
+    if space.available < MIN_FREE_BYTES {
+        return Some(format!(
+            "the disk that holds {root} is full; free some space, and `quorate up` resumes"
+        ));
+    }
+
+    None
 }

@@ -79,6 +79,7 @@ impl Members {
         let member_dir = self.dir.member(name);
         let fresh = self.dir.members().join(format!(".{name}.new"));
         let file = new_member_file(name, ports, template);
+
         fs::create_dir_all(&fresh).map_err(|error| FileError::io("creating", &fresh, error))?;
         files::write_yaml(&fresh.join("member.yaml"), &file)?;
         Ok(files::rename(&fresh, member_dir.root())?)
@@ -96,9 +97,12 @@ impl Members {
             }
             member => member?,
         };
+
         let site = Site::of(&dir, &file)?;
-        let flags = |admission| arguments(&dir, &file, &site, admission, !file.started, true);
-        Ok(file.admission.as_ref().map(flags))
+        let Some(admission) = &file.admission else {
+            return Ok(None);
+        };
+        Ok(Some(arguments(&dir, &file, &site, admission, !file.started, true)))
     }
 
     /// Starts a member's process if that is safe, or adopts the process if it is already running.
@@ -109,25 +113,29 @@ impl Members {
             self.process_states.lock().insert(name.clone(), ProcessState::of(Some(process)));
             return Ok(());
         }
+
         let refuse = |reason: String| ProcessError::NotStarted { name: name.clone(), why: reason };
         let check = self.runs_initial_check(name, check);
-        guard(&dir, &file).map_err(refuse)?;
+        check_data_dir(&dir, &file).map_err(refuse)?;
         let site = Site::of(&dir, &file)?;
         let command = self.start_command(&dir, &file, &site, check)?;
         let binary = command.as_std().get_program().to_owned();
         super::observe::refuse_copy(name, &dir)?;
         ports::check(&site, &file.transport, &[]).map_err(refuse)?;
+
         self.prepare_certificates(&dir, &file)
             .map_err(|error| refuse(error.to_string()))?;
-        let errors = Stderr::replace(&dir)?;
+        let stderr = Stderr::replace(&dir)?;
         // Without this file, a restore only needs `--etcd`.
         let _ = fs::write(dir.binary(), binary.as_encoded_bytes());
+
         let first_start = !file.started;
         // Recorded before the start, so that whatever happens next, an empty data directory counts as lost
         // data.
         file.started = true;
         files::write_yaml(&dir.file(), &file)?;
-        if let Err(source) = self.spawn(command, &dir, &file, errors) {
+
+        if let Err(source) = self.spawn(command, &dir, &file, stderr) {
             if first_start {
                 // etcd never ran, so it cannot have voted or acknowledged a write.
                 file.started = false;
@@ -135,13 +143,14 @@ impl Members {
             }
             return Err(refuse(format!("cannot run {}: {source}", binary.display())));
         }
+
+        let joins_cluster = file
+            .admission
+            .is_some_and(|admission| admission.state == ClusterState::Existing);
         if let Some(process_state) = self.process_states.lock().get_mut(name) {
             process_state.unproven = first_start;
             process_state.skips_check = false;
-            process_state.joins = first_start
-                && file
-                    .admission
-                    .is_some_and(|admission| admission.state == ClusterState::Existing);
+            process_state.joins = first_start && joins_cluster;
         }
         Ok(())
     }
@@ -165,10 +174,10 @@ impl Members {
         check: bool,
     ) -> Result<Command, ProcessError> {
         let refuse = |why| ProcessError::NotStarted { name: file.name.clone(), why };
-        let admission = file
-            .admission
-            .as_ref()
-            .ok_or_else(|| refuse("it has not been admitted to the cluster yet".into()))?;
+        let Some(admission) = &file.admission else {
+            return Err(refuse("it has not been admitted to the cluster yet".into()));
+        };
+
         let binaries = self.binaries.lock().clone();
         let binary = binaries
             .for_member(file.version, &dir.data())
@@ -190,10 +199,11 @@ impl Members {
         mut command: Command,
         member_dir: &MemberDir,
         file: &MemberFile,
-        errors: File,
+        stderr: File,
     ) -> std::io::Result<()> {
-        let started = command.stdout(Stdio::null()).stderr(errors).spawn()?;
-        let pid = started.id().unwrap_or_default().cast_signed();
+        let child = command.stdout(Stdio::null()).stderr(stderr).spawn()?;
+        let pid = child.id().unwrap_or_default().cast_signed();
+
         // A process that has already exited has no start time to read. Its exit is still detected.
         #[expect(
             clippy::disallowed_methods,
@@ -206,27 +216,32 @@ impl Members {
                 tracing::warn!(member = %file.name, %error, "failed to write the PID file");
             }
         }
+
+        let exit_requested = Arc::new(AtomicBool::new(false));
         let mut process_states = self.process_states.lock();
         let process_state = process_states.entry(file.name.clone()).or_default();
         process_state.process = Some(process.unwrap_or_else(|| ProcessId::exited(pid, Timestamp::now())));
         process_state.count_oom_kills();
         process_state.blocked = None;
         process_state.stopping = false;
-        let exit_requested = Arc::clone(process_state.exit_requested.insert(Arc::default()));
+        process_state.exit_requested = Some(Arc::clone(&exit_requested));
         drop(process_states);
-        self.reap(started, file.name.clone(), exit_requested);
+
+        self.reap(child, file.name.clone(), exit_requested);
         Ok(())
     }
 
     /// Waits for a child in the background, so that it does not remain a zombie and its exit is noticed.
-    fn reap(&self, mut started: Child, name: MemberName, exit_requested: Arc<AtomicBool>) {
-        let (exited, errors) = (Arc::clone(&self.exited), Stderr::open(&self.dir.member(&name)));
+    fn reap(&self, mut child: Child, name: MemberName, exit_requested: Arc<AtomicBool>) {
+        let exited = Arc::clone(&self.exited);
+        let stderr = Stderr::open(&self.dir.member(&name));
+
         tokio::spawn(async move {
             // A removed member exits with 0, 1 or 2.
             #[expect(clippy::disallowed_methods, reason = "the status decides nothing")]
-            let status = started.wait().await.ok();
+            let status = child.wait().await.ok();
             if !exit_requested.load(Ordering::Relaxed) {
-                errors.log_exit(&name, status);
+                stderr.log_exit(&name, status);
             }
             exited.notify_one();
         });
@@ -235,31 +250,45 @@ impl Members {
     /// Stops each joining member that has caught up but needs a restart before it accepts clients. The
     /// current pass then starts it again.
     pub(crate) async fn stop_stalled_joiners(&self) -> Result<(), ProcessError> {
-        let joining =
-            |(name, process_state): (&MemberName, &ProcessState)| process_state.joins.then(|| name.clone());
-        let names: Vec<_> = self.process_states.lock().iter().filter_map(joining).collect();
-        for name in names {
-            let Ok((dir, file)) = self.member(&name) else {
-                continue;
-            };
-            let Ok(site) = Site::of(&dir, &file) else {
-                continue;
-            };
-            let readyz = format!("{}/readyz", site.metrics_url());
-            let readiness = EtcdReadiness::probe(&Http::new(), &readyz, READY_TIMEOUT).await;
-            let credentials = self.credentials()?;
-            let client_url = site.endpoint(&file.transport).client_url;
-            let unresponsive = is_unresponsive(readiness, || Http::with(credentials), &client_url).await;
-            if let (Some(restarts), Some(process_state)) =
-                (unresponsive, self.process_states.lock().get_mut(&name))
-            {
-                process_state.joins = false;
-                process_state.skips_check = restarts;
-            }
-            if unresponsive == Some(true) {
-                tracing::info!(member = %name, "restarting etcd, which caught up but accepts no clients");
-                self.stop_process(&name).await?;
-            }
+        let joiners: Vec<_> = self
+            .process_states
+            .lock()
+            .iter()
+            .filter(|(_, state)| state.joins)
+            .map(|(name, _)| name.clone())
+            .collect();
+
+        for name in joiners {
+            self.stop_if_stalled(&name).await?;
+        }
+        Ok(())
+    }
+
+    async fn stop_if_stalled(&self, name: &MemberName) -> Result<(), ProcessError> {
+        let Ok((dir, file)) = self.member(name) else {
+            return Ok(());
+        };
+        let Ok(site) = Site::of(&dir, &file) else {
+            return Ok(());
+        };
+
+        let readyz = format!("{}/readyz", site.metrics_url());
+        let readiness = EtcdReadiness::probe(&Http::new(), &readyz, READY_TIMEOUT).await;
+        let credentials = self.credentials()?;
+        let client_url = site.endpoint(&file.transport).client_url;
+        let Some(is_stalled) = is_unresponsive(readiness, || Http::with(credentials), &client_url).await
+        else {
+            return Ok(());
+        };
+
+        if let Some(process_state) = self.process_states.lock().get_mut(name) {
+            process_state.joins = false;
+            process_state.skips_check = is_stalled;
+        }
+
+        if is_stalled {
+            tracing::info!(member = %name, "restarting etcd, which caught up but accepts no clients");
+            self.stop_process(name).await?;
         }
         Ok(())
     }
@@ -274,6 +303,7 @@ impl Members {
             process_state.request_exit();
             process_state.process.clone()
         };
+
         let member_dir = self.dir.member(name);
         let process = match process.filter(ProcessId::is_alive) {
             None => running(name, &member_dir)?,
@@ -282,20 +312,22 @@ impl Members {
         let Some(process) = process else {
             return Ok(());
         };
+
         let failed = |source| ProcessError::NotStopped(name.clone(), source);
         let was_serving = self.is_serving(name).await;
 
         let data = member_dir.data();
         let closing = Closing::of(&data);
         process.signal(Signal::TERM).map_err(failed)?;
-        if !within(STOP_TIMEOUT, || !process.is_alive() || closing.done()).await {
+        let has_closed = wait_until(STOP_TIMEOUT, || !process.is_alive() || closing.done()).await;
+        if !has_closed {
             tracing::warn!(member = %name, "etcd did not exit after SIGTERM; sending SIGKILL");
         } else if was_serving {
             clean_stop::record(&data);
         }
 
         process.signal(Signal::KILL).map_err(failed)?;
-        within(STOP_TIMEOUT, || !process.is_alive()).await;
+        wait_until(STOP_TIMEOUT, || !process.is_alive()).await;
         Ok(())
     }
 
@@ -330,7 +362,7 @@ pub(super) fn new_member_file(name: &MemberName, ports: Ports, template: &Member
 }
 
 /// Polls `done` and returns whether it became true within `limit`.
-async fn within(limit: Duration, done: impl Fn() -> bool) -> bool {
+async fn wait_until(limit: Duration, done: impl Fn() -> bool) -> bool {
     let until = async {
         while !done() {
             tokio::time::sleep(STOP_POLL_INTERVAL).await;
@@ -342,19 +374,23 @@ async fn within(limit: Duration, done: impl Fn() -> bool) -> bool {
 /// Refuses to start a member on an empty data directory after its first start, or on existing data before its
 /// first start. A member that lost its data would vote again under its old ID, and acknowledged writes could
 /// be lost.
-fn guard(member_dir: &MemberDir, file: &MemberFile) -> Result<(), String> {
-    let present = match contents(&member_dir.data()) {
+fn check_data_dir(member_dir: &MemberDir, file: &MemberFile) -> Result<(), String> {
+    let has_data = match contents(&member_dir.data()) {
         Contents::Unreadable(error) => return Err(error),
         contents => contents != Contents::Absent,
     };
-    match (file.started, present) {
-        (true, false) => Err("its data directory is empty, although it has been started before".into()),
-        (false, true) => Err(format!(
+
+    if file.started && !has_data {
+        return Err("its data directory is empty, although it has been started before".into());
+    }
+    if !file.started && has_data {
+        return Err(format!(
             "its data directory {} contains data, although it has never been started; move the data away",
             member_dir.data().display()
-        )),
-        (true, true) | (false, false) => Ok(()),
+        ));
     }
+
+    Ok(())
 }
 
 /// Returns a member's listen and advertise URLs. A member that listens with and without TLS advertises both
@@ -362,13 +398,16 @@ fn guard(member_dir: &MemberDir, file: &MemberFile) -> Result<(), String> {
 fn addresses(file: &MemberFile, site: &Site, admission: &Admission) -> Addresses {
     let urls = |side| site.urls(side, file.transport.get(side).listen);
     let listen = |side| site.listen_urls(side, file.transport.get(side).listen);
-    let (client, peer) = (urls(Side::Client), urls(Side::Peer));
+    let client = urls(Side::Client);
+    let peer = urls(Side::Peer);
+
     let admitted_url = admission
         .initial_cluster
         .iter()
         .find(|entry| entry.name == file.name.0)
         .map(|entry| &entry.url);
     let advertised = admitted_url.filter(|url| peer.contains(url)).or(peer.first());
+
     Addresses {
         listen_client_url: listen(Side::Client),
         advertise_client_url: client.join(","),
@@ -399,19 +438,21 @@ fn arguments(
         first_start,
         initial_check,
     });
+
     if site.network.optional_client_certificates {
         // Each of these flags makes etcd require a client certificate.
         flags.retain(|flag| {
             !flag.starts_with("--trusted-ca-file=") && !flag.starts_with("--client-cert-auth=")
         });
     }
+
     flags
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::process::{binaries::Binaries, child::tests::stand_in, cluster_dir::ClusterDir};
+    use crate::process::{binaries::Binaries, child::tests::spawn_fake_member, cluster_dir::ClusterDir};
 
     #[tokio::test]
     async fn a_running_process_is_adopted() {
@@ -428,7 +469,7 @@ mod tests {
             .unwrap();
         // The member was observed earlier, without a process.
         members.process_states.lock().entry(name.clone()).or_default();
-        let mut process = stand_in(&name, members.dir.member(&name).root());
+        let mut process = spawn_fake_member(&name, members.dir.member(&name).root());
         members
             .launch(&name, InitialCheck { can_run: false, is_required: false })
             .unwrap();

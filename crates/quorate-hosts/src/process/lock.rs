@@ -49,14 +49,15 @@ impl Lock {
     /// Returns an error if another process holds the lock or the directory is not writable.
     pub fn take(dir: &ClusterDir) -> Result<Self, LockError> {
         let path = dir.lock();
-        let refused = |source| FileError::io("opening", &path, source);
+        let open_error = |source| FileError::io("opening", &path, source);
         let mut file = File::options()
             .read(true)
             .write(true)
             .create(true)
             .truncate(false)
             .open(&path)
-            .map_err(refused)?;
+            .map_err(open_error)?;
+
         match lock_with_retries(&file) {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
@@ -66,14 +67,11 @@ impl Lock {
                 let dir = dir.root().display().to_string();
                 return Err(LockError::Held { folder: dir, holder: holder.trim().to_owned() });
             }
-            Err(TryLockError::Error(source)) => return Err(refused(source).into()),
+            Err(TryLockError::Error(source)) => return Err(open_error(source).into()),
         }
-        let write_pid = |file: &mut File| {
-            file.set_len(0)?;
-            file.rewind()?;
-            writeln!(file, "{}", std::process::id())
-        };
+
         write_pid(&mut file).map_err(|source| FileError::io("writing", &path, source))?;
+
         // Opened after locking, so that a directory that was swapped in is never mistaken for the one it
         // replaced.
         let root = dir.root();
@@ -94,6 +92,7 @@ impl Lock {
         if current.is_some() && current == identity(self.file.metadata()) {
             return Ok(());
         }
+
         let gone = || LockError::Gone(root.display().to_string());
         if !files::exists(root)? {
             return Err(gone());
@@ -102,6 +101,7 @@ impl Lock {
         if identity(relocked.locked_dir.metadata()) != identity(self.locked_dir.metadata()) {
             return Err(gone());
         }
+
         *self = relocked;
         Ok(())
     }
@@ -113,6 +113,12 @@ impl Lock {
         };
         matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock))
     }
+}
+
+fn write_pid(file: &mut File) -> std::io::Result<()> {
+    file.set_len(0)?;
+    file.rewind()?;
+    writeln!(file, "{}", std::process::id())
 }
 
 /// Tries to lock the file, retrying briefly. [`Lock::is_held`] in another command holds the lock for a

@@ -1,6 +1,10 @@
 //! Reads the end of etcd's log, to explain an exit.
 
-use std::path::Path;
+use std::{
+    fs::File,
+    io::{self, Read, Seek, SeekFrom},
+    path::Path,
+};
 
 use serde_json::Value;
 
@@ -9,16 +13,17 @@ const TAIL: u64 = 64 * 1024;
 
 #[expect(clippy::disallowed_methods, reason = "an unreadable log is no evidence")]
 pub(super) fn tail(path: &Path, limit: u64) -> String {
-    use std::io::{Read, Seek, SeekFrom};
-    let read = || -> std::io::Result<String> {
-        let mut file = std::fs::File::open(path)?;
-        let length = file.metadata()?.len();
-        file.seek(SeekFrom::Start(length.saturating_sub(limit)))?;
-        let mut bytes = Vec::new();
-        file.take(limit).read_to_end(&mut bytes)?;
-        Ok(String::from_utf8_lossy(&bytes).into_owned())
-    };
-    read().unwrap_or_default()
+    read_tail(path, limit).unwrap_or_default()
+}
+
+fn read_tail(path: &Path, limit: u64) -> io::Result<String> {
+    let mut file = File::open(path)?;
+    let length = file.metadata()?.len();
+    file.seek(SeekFrom::Start(length.saturating_sub(limit)))?;
+
+    let mut bytes = Vec::new();
+    file.take(limit).read_to_end(&mut bytes)?;
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 /// Strips the log entries of earlier runs, whose cause may have been fixed since.
@@ -42,6 +47,7 @@ fn reports_removal(line: &str) -> bool {
     let Ok(entry) = serde_json::from_str::<Value>(line) else {
         return false;
     };
+
     let field = |name: &str| entry.get(name).and_then(Value::as_str);
     field("error") == Some("the member has been permanently removed from the cluster")
         || field("removed-remote-peer-id").is_some_and(|id| field("local-member-id") == Some(id))

@@ -64,31 +64,37 @@ impl Logins<Password> {
     /// # Errors
     /// Returns a message if the manifest is invalid, or if a password cannot be read.
     pub fn of_manifest(text: &str, cluster: &str) -> Result<Self, String> {
-        let (logins, problems) =
-            Self::of_users(&read_users(text, cluster).map_err(|error| error.to_string())?);
-        problems.into_iter().next().map_or(Ok(logins), Err)
+        let users = read_users(text, cluster).map_err(|error| error.to_string())?;
+        let (logins, problems) = Self::of_users(&users);
+
+        match problems.into_iter().next() {
+            Some(problem) => Err(problem),
+            None => Ok(logins),
+        }
     }
 
     /// Returns the logins of `users`, with the current contents of their password files, and a message for each
     /// password that cannot be read. Such a password is left empty, which affects no other user.
     pub(super) fn of_users(users: &BTreeMap<String, EtcdUserSpec>) -> (Self, Vec<String>) {
-        let (mut all, mut problems) = (BTreeMap::new(), Vec::new());
+        let mut logins = BTreeMap::new();
+        let mut problems = Vec::new();
         for (user, spec) in users {
-            let (logs_in, source) = (spec.password.is_some(), spec.password.clone().unwrap_or_default());
-            let password = match (source.secret_name, source.file) {
-                (Some(_), _) => Err("Secrets exist only on Kubernetes; use password.file".into()),
-                (None, file) => file.map(|file| read_password(file.as_ref())).transpose(),
+            let password = match own_password(spec) {
+                Ok(password) => password,
+                Err(reason) => {
+                    problems.push(format!("EtcdUser {user:?}: {reason}"));
+                    Some(Password::new(""))
+                }
             };
-            let password = password.unwrap_or_else(|reason| {
-                problems.push(format!("EtcdUser {user:?}: {reason}"));
-                Some(Password::new(""))
-            });
+
             let renamed = spec.secret.clone().unwrap_or_default().keys;
+            let logs_in = spec.password.is_some();
             if logs_in || !renamed.is_empty() {
-                all.insert(user.clone(), Login { logs_in, password, renamed });
+                logins.insert(user.clone(), Login { logs_in, password, renamed });
             }
         }
-        (Self(all), problems)
+
+        (Self(logins), problems)
     }
 
     /// Like [`Self::sealed`], with the admin password in a cluster directory.
@@ -96,30 +102,38 @@ impl Logins<Password> {
     /// # Errors
     /// Returns an error if that password is unreadable.
     pub fn sealed_for(&self, dir: &ClusterDir) -> Result<Logins, FileError> {
-        Ok(self.sealed(
-            files::read(&dir.login().join("password"))?
-                .as_deref()
-                .map(Password::new)
-                .as_ref(),
-        ))
+        let text = files::read(&dir.login().join("password"))?;
+        let admin = text.as_deref().map(Password::new);
+        Ok(self.sealed(admin.as_ref()))
     }
 
     /// Encrypts the own passwords. An empty password becomes unreadable, and so do all without the `admin` password.
     pub fn sealed(&self, admin: Option<&Password>) -> Logins {
-        let sealed = |(user, login): (&String, &Login<Password>)| {
-            let sealed = |admin_password: &Password| {
-                let admin = admin.filter(|_| !admin_password.reveal().is_empty());
-                Sealed(
-                    admin
-                        .and_then(|admin| seal(admin.reveal(), user, admin_password.reveal()))
-                        .unwrap_or_default(),
-                )
-            };
-            let password = login.password.as_ref().map(sealed);
+        let logins = self.0.iter().map(|(user, login)| {
+            let password = login.password.as_ref().map(|password| seal_password(user, password, admin));
             (user.clone(), Login { logs_in: login.logs_in, password, renamed: login.renamed.clone() })
-        };
-        Logins(self.0.iter().map(sealed).collect())
+        });
+        Logins(logins.collect())
     }
+}
+
+fn seal_password(user: &str, password: &Password, admin: Option<&Password>) -> Sealed {
+    if password.reveal().is_empty() {
+        return Sealed(String::new());
+    }
+
+    let ciphertext = admin.and_then(|admin| seal(admin.reveal(), user, password.reveal()));
+    Sealed(ciphertext.unwrap_or_default())
+}
+
+/// Reads the password file of a user, if the spec names one.
+fn own_password(spec: &EtcdUserSpec) -> Result<Option<Password>, String> {
+    let source = spec.password.clone().unwrap_or_default();
+    if source.secret_name.is_some() {
+        return Err("Secrets exist only on Kubernetes; use password.file".into());
+    }
+
+    source.file.map(|file| read_password(file.as_ref())).transpose()
 }
 
 fn read_password(path: &Path) -> Result<Password, String> {
@@ -143,21 +157,23 @@ impl Logins {
 
     /// Returns the password of a user that has `spec.password`, unless it was sealed with another admin password.
     pub(crate) fn password(&self, user: &str, admin: Option<&Password>) -> Option<Password> {
-        match &self.0.get(user).filter(|login| login.logs_in)?.password {
-            Some(Sealed(sealed)) => unseal(admin?.reveal(), user, sealed).as_deref().map(Password::new),
-            None => Some(admin?.of_user(user)),
+        let login = self.0.get(user).filter(|login| login.logs_in)?;
+        let admin = admin?;
+
+        match &login.password {
+            Some(Sealed(sealed)) => unseal(admin.reveal(), user, sealed).as_deref().map(Password::new),
+            None => Some(admin.of_user(user)),
         }
     }
 
     /// Encrypts the own passwords with a `new` admin password.
     pub(crate) fn reseal(&mut self, old: &Password, new: &Password) {
-        for (user, Sealed(sealed)) in self
-            .0
-            .iter_mut()
-            .filter_map(|(user, login)| Some((user, login.password.as_mut()?)))
-        {
-            let own = unseal(old.reveal(), user, sealed);
-            *sealed = own.and_then(|own| seal(new.reveal(), user, &own)).unwrap_or_default();
+        for (user, login) in &mut self.0 {
+            if let Some(Sealed(sealed)) = &mut login.password {
+                *sealed = unseal(old.reveal(), user, sealed)
+                    .and_then(|plaintext| seal(new.reveal(), user, &plaintext))
+                    .unwrap_or_default();
+            }
         }
     }
 

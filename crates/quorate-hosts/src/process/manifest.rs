@@ -56,11 +56,15 @@ pub(super) struct ParseCache(Mutex<Option<(String, Arc<Parsed>)>>);
 impl ParseCache {
     fn parse(&self, text: &str) -> Result<Arc<Parsed>, ManifestError> {
         let mut last = self.0.lock();
-        if let Some((_, parsed)) = last.as_ref().filter(|(cached, _)| cached == text) {
+        if let Some((cached_text, parsed)) = &*last
+            && cached_text == text
+        {
             return Ok(Arc::clone(parsed));
         }
+
         let (manifest, added) = manifest::read_extended(text)?;
-        let parsed = Arc::new(Parsed { users: manifest::read_users(text, &manifest.name)?, manifest, added });
+        let users = manifest::read_users(text, &manifest.name)?;
+        let parsed = Arc::new(Parsed { manifest, added, users });
         *last = Some((text.to_owned(), Arc::clone(&parsed)));
         Ok(parsed)
     }
@@ -85,6 +89,7 @@ pub(super) fn accept(dir: &ClusterDir, record: &StoredRecord, cache: &ParseCache
         }
         Err(error) => (String::new(), vec![error.to_string()]),
     };
+
     let stops_backups = requests_other_encryption(&text, &record.spec, cache).then(|| {
         format!(
             "backups are stopped until the encryption in cluster.yaml can be applied: {}",
@@ -97,24 +102,28 @@ pub(super) fn accept(dir: &ClusterDir, record: &StoredRecord, cache: &ParseCache
 /// Returns whether a rejected manifest asks for encryption that `accepted` does not provide. If the text cannot be
 /// parsed, any mention of encryption counts, unless backups are encrypted already.
 fn requests_other_encryption(text: &str, accepted: &EtcdClusterSpec, cache: &ParseCache) -> bool {
-    let recipients = |spec: &EtcdClusterSpec| spec.backup.as_ref()?.recipients().map(<[String]>::to_vec);
-    match cache.parse(text) {
-        Ok(parsed) => {
-            recipients(&parsed.manifest.spec).is_some_and(|requested| Some(requested) != recipients(accepted))
-        }
-        Err(_) => {
-            let text = text.to_ascii_lowercase();
-            recipients(accepted).is_none()
-                && ["encrypt", "recipient", "age1"].iter().any(|fragment| text.contains(fragment))
-        }
+    if let Ok(parsed) = cache.parse(text) {
+        let requested = recipients(&parsed.manifest.spec);
+        return requested.is_some() && requested != recipients(accepted);
     }
+
+    let text = text.to_ascii_lowercase();
+    let mentions_encryption = ["encrypt", "recipient", "age1"].iter().any(|fragment| text.contains(fragment));
+    mentions_encryption && recipients(accepted).is_none()
+}
+
+fn recipients(spec: &EtcdClusterSpec) -> Option<&[String]> {
+    spec.backup.as_ref()?.recipients()
 }
 
 /// Returns the cluster record with the manifest's spec, which `up` may not have accepted yet, or else why no backup
 /// may be written.
 pub(crate) fn for_backups(dir: &ClusterDir, record: StoredRecord) -> Result<StoredRecord, String> {
     let Accepted { renewed, stops_backups, .. } = accept(dir, &record, &ParseCache::default());
-    stops_backups.map_or(Ok(renewed.unwrap_or(record)), Err)
+    if let Some(reason) = stops_backups {
+        return Err(reason);
+    }
+    Ok(renewed.unwrap_or(record))
 }
 
 /// Returns the added fields of the manifest, which `up` may not have accepted yet, or else the accepted ones.
@@ -138,6 +147,7 @@ pub(super) fn desired(
     let mut desired =
         effective_spec(record, &members).map_err(|error| FileError::Invalid(dir.record(), error))?;
     desired.not_applied = problems;
+
     match Logins::read(dir) {
         Ok(logins) => logins.mark(&mut desired.users, tls::read_password(dir)?.as_ref()),
         Err(error) => {
@@ -146,14 +156,17 @@ pub(super) fn desired(
             desired.not_applied.push(error.to_string());
         }
     }
+
     desired.rotate = requests::rotation_requested(dir);
     desired.join_request = files::read_yaml(&dir.join_request()).ok().flatten();
+
     // A read-only command has no binaries, so it never reports a missing one.
     if binaries.lacks(desired.version) && record.record.cluster_id.is_some() {
         desired.unfit.push(binaries.missing(desired.version));
     }
     desired.not_applied.extend(desired.unfit.iter().cloned());
     desired.not_applied.extend(not_applied(spec, &dir.members(), "in local mode"));
+
     Ok(desired)
 }
 
@@ -161,6 +174,7 @@ pub(super) fn desired(
 pub(crate) fn effective_spec(record: &RecordFile, members: &[Transport]) -> Result<Desired, String> {
     let mut desired = validate::check(&record.name, &record.spec)
         .map_err(|problems| problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))?;
+
     desired.tls = Sides::each(|side| {
         let listen: Vec<_> = members.iter().map(|transport| transport.get(side).listen).collect();
         // Only Kubernetes has Secrets to take certificates from.
@@ -168,15 +182,12 @@ pub(crate) fn effective_spec(record: &RecordFile, members: &[Transport]) -> Resu
             .filter(|requested| *requested != Source::Given);
         Source::of(requested, record.record.cluster_id.is_some(), &listen, &[])
     });
+
     // A restore creates the seed member before the first reconcile pass.
     desired.restores = false;
-    desired.users = Some(
-        record
-            .users
-            .iter()
-            .map(|(name, access)| (name.clone(), permissions(access)))
-            .collect(),
-    );
+    let users = record.users.iter().map(|(name, access)| (name.clone(), permissions(access)));
+    desired.users = Some(users.collect());
+
     if let Some(join) = record.record.open_join() {
         desired.hold_for(join);
     }
@@ -189,13 +200,16 @@ fn check_manifest(text: &str, record: &StoredRecord, cache: &ParseCache) -> Resu
     let Parsed { manifest, added, users } = &*parsed;
     let spec = follow_extended(record, manifest, added)
         .map_err(|problems| Vec::from_iter(problems.iter().map(ToString::to_string)))?;
+
+    let has_changed = spec != record.spec || manifest.users != record.users || *added != record.added;
+    let renewed = has_changed.then(|| {
+        let users = manifest.users.clone();
+        let generation = record.generation + 1;
+        let file = RecordFile { spec, users, generation, ..record.file.clone() };
+        StoredRecord { file, added: added.clone(), ..record.clone() }
+    });
+
     let (logins, unreadable) = Logins::of_users(users);
-    let renewed =
-        (spec != record.spec || manifest.users != record.users || *added != record.added).then(|| {
-            let (users, generation) = (manifest.users.clone(), record.generation + 1);
-            let file = RecordFile { spec, users, generation, ..record.file.clone() };
-            StoredRecord { file, added: added.clone(), ..record.clone() }
-        });
     let problems = unreadable.iter().map(|reason| format!("cluster.yaml: {reason}")).collect();
     Ok(Accepted { problems, renewed, logins: Some(logins), stops_backups: None })
 }
@@ -203,12 +217,19 @@ fn check_manifest(text: &str, record: &StoredRecord, cache: &ParseCache) -> Resu
 /// Stores the accepted logins, and returns whether they have changed.
 #[expect(clippy::disallowed_methods, reason = "an unreadable file is written again")]
 pub(super) fn store_logins(dir: &ClusterDir, logins: &Logins<Password>) -> Result<bool, FileError> {
-    let admin = logins.has_passwords().then(|| tls::ensure_password(dir)).transpose()?;
+    let admin = if logins.has_passwords() {
+        Some(tls::ensure_password(dir)?)
+    } else {
+        None
+    };
+
     let sealed = logins.sealed(admin.as_ref());
     if Logins::read(dir).is_ok_and(|stored| stored == sealed) {
         return Ok(false);
     }
-    files::write_yaml(&dir.logins(), &sealed).map(|()| true)
+
+    files::write_yaml(&dir.logins(), &sealed)?;
+    Ok(true)
 }
 
 /// Validates a manifest as an update of the last accepted spec, and returns the spec to accept.
@@ -219,18 +240,21 @@ pub(super) fn store_logins(dir: &ClusterDir, logins: &Logins<Password>) -> Resul
 /// # Errors
 /// Returns all problems with the manifest and with the change.
 pub fn follow(record: &RecordFile, manifest: &Manifest) -> Result<EtcdClusterSpec, Vec<Problem>> {
-    let formed = record.record.cluster_id.is_some();
-    let pinned = match formed {
-        true => PinnedDefaults::of_spec(&record.spec),
+    let has_formed = record.record.cluster_id.is_some();
+    let pinned = if has_formed {
+        PinnedDefaults::of_spec(&record.spec)
+    } else {
         // The version was chosen among the available binaries when the record was created.
-        false => defaults_among(record.spec.version.iter().flat_map(|version| version.parse())),
+        defaults_among(record.spec.version.iter().flat_map(|version| version.parse()))
     };
     let spec = manifest.spec.completed(pinned);
-    let last = formed.then_some(&record.spec);
+
+    let last = has_formed.then_some(&record.spec);
     let mut problems = validate::check_update(&record.name, last, &manifest.name, &spec);
     if let Err(more) = validate::check(&manifest.name, &spec) {
         problems.extend(more);
     }
+
     if problems.is_empty() { Ok(spec) } else { Err(problems) }
 }
 
@@ -241,8 +265,10 @@ pub(crate) fn follow_extended(
     added: &added::Manifest,
 ) -> Result<EtcdClusterSpec, Vec<Problem>> {
     let spec = follow(record, manifest)?;
-    let problems =
-        validate::added::check_manifest(&spec, added, record.record.cluster_id.map(|_| &record.added));
+
+    let has_formed = record.record.cluster_id.is_some();
+    let problems = validate::added::check_manifest(&spec, added, has_formed.then_some(&record.added));
+
     if problems.is_empty() { Ok(spec) } else { Err(problems) }
 }
 

@@ -90,9 +90,10 @@ impl Members {
             let now = Timestamp::now();
             let mut process_states = self.process_states.lock();
             let state = process_states.entry(name.clone()).or_default();
-            if state.blocked.replace((reason, now)).is_none() {
+            if state.blocked.is_none() {
                 state.blocked_since = Some(now);
             }
+            state.blocked = Some((reason, now));
         }
         result
     }
@@ -110,13 +111,15 @@ impl Members {
         template: &MemberTemplate,
     ) -> Result<(), ProcessError> {
         self.stop_process(name).await?;
+
         self.edit_member(name, |file| {
             file.version = template.version;
             file.options = template.options.clone();
             file.transport = template.transport.clone();
             // The member stays drained until it serves with the new template.
-            file.draining = file.draining.or_else(|| Some(Timestamp::now()));
+            file.draining.get_or_insert_with(Timestamp::now);
         })?;
+
         self.process_states.lock().entry(name.clone()).or_default().reset_failures();
         Ok(())
     }
@@ -128,6 +131,7 @@ impl Members {
         let precheck = self
             .program(name)
             .and_then(|etcd| Precheck::of(file.version, &file.options, &etcd, dir.data()));
+
         self.snapshots.begin_after(precheck, url, self.credentials()?, to);
         Ok(())
     }
@@ -142,13 +146,13 @@ impl Members {
             .and_then(|path| path.strip_suffix(" (deleted)"))
             .map(PathBuf::from);
         let path = replaced.unwrap_or(path);
+        if version_of(&path).is_some() {
+            return Some(path);
+        }
+
         // Under QEMU or Rosetta, the executable of the process is the emulator.
-        let recorded = || files::read(&self.dir.member(name).binary()).ok().flatten().map(PathBuf::from);
-        Some(if version_of(&path).is_some() {
-            path
-        } else {
-            recorded().unwrap_or(path)
-        })
+        let recorded = files::read(&self.dir.member(name).binary()).ok().flatten();
+        Some(recorded.map_or(path, PathBuf::from))
     }
 
     /// Stops all members and keeps their data. The leader stops last, so that leadership moves at most once.
@@ -172,9 +176,10 @@ impl Members {
         let leader = files::read_yaml::<ClusterStatus>(&self.dir.status())
             .ok()
             .flatten()
-            .and_then(|s| s.leader);
+            .and_then(|status| status.leader);
         let mut names: Vec<_> = self.process_states.lock().keys().cloned().collect();
         names.sort_by_key(|name| Some(&name.0) == leader.as_ref());
+
         for name in names {
             self.stop_process(&name).await?;
         }

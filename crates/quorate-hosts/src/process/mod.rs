@@ -96,8 +96,8 @@ pub struct ProcessPlatform {
     /// The members and their processes.
     pub members: Members,
     first_port: u16,
-    seen: Mutex<Fingerprint>,
-    parsed: ParseCache,
+    fingerprint: Mutex<Fingerprint>,
+    parse_cache: ParseCache,
     /// The state of the change log recorder, which the recorder keeps up to date.
     pub recording: Arc<Mutex<Option<Recording>>>,
     /// The result of the last check of the backup store.
@@ -117,8 +117,8 @@ impl ProcessPlatform {
             dir,
             members,
             first_port,
-            seen: Mutex::default(),
-            parsed: ParseCache::default(),
+            fingerprint: Mutex::default(),
+            parse_cache: ParseCache::default(),
             recording: Arc::default(),
             check: Arc::default(),
             backlog: BacklogMeter::default(),
@@ -166,6 +166,7 @@ impl ProcessPlatform {
             self.members.prepare_new(template, bytes)?;
         }
         let ports = self.members.choose_ports(self.first_port, serial, template)?;
+
         // Write the record first. A crash in between then wastes a name instead of allocating it twice.
         self.edit_record(|record| {
             record.serial = record.serial.max(serial);
@@ -174,19 +175,49 @@ impl ProcessPlatform {
         self.members.create_member_dir(name, ports, template)
     }
 
+    /// Stores the manifest's logins. Returns the cluster record to write, if the manifest changes anything.
+    fn accept_manifest(&self, record: &StoredRecord) -> Result<Option<StoredRecord>, ProcessError> {
+        let Accepted { mut renewed, logins, .. } = manifest::accept(&self.dir, record, &self.parse_cache);
+
+        if let Some(logins) = logins {
+            let has_changed = manifest::store_logins(&self.dir, &logins)?;
+            if has_changed && record.record.cluster_id.is_some() {
+                renewed.get_or_insert_with(|| record.clone()).generation = record.generation + 1;
+            }
+        }
+
+        Ok(renewed)
+    }
+
+    /// Generates the admin password if the cluster needs one.
+    fn ensure_admin_password(&self, record: &StoredRecord) -> Result<(), ProcessError> {
+        if record.spec.auth.is_none() && record.users.is_empty() {
+            return Ok(());
+        }
+
+        let desired = manifest::desired(&self.dir, record, &Binaries::default(), Vec::new())?;
+        if desired.needs_password() {
+            tls::ensure_password(&self.dir)?;
+        }
+        Ok(())
+    }
+
     fn observe_with(&self, record: StoredRecord, accepted: Accepted) -> Result<Observed, ProcessError> {
         let Accepted { mut problems, stops_backups, .. } = accepted;
         problems.extend(applied::added_not_applied(&record.added.spec, "in local mode"));
         let StoredRecord { file: record, configurations, .. } = record;
         self.stops_backups.store(stops_backups.is_some(), Ordering::Relaxed);
+
         let desired = manifest::desired(&self.dir, &record, &self.members.binaries.lock(), problems)?;
         let assumed = configuration::assumed(&desired, &configurations, Transport::default());
         let (incarnations, endpoints) = self.members.observe_members(&assumed, Timestamp::now())?;
         let certificates = self.members.observe_certificates()?;
+
         let BackupsFile { newest, failure, .. } = BackupsFile::read(&self.dir);
         let failure = stops_backups.or_else(|| applied::unusable_schedule(&record.spec)).or(failure);
         let backups = Backups { newest, failure, recording: self.recording.lock().clone() };
         let backups = backups.checked(record.record.cluster_id, self.check.lock().as_ref());
+
         Ok(Observed {
             cluster: record.name,
             uid: record.uid,
@@ -219,8 +250,9 @@ impl ProcessPlatform {
 /// Returns an error if a file is unreadable or corrupt.
 pub fn probe(platform: &ProcessPlatform) -> Result<Observed, ProcessError> {
     let record = platform.record_file()?;
-    let mut accepted = manifest::accept(&platform.dir, &record, &platform.parsed);
-    platform.observe_with(accepted.renewed.take().unwrap_or(record), accepted)
+    let mut accepted = manifest::accept(&platform.dir, &record, &platform.parse_cache);
+    let record = accepted.renewed.take().unwrap_or(record);
+    platform.observe_with(record, accepted)
 }
 
 impl Platform for ProcessPlatform {
@@ -228,30 +260,29 @@ impl Platform for ProcessPlatform {
 
     async fn ensure(&self) -> Result<Vec<String>, ProcessError> {
         // A request that cannot be answered must not stop the management of the current members.
-        let unanswered = handover::serve(&self.members).await.err();
+        let mut warnings = Vec::new();
+        if let Err(error) = handover::serve(&self.members).await {
+            warnings.push(format!("cannot switch to the restored data: {error}"));
+        }
         // Complete a switch that failed after its commit.
         restore::finish(&self.dir)?;
+
         // Taken first, so that an edit during this pass changes the fingerprint and triggers another pass.
-        *self.seen.lock() = self.members.fingerprint();
+        *self.fingerprint.lock() = self.members.fingerprint();
         let record = self.record_file()?;
-        let Accepted { mut renewed, logins, .. } = manifest::accept(&self.dir, &record, &self.parsed);
-        let has_changed = logins.map(|logins| manifest::store_logins(&self.dir, &logins)).transpose()?;
-        if has_changed == Some(true) && record.record.cluster_id.is_some() {
-            renewed.get_or_insert_with(|| record.clone()).generation = record.generation + 1;
-        }
+        let renewed = self.accept_manifest(&record)?;
+
         let newest = renewed.as_ref().unwrap_or(&record);
         self.members.set_names(Names::of(&newest.spec));
-        if (newest.spec.auth.is_some() || !newest.users.is_empty())
-            && manifest::desired(&self.dir, newest, &Binaries::default(), Vec::new())?.needs_password()
-        {
-            tls::ensure_password(&self.dir)?;
-        }
+        self.ensure_admin_password(newest)?;
+
         self.members.renew_certificates();
         self.members.stop_stalled_joiners().await?;
+
         if let Some(renewed) = renewed {
             write_yaml(&self.dir.record(), &renewed)?;
         }
-        Ok(Vec::from_iter(unanswered.map(|error| format!("cannot switch to the restored data: {error}"))))
+        Ok(warnings)
     }
 
     /// An edit that `ensure` has not recorded yet is left for the next pass, because it has no generation
@@ -259,7 +290,7 @@ impl Platform for ProcessPlatform {
     async fn observe(&self) -> Result<Observed, ProcessError> {
         observe::require_a_readable_member(&self.dir)?;
         let record = self.record_file()?;
-        let accepted = manifest::accept(&self.dir, &record, &self.parsed);
+        let accepted = manifest::accept(&self.dir, &record, &self.parse_cache);
         self.observe_with(record, accepted)
     }
 
@@ -277,9 +308,9 @@ impl Platform for ProcessPlatform {
 
     #[expect(clippy::disallowed_methods, reason = "a user without a known password stays unchanged")]
     fn user_password(&self, user: &str) -> Option<Password> {
-        Logins::read(&self.dir)
-            .ok()?
-            .password(user, tls::read_password(&self.dir).ok()?.as_ref())
+        let logins = Logins::read(&self.dir).ok()?;
+        let admin = tls::read_password(&self.dir).ok()?;
+        logins.password(user, admin.as_ref())
     }
 
     /// Does nothing, because `member.yaml` is updated before the first start.
@@ -340,21 +371,26 @@ impl Platform for ProcessPlatform {
     async fn drain(&self, name: &MemberName, draining: bool) -> Result<(), ProcessError> {
         let now = Timestamp::now();
         self.members.edit_member(name, |file| {
-            file.draining = draining.then_some(now);
-            file.returned = if draining { file.returned } else { Some(now) };
+            if draining {
+                file.draining = Some(now);
+            } else {
+                file.draining = None;
+                file.returned = Some(now);
+            }
         })
     }
 
     async fn discard(&self, name: &MemberName) -> Result<(), ProcessError> {
         self.members.stop_process(name).await?;
+
         let member_dir = self.dir.member(name);
         let trash = self.dir.members().join(format!(".{name}.gone"));
-        match fs::rename(member_dir.root(), &trash) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                return Err(FileError::io("deleting", member_dir.root(), error).into());
-            }
-            _ => {}
+        if let Err(error) = fs::rename(member_dir.root(), &trash)
+            && error.kind() != std::io::ErrorKind::NotFound
+        {
+            return Err(FileError::io("deleting", member_dir.root(), error).into());
         }
+
         self.members.process_states.lock().remove(name);
         setup::remove_partial_dirs(&self.dir)?;
         Ok(())
@@ -363,14 +399,18 @@ impl Platform for ProcessPlatform {
     async fn add_authority(&self, side: Side) -> Result<(), ProcessError> {
         let record = self.record_file()?;
         let common_name = format!("{} {side} authority", record.name);
-        let known = tls::read_authorities(&self.dir, side)?;
-        let entries = known.with_another(&common_name, Timestamp::now(), self.members.policy.authority_life);
-        Ok(tls::change_authorities(&self.dir, side, &entries.map_err(TlsError::from)?)?)
+        let authorities = tls::read_authorities(&self.dir, side)?;
+        let entries = authorities
+            .with_another(&common_name, Timestamp::now(), self.members.policy.authority_life)
+            .map_err(TlsError::from)?;
+
+        Ok(tls::change_authorities(&self.dir, side, &entries)?)
     }
 
     async fn use_authority(&self, side: Side, id: &AuthorityId) -> Result<(), ProcessError> {
-        let verdict = self.members.try_authority(side, id, None).await?;
-        verdict.map_err(|error| TlsError::Authority(error.to_string()))?;
+        let trial_result = self.members.try_authority(side, id, None).await?;
+        trial_result.map_err(|error| TlsError::Authority(error.to_string()))?;
+
         Ok(tls::change_authorities(&self.dir, side, &Authorities::appointing(id))?)
     }
 
@@ -401,15 +441,14 @@ impl Platform for ProcessPlatform {
         Ok(())
     }
 
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "the files stay unchanged, and the status reports the error"
-    )]
     fn distribute_credentials(&self, store: &Arc<AuthStore>, world: &World) {
-        let files = Logins::read(&self.dir)
-            .ok()
-            .map(|logins| tls::UserFiles::of(store, world, logins));
-        if let Some(work) = files.and_then(|files| self.members.distribute_credentials(&files)) {
+        // After an error, the files stay unchanged, and the status reports the cause.
+        let Ok(logins) = Logins::read(&self.dir) else {
+            return;
+        };
+
+        let files = tls::UserFiles::of(store, world, logins);
+        if let Some(work) = self.members.distribute_credentials(&files) {
             work();
         }
     }
@@ -423,7 +462,7 @@ impl Platform for ProcessPlatform {
             tokio::select! {
                 () = self.members.exited.notified() => return,
                 () = tokio::time::sleep(POLL_INTERVAL) => {
-                    if *self.seen.lock() != self.members.fingerprint() {
+                    if *self.fingerprint.lock() != self.members.fingerprint() {
                         return;
                     }
                 }

@@ -44,8 +44,10 @@ impl Network {
         if *self == Self::default() {
             return files::remove(&path);
         }
-        let text = serde_json::to_string_pretty(self);
-        files::write(&path, &text.map_err(|error| FileError::Invalid(path.clone(), error.to_string()))?)
+
+        let text = serde_json::to_string_pretty(self)
+            .map_err(|error| FileError::Invalid(path.clone(), error.to_string()))?;
+        files::write(&path, &text)
     }
 
     fn path(member: &MemberDir) -> PathBuf {
@@ -118,22 +120,23 @@ impl Site {
     /// Returns every socket that a member with this transport binds.
     pub fn sockets(&self, transport: &Transport) -> Vec<SocketAddr> {
         let mut sockets = Vec::new();
-        let mut add = |addresses: &BTreeSet<IpAddr>, port| {
-            sockets.extend(
-                self.bound(addresses)
-                    .into_iter()
-                    .map(|ports| SocketAddr::new(ports.host(), port)),
-            );
-        };
         for side in Side::ALL {
             for scheme in [Scheme::Http, Scheme::Https] {
                 if transport.get(side).listen.has(scheme) {
-                    add(self.network.listen.get(side), self.ports.port(side, scheme));
+                    let port = self.ports.port(side, scheme);
+                    sockets.extend(self.sockets_on(self.network.listen.get(side), port));
                 }
             }
         }
-        add(&self.network.shared_addresses(), self.ports.metrics);
+
+        sockets.extend(self.sockets_on(&self.network.shared_addresses(), self.ports.metrics));
         sockets
+    }
+
+    fn sockets_on(&self, addresses: &BTreeSet<IpAddr>, port: u16) -> impl Iterator<Item = SocketAddr> {
+        self.bound(addresses)
+            .into_iter()
+            .map(move |ports| SocketAddr::new(ports.host(), port))
     }
 
     /// Returns the ports once for each address to bind.
@@ -141,6 +144,7 @@ impl Site {
         if addresses.is_empty() {
             return vec![self.ports.listening()];
         }
+
         addresses
             .iter()
             .map(|address| Ports { address: Some(*address), ..self.ports })

@@ -40,21 +40,26 @@ pub(super) fn member_names(dir: &ClusterDir) -> Result<Vec<MemberName>, FileErro
     if !files::exists(&path)? {
         return Ok(Vec::new());
     }
+
     // A leading dot marks a directory that is being created or deleted. See `setup::remove_partial_dirs`.
-    let is_member =
-        |name: &String| !name.starts_with('.') && !matches!(files::is_dir(&path.join(name)), Ok(false));
-    Ok(files::names(&path)?.into_iter().filter(is_member).map(MemberName).collect())
+    Ok(files::names(&path)?
+        .into_iter()
+        .filter(|name| !name.starts_with('.'))
+        .filter(|name| !matches!(files::is_dir(&path.join(name)), Ok(false)))
+        .map(MemberName)
+        .collect())
 }
 
 /// Returns the members whose `member.yaml` is readable. [`Members::observe_members`] reports the others.
-#[expect(clippy::disallowed_methods, reason = "the other members are observed separately")]
 pub(super) fn readable_members(dir: &ClusterDir) -> Result<Vec<(MemberDir, MemberFile)>, FileError> {
-    let dirs = member_names(dir)?.into_iter().map(|name| dir.member(&name));
-    let read = |member_dir: MemberDir| {
-        let file = files::read_yaml(&member_dir.file()).ok()??;
-        Some((member_dir, file))
-    };
-    Ok(dirs.filter_map(read).collect())
+    let mut members = Vec::new();
+    for name in member_names(dir)? {
+        let member_dir = dir.member(&name);
+        if let Ok(Some(file)) = files::read_yaml(&member_dir.file()) {
+            members.push((member_dir, file));
+        }
+    }
+    Ok(members)
 }
 
 /// Fails if there are members but no `member.yaml` is readable. Only those files tell whether the cluster uses TLS.
@@ -87,13 +92,21 @@ impl Members {
                 // Neither a record nor data: the member is being deleted manually, or has been.
                 Ok(None) if !member_dir.data_present() => continue,
                 unreadable => {
-                    incarnations.push(unknown(&member_dir, name, assumed.clone(), unreadable.err(), now));
+                    incarnations.push(unreadable_incarnation(
+                        &member_dir,
+                        name,
+                        assumed.clone(),
+                        unreadable.err(),
+                        now,
+                    ));
                     continue;
                 }
             };
+
             let (process, data) = self.state(&mut file, now)?;
             let space = quorate_member::space(&member_dir.data());
-            let (oom_killed, stall) = (self.oom_killed(&name), self.stall(&name));
+            let oom_killed = self.oom_killed(&name);
+            let stall = self.stall(&name);
             let mut resources = Resources { oom_killed, space, stall, ..Resources::default() };
             if !matches!(process, Process::Running { .. }) {
                 resources.database_revision = database_revision(&member_dir.data());
@@ -102,6 +115,7 @@ impl Members {
             endpoints.insert(name, file.ports.endpoint(&file.transport));
             incarnations.push(Incarnation { resources, ..incarnation(&member_dir, file, process, data) });
         }
+
         Ok((incarnations, endpoints))
     }
 
@@ -117,25 +131,25 @@ impl Members {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => new.insert(ProcessState::of(running(&file.name, &member_dir)?)),
         };
+
         let contents = contents(&member_dir.data());
-        if process_state.record_exit(&file.name, &member_dir, now, contents != Contents::Absent)
-            && file.started
-        {
+        let has_data = contents != Contents::Absent;
+        let has_first_start_failed = process_state.record_exit(&file.name, &member_dir, now, has_data);
+        if has_first_start_failed && file.started {
             // Without this write, the member is replaced instead of being started again.
             match files::write_yaml(&member_dir.file(), &MemberFile { started: false, ..file.clone() }) {
                 Ok(()) => file.started = false,
                 Err(error) => {
-                    tracing::warn!(member = %file.name, %error, "failed to record a failed first start")
+                    tracing::warn!(member = %file.name, %error, "failed to record a failed first start");
                 }
             }
         }
+
         let contents = process_state.inspect(&member_dir, file, contents);
         // An empty directory does not mean data loss until the member's first process has been seen to write
         // data.
-        Ok((
-            process_state.state(&member_dir, file, now),
-            Data { started: file.started && !process_state.unproven, contents },
-        ))
+        let data = Data { started: file.started && !process_state.unproven, contents };
+        Ok((process_state.state(&member_dir, file, now), data))
     }
 
     /// Returns when a member's process last exited, if the kernel killed it for lack of memory.
@@ -165,21 +179,17 @@ impl Members {
             modified(&self.dir.join_request()),
             modified(&self.dir.restore_request()),
         ];
-        let process_states = self.process_states.lock();
-        let members = process_states
-            .iter()
-            .map(|(name, process_state)| {
-                let member_dir = self.dir.member(name);
-                files.push(modified(&member_dir.restart_request()));
-                files.push(modified(&member_dir.replace_request()));
-                (
-                    name.clone(),
-                    process_state.process.as_ref().is_some_and(ProcessId::is_alive),
-                    contents(&member_dir.data()),
-                    process_state.inspected(),
-                )
-            })
-            .collect();
+
+        let mut members = Vec::new();
+        for (name, process_state) in self.process_states.lock().iter() {
+            let member_dir = self.dir.member(name);
+            files.push(modified(&member_dir.restart_request()));
+            files.push(modified(&member_dir.replace_request()));
+
+            let is_alive = process_state.process.as_ref().is_some_and(ProcessId::is_alive);
+            members.push((name.clone(), is_alive, contents(&member_dir.data()), process_state.inspected()));
+        }
+
         Fingerprint { files, members }
     }
 }
@@ -198,32 +208,33 @@ pub(super) fn running(name: &MemberName, member_dir: &MemberDir) -> Result<Optio
     {
         return Ok(Some(process));
     }
+
     child::find(name, member_dir.root())
 }
 
 /// Returns the observed state of a member whose `member.yaml` is unreadable. Its data may be intact, so the
 /// member is reported as unable to start and is replaced only on request. The other members are still
 /// managed.
-fn unknown(
+fn unreadable_incarnation(
     member_dir: &MemberDir,
     name: MemberName,
     template: MemberTemplate,
     error: Option<FileError>,
     now: Timestamp,
 ) -> Incarnation {
-    let problem = error.map_or_else(
-        || {
-            format!(
-                "{} is missing, although the member's data exists; restore the file from a copy",
-                member_dir.file().display()
-            )
-        },
-        |error| error.to_string(),
-    );
+    let problem = match error {
+        Some(error) => error.to_string(),
+        None => format!(
+            "{} is missing, although the member's data exists; restore the file from a copy",
+            member_dir.file().display()
+        ),
+    };
+
     // Blocked as of `now`, so that a start is never due.
     let reason = format!("{problem}, or replace the member with `quorate replace {name}`");
     let process = Process::Blocked { why: reason, at: now };
     let data = Data { started: false, contents: contents(&member_dir.data()) };
+
     Incarnation {
         has_unknown_template: true,
         blocker: Some(Blocker::Manual),
@@ -234,7 +245,9 @@ fn unknown(
 
 fn incarnation(member_dir: &MemberDir, file: MemberFile, process: Process, data: Data) -> Incarnation {
     let mut peer_urls = file.ports.urls(Side::Peer, file.transport.peer.listen).into_iter();
-    let (client_url, template) = (client_url(&file), file.template());
+    let client_url = client_url(&file);
+    let template = file.template();
+
     Incarnation {
         restart_requested: requests::restart_requested(member_dir),
         replace_requested: requests::replace_requested(member_dir),
@@ -252,7 +265,8 @@ fn incarnation(member_dir: &MemberDir, file: MemberFile, process: Process, data:
 /// ID cast conflicting votes, and `up` in a copied directory would mistake the members on its ports for its
 /// own.
 pub(super) fn refuse_copy(name: &MemberName, member_dir: &MemberDir) -> Result<(), ProcessError> {
-    child::find_elsewhere(name, member_dir.root())?.map_or(Ok(()), |(process, path)| {
-        Err(ProcessError::RunsElsewhere { name: name.clone(), process, place: path })
-    })
+    if let Some((pid, path)) = child::find_elsewhere(name, member_dir.root())? {
+        return Err(ProcessError::RunsElsewhere { name: name.clone(), process: pid, place: path });
+    }
+    Ok(())
 }

@@ -14,16 +14,21 @@ pub fn other_than_root(dir: &ClusterDir) -> Result<Option<u32>, FileError> {
     if !rustix::process::geteuid().is_root() {
         return Ok(None);
     }
+
     // Every start rewrites `member.yaml`. The directory itself may belong to anyone.
     let mut paths: Vec<PathBuf> = readable_members(dir)?.iter().map(|(member, _)| member.file()).collect();
     paths.push(dir.record());
+
     let mut owners = Vec::new();
     for path in paths {
-        owners.extend(files::metadata(&path)?.map(|found| found.uid()));
+        if let Some(metadata) = files::metadata(&path)? {
+            owners.push(metadata.uid());
+        }
     }
     let Some(owner @ 1..) = owners.into_iter().min() else {
         return Ok(None);
     };
+
     // NFS may give root's files to another user.
     let created = tempfile::tempfile_in(dir.root()).and_then(|file| file.metadata());
     let creator = created.map_err(|error| FileError::io("writing to", dir.root(), error))?.uid();

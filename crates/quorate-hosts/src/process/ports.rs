@@ -53,34 +53,42 @@ fn block(serial: u64) -> u16 {
 /// # Errors
 /// Returns a message that names the port in use and tells the user what to do.
 pub fn check(site: &Site, transport: &Transport, own: &[SocketAddr]) -> Result<(), String> {
-    let failed = |socket: SocketAddr| {
-        let overlaps = |own: &SocketAddr| {
-            own.port() == socket.port()
-                && (*own == socket || own.ip().is_unspecified() || socket.ip().is_unspecified())
-        };
+    for socket in site.sockets(transport) {
         // The process releases its port, but the address must still exist.
-        let port = if own.iter().any(overlaps) { 0 } else { socket.port() };
-        Some((socket, TcpListener::bind((socket.ip(), port)).err()?))
-    };
-    let Some((socket, error)) = site.sockets(transport).into_iter().find_map(failed) else {
-        return Ok(());
-    };
-    let (address, port) = (socket.ip(), socket.port());
-    Err(match error.kind() {
-        ErrorKind::AddrNotAvailable => format!(
+        let is_own = own.iter().any(|own| overlaps(*own, socket));
+        let port = if is_own { 0 } else { socket.port() };
+
+        if let Err(error) = TcpListener::bind((socket.ip(), port)) {
+            return Err(bind_error_message(site, socket, error.kind()));
+        }
+    }
+    Ok(())
+}
+
+fn overlaps(left: SocketAddr, right: SocketAddr) -> bool {
+    let has_wildcard = left.ip().is_unspecified() || right.ip().is_unspecified();
+    left.port() == right.port() && (left == right || has_wildcard)
+}
+
+fn bind_error_message(site: &Site, socket: SocketAddr, error: ErrorKind) -> String {
+    let address = socket.ip();
+    if error == ErrorKind::AddrNotAvailable {
+        return format!(
             "this host has no address {address}; bring that address up, or correct listen in the manifest and \
              run `quorate up -f FILE`"
-        ),
-        _ => format!(
-            "port {port} on {} is already in use; stop the process that uses it (see \
-             `ss -ltnp 'sport = :{port}'`), and the member starts automatically",
-            if address.is_unspecified() {
-                site.host()
-            } else {
-                address.to_string()
-            }
-        ),
-    })
+        );
+    }
+
+    let port = socket.port();
+    let host = if address.is_unspecified() {
+        site.host()
+    } else {
+        address.to_string()
+    };
+    format!(
+        "port {port} on {host} is already in use; stop the process that uses it (see \
+         `ss -ltnp 'sport = :{port}'`), and the member starts automatically"
+    )
 }
 
 /// Returns whether a port is free on the loopback address.

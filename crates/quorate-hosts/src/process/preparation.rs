@@ -90,6 +90,7 @@ impl Members {
         let MemberTemplate { version, options, transport } = template.clone();
         let current_site = Site::of(&dir, &current)?;
         let own_sockets = current_site.sockets(&current.transport);
+
         let site = site.unwrap_or(current_site);
         let site = Site { ports: Ports { address: site.ports.address, ..current.ports }, ..site };
         let next = MemberFile { version, options, transport, ports: site.ports, ..current };
@@ -106,20 +107,28 @@ impl Members {
         let dir = self.dir.members();
         let failed = |error| FileError::io("creating a member in", &dir, error);
         fs::create_dir_all(&dir).and_then(|()| try_write(&dir)).map_err(failed)?;
+
         let binaries = self.binaries.lock().clone();
         if binaries.compatible(template.version).is_none() {
             return Err(failed(io::Error::other(binaries.missing(template.version))).into());
         }
-        let disk = statvfs(&dir).map_err(|error| failed(error.into()))?;
-        let (free, needed) = (disk.f_bavail.saturating_mul(disk.f_frsize), room_for(bytes));
-        // A file system without a limit reports no blocks.
-        if disk.f_blocks > 0 && free < needed {
-            let (free, needed) = (free / 1_000_000, needed.div_ceil(1_000_000));
-            let cause = format!("not enough space: {needed} MB are needed, and {free} MB are free");
-            return Err(failed(io::Error::new(io::ErrorKind::StorageFull, cause)).into());
-        }
-        Ok(())
+
+        Ok(check_disk_space(&dir, room_for(bytes)).map_err(failed)?)
     }
+}
+
+fn check_disk_space(dir: &Path, needed: u64) -> io::Result<()> {
+    let disk = statvfs(dir)?;
+    let available = disk.f_bavail.saturating_mul(disk.f_frsize);
+    // A file system without a limit reports no blocks.
+    if disk.f_blocks == 0 || available >= needed {
+        return Ok(());
+    }
+
+    let available_mb = available / 1_000_000;
+    let needed_mb = needed.div_ceil(1_000_000);
+    let cause = format!("not enough space: {needed_mb} MB are needed, and {available_mb} MB are free");
+    Err(io::Error::new(io::ErrorKind::StorageFull, cause))
 }
 
 /// A timeout shows a slow machine, and says nothing about the change.
@@ -177,28 +186,37 @@ pub(super) async fn check_restore(current: &Members, prepared: &Path) -> Result<
     }
     #[cfg(target_os = "linux")]
     for path in [dir.members(), dir.replaced()] {
-        // Linux before 5.8 does not report mount points.
-        if let Ok(found) = statx(CWD, &path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::empty())
-            && found.stx_attributes.contains(StatxAttributes::MOUNT_ROOT)
-        {
-            let cause =
-                std::io::Error::other("it is a mount point; restore into another directory with --dir");
-            return Err(FileError::io("moving the old data through", &path, cause).into());
-        }
+        check_not_mount_point(&path)?;
     }
+
     let restored = Members::new(ClusterDir::new(prepared), current.binaries.lock().clone());
     // A command that switches by itself starts no member, and has no binaries.
-    let starts = !restored.binaries.lock().is_empty();
+    let will_start = !restored.binaries.lock().is_empty();
     for name in member_names(&restored.dir)? {
         let (member_dir, file) = restored.member(&name)?;
         check_files(&member_dir)?;
-        if starts {
+
+        if will_start {
             let site = Site::of(&member_dir, &file)?;
             let command = current.start_command(&member_dir, &file, &site, true)?;
-            let tried = Box::pin(current.trials.run_to_end(&command, Some(member_dir.root()))).await;
-            tried.map_err(|error| ProcessError::NotStarted { name, why: error.to_string() })?;
+            Box::pin(current.trials.run_to_end(&command, Some(member_dir.root())))
+                .await
+                .map_err(|error| ProcessError::NotStarted { name, why: error.to_string() })?;
             current.try_certificates(&member_dir, &file, &site.network)?;
         }
+    }
+
+    Ok(())
+}
+
+/// Linux before 5.8 does not report mount points.
+#[cfg(target_os = "linux")]
+fn check_not_mount_point(path: &Path) -> Result<(), FileError> {
+    if let Ok(stat) = statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::empty())
+        && stat.stx_attributes.contains(StatxAttributes::MOUNT_ROOT)
+    {
+        let cause = io::Error::other("it is a mount point; restore into another directory with --dir");
+        return Err(FileError::io("moving the old data through", path, cause));
     }
     Ok(())
 }

@@ -82,7 +82,9 @@ impl ProcessState {
 
     /// Reads the number of out-of-memory kills that the running process has survived.
     pub(super) fn count_oom_kills(&mut self) {
-        self.oom_counter = self.process.as_ref().and_then(OomCounter::of).or(self.oom_counter.take());
+        if let Some(counter) = self.process.as_ref().and_then(OomCounter::of) {
+            self.oom_counter = Some(counter);
+        }
     }
 
     /// Records the exit of the process, once. Returns whether the member's first start failed before it wrote
@@ -96,35 +98,50 @@ impl ProcessState {
         data_present: bool,
     ) -> bool {
         let Some(process) = self.process.as_ref().filter(|process| !process.is_alive()) else {
-            self.unproven &= !data_present;
+            if data_present {
+                self.unproven = false;
+            }
             self.count_oom_kills();
             return false;
         };
-        if self.exit_requested.take().is_none() && !self.stopping {
+
+        let was_adopted = self.exit_requested.take().is_none();
+        if was_adopted && !self.stopping {
             crash::Stderr::open(member_dir).log_exit(name, None);
         }
+
         let panicked = !self.stopping && crash::Stderr::open(member_dir).crash().is_some();
-        self.failures = match (self.stopping, elapsed(process.started(now), now) >= STABLE_UPTIME) {
-            (true, _) => 0,
-            // etcd may need minutes to reach the damaged page of a large database.
-            (_, true) if panicked && self.panicked => CRASH_LOOP,
-            (_, true) => 1,
-            _ => self.failures + 1,
-        };
-        self.oom_killed = self
-            .oom_counter
-            .take()
-            .filter(|counter| !self.stopping && counter.has_risen())
-            .map(|_| now);
-        if self.oom_killed.is_some() {
+        let uptime = elapsed(process.started(now), now);
+        self.failures = self.failures_after_exit(uptime, panicked);
+
+        let oom_counter = self.oom_counter.take();
+        let was_oom_killed = !self.stopping && oom_counter.is_some_and(|counter| counter.has_risen());
+        self.oom_killed = was_oom_killed.then_some(now);
+        if was_oom_killed {
             tracing::error!(member = %name, "the kernel killed etcd for lack of memory");
         }
+
         self.exited_at = Some(now);
         self.panicked = panicked;
         self.inspection = None;
         self.process = None;
         self.stopping = false;
-        std::mem::take(&mut self.unproven) && !data_present
+
+        let was_unproven = std::mem::take(&mut self.unproven);
+        was_unproven && !data_present
+    }
+
+    fn failures_after_exit(&self, uptime: Duration, panicked: bool) -> u32 {
+        if self.stopping {
+            0
+        } else if uptime < STABLE_UPTIME {
+            self.failures + 1
+        } else if panicked && self.panicked {
+            // etcd may need minutes to reach the damaged page of a large database.
+            CRASH_LOOP
+        } else {
+            1
+        }
     }
 
     /// Inspects the data of a crash-looping member in the background, and adds what is known so far to `contents`.
@@ -135,15 +152,22 @@ impl ProcessState {
         contents: Contents,
     ) -> Contents {
         if self.process.is_some() || self.failures < CRASH_LOOP || contents != Contents::Present {
-            (self.inspection, self.holds_start) = (None, false);
+            self.inspection = None;
+            self.holds_start = false;
             return contents;
         }
+
         // An administrator may have repaired the files.
         self.inspection.take_if(|inspection| inspection.is_outdated());
-        let start = || Inspection::start(&member_dir.data(), file.version.minor());
-        let result = self.inspection.get_or_insert_with(start).result();
+        let inspection = self
+            .inspection
+            .get_or_insert_with(|| Inspection::start(&member_dir.data(), file.version.minor()));
+        let result = inspection.result();
+
         self.holds_start = match result {
-            Some(Contents::Inspected(found)) => !matches!(found, Integrity::Intact | Integrity::Unknown),
+            Some(Contents::Inspected(integrity)) => {
+                !matches!(integrity, Integrity::Intact | Integrity::Unknown)
+            }
             Some(_) => false,
             None => true,
         };
@@ -172,6 +196,7 @@ impl ProcessState {
         if !file.started && self.exited_at.is_none() {
             return Process::NotStarted;
         }
+
         Process::Exited {
             // Keep the backoff from elapsing, because a start would discard the result before the planner sees it.
             at: if self.holds_start {
@@ -192,11 +217,13 @@ impl ProcessState {
 /// Returns the end of etcd's output. Panics and flag errors occur after the last log line, so they come last.
 fn last_output(member_dir: &MemberDir) -> String {
     let mut text = last_run(&tail(&member_dir.log(), TAIL)).to_owned();
+
     // After a fatal signal, Go prints more stacks than the end of the file holds.
     let errors = crash::Stderr::open(member_dir)
         .crash()
         .unwrap_or_else(|| tail(&member_dir.stderr(), TAIL));
     let errors = without_boilerplate(&errors);
+
     if !errors.is_empty() {
         text.push('\n');
         text.push_str(errors);

@@ -16,6 +16,7 @@ use std::{
 };
 
 use jiff::Timestamp;
+use quorate_api::EtcdClusterSpec;
 use quorate_backup::{
     ClientAccess, ClusterCredentials, EtcdBinaries, OnProgress, Origin, RestoreError, Restored, Seed,
     raft_index,
@@ -120,6 +121,7 @@ pub(crate) async fn load_with(
     on_progress: OnProgress<'_>,
 ) -> Result<(WorkDir, Restored), LoadError> {
     let (work, fresh) = prepare(dir, record)?;
+
     let is_new = record.record.cluster_id.is_none();
     let credentials = if is_new {
         origin.credentials(&record.name).await.map_err(RestoreError::from)?
@@ -129,10 +131,12 @@ pub(crate) async fn load_with(
     if let Some(credentials) = &credentials {
         import(dir, credentials).map_err(ProcessError::from)?;
     }
+
     let platform = ProcessPlatform::new(fresh, binaries, first_port);
     let mut engine = Engine::new(platform, Policy::default(), Arc::default(), None);
     let name = reserve_seed(&mut engine, choice).await?;
     engine.platform().record_configurations(&choice.configurations).await?;
+
     let (path, peer_url) = engine.platform().place(&name)?;
     let token = format!("{}-{name}", record.uid);
     let seed = Seed { name: &name, peer_url: &peer_url, token: &token, folder: &path };
@@ -141,9 +145,11 @@ pub(crate) async fn load_with(
     let (mut restored, parent) = origin
         .restore_with_parent(&executables, &seed, seen, clients, on_progress)
         .await?;
+
     restored.notes.extend(choice.note.clone());
     restored.notes.extend(credentials.as_ref().map(ClusterCredentials::note));
     restored.notes.extend(Lineage::replacing(record.record.cluster_id));
+
     let lineage = Provenance::of_restore(parent, record.record.cluster_id);
     engine.platform().record_seed(&name, &token, &restored, Some(lineage), record)?;
     Ok((work, restored))
@@ -167,7 +173,8 @@ async fn with_former_members(mut clients: ClientAccess, dir: &ClusterDir) -> Cli
         clients = match &member.report {
             Some(report) => clients.with_reports([report]),
             None => {
-                clients.with_index(raft_index(&dir.member(&member.name).data().join("member/snap/db")).await)
+                let database = dir.member(&member.name).data().join("member/snap/db");
+                clients.with_index(raft_index(&database).await)
             }
         };
     }
@@ -196,25 +203,26 @@ pub(crate) async fn observe_with_spec(dir: &ClusterDir, record: &RecordFile) -> 
 #[expect(clippy::disallowed_methods, reason = "the restore then asks for --etcd")]
 pub(crate) fn binaries_of_members(dir: &ClusterDir) -> Binaries {
     let members = Members::new(dir.clone(), Binaries::default());
-    let used = readable_members(dir)
-        .unwrap_or_default()
-        .into_iter()
-        .filter_map(|(member, file)| {
-            let recorded = files::read(&member.binary()).ok().flatten().map(PathBuf::from);
-            Some(Binaries::at(file.version, recorded.or_else(|| members.program(&file.name))?))
-        });
-    used.fold(Binaries::default(), Binaries::or)
+
+    let mut binaries = Binaries::default();
+    for (member, file) in readable_members(dir).unwrap_or_default() {
+        let recorded = files::read(&member.binary()).ok().flatten().map(PathBuf::from);
+        if let Some(path) = recorded.or_else(|| members.program(&file.name)) {
+            binaries = binaries.or(Binaries::at(file.version, path));
+        }
+    }
+    binaries
 }
 
 /// Gives a cluster that has never formed the CAs and the admin password from its backup.
 fn import(dir: &ClusterDir, credentials: &ClusterCredentials) -> Result<(), FileError> {
-    credentials
-        .sides()
-        .try_for_each(|(side, entries)| tls::mirror_authorities(dir, side, entries))?;
-    credentials
-        .password
-        .iter()
-        .try_for_each(|password| import_password(dir, password))
+    for (side, entries) in credentials.sides() {
+        tls::mirror_authorities(dir, side, entries)?;
+    }
+    if let Some(password) = &credentials.password {
+        import_password(dir, password)?;
+    }
+    Ok(())
 }
 
 /// Stores the admin password from a backup or from the agents. A different password is kept, because other backups
@@ -230,12 +238,13 @@ pub(crate) fn import_password(dir: &ClusterDir, password: &Password) -> Result<(
 /// Returns the `--port` that the cluster's members were created with, as far as their ports show it.
 #[expect(clippy::disallowed_methods, reason = "any free port works")]
 pub fn first_port(dir: &ClusterDir, record: &RecordFile) -> Option<u16> {
-    let names =
-        (1..=record.record.serial).map(|serial| (serial, MemberName::nth(&record.name, &record.uid, serial)));
-    let files = names.filter_map(|(serial, name)| {
-        Some((serial, files::read_yaml::<MemberFile>(&dir.member(&name).file()).ok()??))
-    });
-    files.filter_map(|(serial, file)| ports::base(file.ports.client, serial)).min()
+    (1..=record.record.serial)
+        .filter_map(|serial| {
+            let name = MemberName::nth(&record.name, &record.uid, serial);
+            let file = files::read_yaml::<MemberFile>(&dir.member(&name).file()).ok()??;
+            ports::base(file.ports.client, serial)
+        })
+        .min()
 }
 
 /// Ends the temporary etcd that a killed restore, recovery or backup has left, and deletes its data.
@@ -249,9 +258,14 @@ pub fn clear_abandoned(dir: &ClusterDir) {
 /// has not changed since.
 #[expect(clippy::disallowed_methods, reason = "an unknown past grants no exception")]
 pub(super) fn replaced_exposed_members(dir: &ClusterDir) -> Option<bool> {
-    let former = ClusterDir::new(dir.replaced().join(files::names(&dir.replaced()).ok()?.pop()?));
+    let newest = files::names(&dir.replaced()).ok()?.pop()?;
+    let former = ClusterDir::new(dir.replaced().join(newest));
+    let members = readable_members(&former).ok()?;
+    if members.is_empty() {
+        return None;
+    }
+
     let spec = |dir: &ClusterDir| Some(files::read_yaml::<RecordFile>(&dir.record()).ok()??.spec);
-    let members = readable_members(&former).ok().filter(|members| !members.is_empty())?;
     let is_exposed = members
         .iter()
         .all(|(_, file)| server_only::is_exposed(file.version, file.options.is_server_only()));
@@ -269,13 +283,11 @@ async fn reserve_seed(
         if decision.steps().is_empty() {
             return Err(LoadError::Blocked(decision.reason().to_owned()));
         }
+
         for step in decision.steps() {
-            if let Step::Reserve { name, serial, recipe, .. } = step {
-                engine.platform().create_member(
-                    name,
-                    *serial,
-                    &choice.with_transport(recipe.transport.clone()),
-                )?;
+            if let Step::Reserve { name, serial, recipe: config, .. } = step {
+                let template = choice.with_transport(config.transport.clone());
+                engine.platform().create_member(name, *serial, &template)?;
                 return Ok(name.clone());
             }
             engine.execute(&world, step).await?;
@@ -295,27 +307,35 @@ pub fn prepare(dir: &ClusterDir, record: &RecordFile) -> Result<(WorkDir, Cluste
         fs::create_dir_all(&path).map_err(|error| FileError::io("creating", &path, error))?;
     }
     symlink("../tls", fresh.tls()).map_err(|error| FileError::io("creating", &fresh.tls(), error))?;
-    let mut first = record.clone();
-    first.record.cluster_id = None;
-    // To its clients this is the same cluster, so a cluster without TLS stays that way unless the spec says
-    // otherwise.
+
+    let mut seed_record = record.clone();
+    seed_record.record.cluster_id = None;
+    keep_plaintext(dir, &mut seed_record.spec)?;
+    let stored = StoredRecord { added: added_fields(dir)?, ..seed_record.into() };
+    files::write_yaml(&fresh.record(), &stored)?;
+
+    Ok((work, fresh))
+}
+
+/// Keeps TLS off where the members have none, unless the spec says otherwise. To its clients, the restored cluster
+/// is the same cluster.
+fn keep_plaintext(dir: &ClusterDir, spec: &mut EtcdClusterSpec) -> Result<(), FileError> {
     let members = readable_members(dir)?;
-    let plain = |side| {
-        !members.is_empty()
-            && members.iter().all(|(_, file)| file.transport.get(side).listen == Listen::Plain)
-    };
+    if members.is_empty() {
+        return Ok(());
+    }
+
+    let is_plain = |side| members.iter().all(|(_, file)| file.transport.get(side).listen == Listen::Plain);
     let disabled = || "Disabled".to_owned();
-    if plain(Side::Peer) {
-        let tls = first.spec.tls.get_or_insert_default();
+    if is_plain(Side::Peer) {
+        let tls = spec.tls.get_or_insert_default();
         tls.peer.get_or_insert_default().mode.get_or_insert_with(disabled);
     }
-    if plain(Side::Client) {
-        let tls = first.spec.tls.get_or_insert_default();
+    if is_plain(Side::Client) {
+        let tls = spec.tls.get_or_insert_default();
         tls.client.get_or_insert_default().mode.get_or_insert_with(disabled);
     }
-    let first = StoredRecord { added: added_fields(dir)?, ..first.into() };
-    files::write_yaml(&fresh.record(), &first)?;
-    Ok((work, fresh))
+    Ok(())
 }
 
 impl ProcessPlatform {
@@ -353,6 +373,7 @@ impl ProcessPlatform {
             file.admission = Some(admission);
             file.started = true;
         })?;
+
         let stored = self.record_file()?;
         let file = RecordFile {
             restored: Some(Restore { revision: restored.revision, message: restored.message() }),
@@ -372,6 +393,7 @@ impl ProcessPlatform {
 /// the next [`finish`] completes the restore.
 pub async fn switch(members: &Members, prepared: &Path) -> Result<Option<PathBuf>, ProcessError> {
     super::preparation::check_restore(members, prepared).await?;
+
     members.stop_all().await?;
     files::rename(prepared, &members.dir.restored())?;
     members.process_states.lock().clear();
@@ -399,10 +421,12 @@ pub fn finish(dir: &ClusterDir) -> Result<Option<PathBuf>, FileError> {
     if !files::exists(&restored)? {
         return Ok(None);
     }
+
     let former = restored.join("former");
     fs::create_dir_all(&former).map_err(|error| FileError::io("creating", &former, error))?;
     for name in REPLACED {
-        let (fresh, path) = (restored.join(name), dir.root().join(name));
+        let fresh = restored.join(name);
+        let path = dir.root().join(name);
         // If the new entry is no longer in `restored/`, it is already in place.
         if files::exists(&fresh)? {
             if files::exists(&path)? {
@@ -411,18 +435,26 @@ pub fn finish(dir: &ClusterDir) -> Result<Option<PathBuf>, FileError> {
             files::rename(&fresh, &path)?;
         }
     }
+
     // The status describes the cluster before the restore.
     files::remove(&dir.status())?;
-    let mut retained = None;
-    if !files::names(&former.join("members"))?.is_empty() {
-        let time = format!("{:.3}", Timestamp::now()).replace(':', "-");
-        let path = dir.replaced().join(time);
-        fs::create_dir_all(dir.replaced()).map_err(|error| FileError::io("creating", &path, error))?;
-        files::rename(&former, &path)?;
-        retained = Some(path);
-    }
+
+    let retained = retain_former_data(dir, &former)?;
     files::remove_dir(&restored)?;
     Ok(retained)
+}
+
+/// Moves `former` into `replaced/` if it has members, and returns its new location.
+fn retain_former_data(dir: &ClusterDir, former: &Path) -> Result<Option<PathBuf>, FileError> {
+    if files::names(&former.join("members"))?.is_empty() {
+        return Ok(None);
+    }
+
+    let time = format!("{:.3}", Timestamp::now()).replace(':', "-");
+    let path = dir.replaced().join(time);
+    fs::create_dir_all(dir.replaced()).map_err(|error| FileError::io("creating", &path, error))?;
+    files::rename(former, &path)?;
+    Ok(Some(path))
 }
 
 #[expect(clippy::disallowed_methods, reason = "the test compares with a known value")]

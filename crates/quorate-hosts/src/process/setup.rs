@@ -32,18 +32,23 @@ pub fn prepare_with(
     let members = dir.members();
     fs::create_dir_all(&members).map_err(|error| FileError::io("creating", &members, error))?;
     remove_partial_dirs(dir)?;
-    let found = files::read_yaml::<RecordFile>(&dir.record())?;
+
+    let existing = files::read_yaml::<RecordFile>(&dir.record())?;
     let names = observe::member_names(dir)?;
-    names
-        .iter()
-        .try_for_each(|name| observe::refuse_copy(name, &dir.member(name)))?;
-    let none_exists = names.is_empty();
-    if let Some(record) = found.filter(|found| found.record != Record::default() || !none_exists) {
+    for name in &names {
+        observe::refuse_copy(name, &dir.member(name))?;
+    }
+
+    let has_members = !names.is_empty();
+    if let Some(record) = existing
+        && (record.record != Record::default() || has_members)
+    {
         return Ok(record);
     }
-    if !none_exists {
+    if has_members {
         return Err(ProcessError::RecordMissing(dir.record().display().to_string()));
     }
+
     let record = RecordFile::new(manifest, defaults);
     files::write_yaml(&dir.record(), &record)?;
     Ok(record)
@@ -61,6 +66,7 @@ pub fn record_join(
     // Any existing requests were meant for a previous cluster in this directory.
     files::remove(&dir.join_request())?;
     files::remove(&dir.rotation_request())?;
+
     for (side, entries) in authorities {
         tls::change_authorities(dir, *side, entries)?;
     }
@@ -92,6 +98,7 @@ pub fn wipe(dir: &ClusterDir) -> Result<(), FileError> {
     }
     files::remove_dir(&super::work_dir::for_backups(&dir.verifying()))?;
     tls::remove_users(dir, |_| true)?;
+
     // The record is deleted last, because it identifies the cluster of any remaining members.
     for path in [
         dir.status(),

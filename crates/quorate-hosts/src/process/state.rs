@@ -42,8 +42,11 @@ pub struct StoredRecord {
 impl StoredRecord {
     /// Returns where the cluster's data came from.
     pub fn provenance(&self) -> Provenance {
-        let in_message = || Some(lineage_in_message(&self.restored.as_ref()?.message).into());
-        self.lineage.or_else(in_message).unwrap_or_default()
+        match (self.lineage, &self.restored) {
+            (Some(provenance), _) => provenance,
+            (None, Some(restore)) => lineage_in_message(&restore.message).into(),
+            (None, None) => Provenance::default(),
+        }
     }
 }
 
@@ -168,7 +171,7 @@ impl MemberFile {
 }
 
 /// The offset from the first client or peer port to the second, which serves the other URL scheme.
-const SECOND: u16 = 3;
+const SECOND_PORT_OFFSET: u16 = 3;
 
 /// The ports of one member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -203,14 +206,16 @@ impl Ports {
 
     /// Returns the peer or client port for a scheme.
     pub fn port(self, side: Side, scheme: Scheme) -> u16 {
-        let (first, second) = match side {
-            Side::Client => (self.client, self.client.saturating_add(SECOND)),
-            Side::Peer => (self.peer, self.peer.saturating_add(SECOND)),
+        let first = match side {
+            Side::Client => self.client,
+            Side::Peer => self.peer,
         };
-        if *self.secured.get(side) == (scheme == Scheme::Https) {
+
+        let is_tls = scheme == Scheme::Https;
+        if is_tls == *self.secured.get(side) {
             first
         } else {
-            second
+            first.saturating_add(SECOND_PORT_OFFSET)
         }
     }
 
@@ -242,19 +247,22 @@ impl Ports {
 
     /// Returns all ports that are reserved for the member, including unused ports.
     pub fn all(self) -> [u16; 5] {
-        let second = |port: u16| port.saturating_add(SECOND);
+        let second = |port: u16| port.saturating_add(SECOND_PORT_OFFSET);
         [self.client, self.peer, self.metrics, second(self.client), second(self.peer)]
     }
 
     /// Returns the ports that a member with this transport listens on.
     pub fn in_use(self, transport: &Transport) -> Vec<u16> {
-        let sides = Side::ALL.into_iter().flat_map(|side| {
-            let listen = transport.get(side).listen;
-            let schemes = [Scheme::Http, Scheme::Https]
-                .into_iter()
-                .filter(move |scheme| listen.has(*scheme));
-            schemes.map(move |scheme| self.port(side, scheme))
-        });
-        sides.chain([self.metrics]).collect()
+        let mut ports = Vec::new();
+        for side in Side::ALL {
+            for scheme in [Scheme::Http, Scheme::Https] {
+                if transport.get(side).listen.has(scheme) {
+                    ports.push(self.port(side, scheme));
+                }
+            }
+        }
+
+        ports.push(self.metrics);
+        ports
     }
 }

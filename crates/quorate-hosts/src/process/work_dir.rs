@@ -16,7 +16,7 @@ use super::{ProcessError, child};
 /// How often to check whether a killed process has exited, which takes milliseconds.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How often to check whether another command has released the directory.
-const TURN_INTERVAL: Duration = Duration::from_millis(500);
+const LOCK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A work directory. It starts empty, only its owner can read it, and it is deleted on drop, unless [`WorkDir::keep`] is called.
 #[derive(Debug)]
@@ -33,20 +33,18 @@ impl WorkDir {
     /// # Errors
     /// Returns an error if another command holds the lock or a file operation fails.
     pub fn begin(dir: PathBuf) -> Result<Self, ProcessError> {
-        let failed = |action| {
-            let dir = dir.clone();
-            move |error| FileError::io(action, &dir, error)
-        };
-        fs::create_dir_all(&dir).map_err(failed("creating"))?;
-        let locked_dir = File::open(&dir).map_err(failed("opening"))?;
+        fs::create_dir_all(&dir).map_err(|error| FileError::io("creating", &dir, error))?;
+
+        let locked_dir = File::open(&dir).map_err(|error| FileError::io("opening", &dir, error))?;
         match locked_dir.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => return Err(ProcessError::AtWork(dir)),
-            Err(TryLockError::Error(error)) => return Err(failed("locking")(error).into()),
+            Err(TryLockError::Error(error)) => return Err(FileError::io("locking", &dir, error).into()),
         }
+
         // This fails on a file system without permissions, and for a directory that another user left.
         let _ = locked_dir.set_permissions(Permissions::from_mode(0o700));
-        clear(&dir).map_err(failed("clearing"))?;
+        clear(&dir).map_err(|error| FileError::io("clearing", &dir, error))?;
         Ok(Self { dir, _locked_dir: locked_dir, done: false })
     }
 
@@ -57,7 +55,7 @@ impl WorkDir {
     pub async fn begin_when_unlocked(dir: PathBuf) -> Result<Self, ProcessError> {
         loop {
             match Self::begin(dir.clone()) {
-                Err(ProcessError::AtWork(_)) => tokio::time::sleep(TURN_INTERVAL).await,
+                Err(ProcessError::AtWork(_)) => tokio::time::sleep(LOCK_INTERVAL).await,
                 result => return result,
             }
         }
@@ -69,10 +67,15 @@ impl WorkDir {
         let Ok(locked_dir) = File::open(&dir) else {
             return;
         };
+
         let is_own = locked_dir
             .metadata()
-            .is_ok_and(|found| found.uid() == rustix::process::geteuid().as_raw());
-        if is_own && locked_dir.try_lock().is_ok() {
+            .is_ok_and(|metadata| metadata.uid() == rustix::process::geteuid().as_raw());
+        if !is_own {
+            return;
+        }
+
+        if locked_dir.try_lock().is_ok() {
             drop(Self { dir, _locked_dir: locked_dir, done: false });
         }
     }
@@ -106,9 +109,8 @@ pub(crate) fn for_backups(scratch: &Path) -> PathBuf {
 
 /// Deletes what killed processes have left in `scratch`, and in the directory for backups beside it.
 pub fn clear_scratch(scratch: PathBuf) {
-    [for_backups(&scratch), scratch]
-        .into_iter()
-        .for_each(WorkDir::clear_if_abandoned);
+    WorkDir::clear_if_abandoned(for_backups(&scratch));
+    WorkDir::clear_if_abandoned(scratch);
 }
 
 /// Kills the processes whose data is in the directory, and deletes its contents.
@@ -119,11 +121,13 @@ fn clear(dir: &Path) -> std::io::Result<()> {
             std::thread::sleep(POLL_INTERVAL);
         }
     }
+
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
-        match entry.file_type()?.is_dir() {
-            true => fs::remove_dir_all(entry.path())?,
-            false => fs::remove_file(entry.path())?,
+        if entry.file_type()?.is_dir() {
+            fs::remove_dir_all(entry.path())?;
+        } else {
+            fs::remove_file(entry.path())?;
         }
     }
     Ok(())

@@ -33,6 +33,7 @@ impl Stderr {
     /// Keeps any stack trace of the latest run, and creates the file for the next run.
     pub fn replace(member_dir: &MemberDir) -> Result<File, FileError> {
         Self::open(member_dir).keep_stack();
+
         let path = member_dir.stderr();
         files::remove(&path)?;
         File::create(&path).map_err(|error| FileError::io("creating", &path, error))
@@ -41,13 +42,18 @@ impl Stderr {
     /// Logs the exit of the process. Only the parent of a process learns its status, so an adopted process has none.
     pub fn log_exit(self, member: &MemberName, status: Option<ExitStatus>) {
         if log_tail::shows_removal(&self.log) {
-            return info!(%member, "etcd exited after its removal from the cluster");
+            info!(%member, "etcd exited after its removal from the cluster");
+            return;
         }
         if status.is_some_and(|status| status.success()) {
-            return info!(%member, "etcd exited with status 0");
+            info!(%member, "etcd exited with status 0");
+            return;
         }
-        let (status, errors) = (status.map(|status| status.to_string()), self.head());
-        let (cause, stack) = (cause(&errors), self.keep_stack());
+
+        let status = status.map(|status| status.to_string());
+        let errors = self.head();
+        let cause = cause(&errors);
+        let stack = self.keep_stack();
         let stack = stack.as_ref().map(|path| display(path.display()));
         error!(%member, status, cause, stack, "etcd exited unexpectedly");
     }
@@ -55,19 +61,20 @@ impl Stderr {
     /// Copies the file to `crash.log` if it has a stack trace, and returns the path of the copy.
     fn keep_stack(self) -> Option<PathBuf> {
         self.crash()?;
-        let (mut file, path) = (self.file?, self.crash_log);
-        File::create(&path)
-            .and_then(|mut copy| io::copy(&mut file, &mut copy))
-            .inspect_err(
-                |error| warn!(path = %path.display(), %error, "failed to keep the stack trace of etcd"),
-            )
-            .ok()?;
+        let mut file = self.file?;
+        let path = self.crash_log;
+
+        if let Err(error) = File::create(&path).and_then(|mut copy| io::copy(&mut file, &mut copy)) {
+            warn!(path = %path.display(), %error, "failed to keep the stack trace of etcd");
+            return None;
+        }
         Some(path)
     }
 
     /// Returns the start of the file, if it has a stack trace.
     pub fn crash(&self) -> Option<String> {
-        Some(self.head()).filter(|head| head.contains("\ngoroutine "))
+        let head = self.head();
+        head.contains("\ngoroutine ").then_some(head)
     }
 
     fn head(&self) -> String {

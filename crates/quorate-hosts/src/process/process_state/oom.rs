@@ -19,8 +19,12 @@ impl OomCounter {
     pub fn of(process: &ProcessId) -> Option<Self> {
         let cgroup = Cgroup::of(process.pid.unsigned_abs())?;
         let kills = cgroup.oom_kills()?;
+
         // The kernel counts a kill at once, but a large process takes a while to exit.
-        (!process.is_killed() && process.is_alive()).then_some(Self { cgroup, kills })
+        if process.is_killed() || !process.is_alive() {
+            return None;
+        }
+        Some(Self { cgroup, kills })
     }
 
     pub fn has_risen(&self) -> bool {

@@ -18,16 +18,19 @@ pub fn read_authorities(dir: &ClusterDir, side: Side) -> Result<Authorities, Fil
     let path = dir.authorities(side);
     let mut stored = BTreeMap::new();
     for name in files::names(&path)?.into_iter().filter(|name| Authorities::keeps(name)) {
-        stored.extend(files::read(&path.join(&name))?.map(|text| (name, text)));
+        if let Some(text) = files::read(&path.join(&name))? {
+            stored.insert(name, text);
+        }
     }
+
     // A key without a certificate is left from a crash while the first CA was created. A lost CA is detected
     // from the CAs that members trust.
-    let none = !stored.keys().any(|name| name.ends_with(CERTIFICATE));
-    Ok(if none {
-        Authorities::default()
-    } else {
-        Authorities::of(&stored).kept_in(&path.display().to_string())
-    })
+    let has_certificate = stored.keys().any(|name| name.ends_with(CERTIFICATE));
+    if !has_certificate {
+        return Ok(Authorities::default());
+    }
+
+    Ok(Authorities::of(&stored).kept_in(&path.display().to_string()))
 }
 
 /// Reads one CA with its key, whether or not it issues certificates yet.
@@ -53,6 +56,7 @@ pub(crate) fn mirror_authorities(
     let mut changes: Entries = files::names(&path)?.into_iter().map(|name| (name, None)).collect();
     changes.extend(desired.into_iter().map(|(name, text)| (name, Some(text))));
     changes.retain(|name, text| !matches!(files::read(&path.join(name)), Ok(stored) if stored == *text));
+
     change_authorities(dir, side, &changes)
 }
 
@@ -64,10 +68,12 @@ pub(in crate::process) fn change_authorities(
 ) -> Result<(), FileError> {
     let path = dir.authorities(side);
     set::create_private_dir(&path).map_err(|error| FileError::io("creating", &path, error))?;
+
     // Certificates come last: a CA exists once its certificate does, and its key and role must be there by
     // then.
-    let (last, first): (Vec<_>, Vec<_>) = entries.iter().partition(|(name, _)| name.ends_with(CERTIFICATE));
-    for (name, text) in first.into_iter().chain(last) {
+    let (certificates, others): (Vec<_>, Vec<_>) =
+        entries.iter().partition(|(name, _)| name.ends_with(CERTIFICATE));
+    for (name, text) in others.into_iter().chain(certificates) {
         match text {
             Some(text) => files::write_private(&path.join(name), text)?,
             None => files::remove(&path.join(name))?,

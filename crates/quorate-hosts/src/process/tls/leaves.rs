@@ -58,9 +58,9 @@ pub(in crate::process) fn leaf(
     member: &MemberDir,
     name: &MemberName,
     side: Side,
-    known: &Authorities,
+    authorities: &Authorities,
 ) -> Result<Option<Leaf>, FileError> {
-    Ok(pki::in_use(&read(&member.certificate(side), ["tls.crt", "tls.key"], known)?, &name.0))
+    Ok(pki::in_use(&read(&member.certificate(side), ["tls.crt", "tls.key"], authorities)?, &name.0))
 }
 
 /// Returns the subject of a member's certificate from `issuer`. Of the names that the CA may not certify, it has only
@@ -71,18 +71,21 @@ pub(in crate::process) fn leaf_request(
     issuer: &Authority,
     names: &Names,
 ) -> Request {
-    let mut all = BTreeSet::from(LOOPBACK_NAMES.map(str::to_owned));
+    let mut alt_names = BTreeSet::from(LOOPBACK_NAMES.map(str::to_owned));
     if side == Side::Client {
-        all.extend(names.for_clients.iter().cloned());
+        alt_names.extend(names.for_clients.iter().cloned());
     }
     if let Some(address) = file.ports.address {
         // etcd rejects a peer whose source address is not in its certificate.
-        all.extend(addresses::of_this_host().iter().map(ToString::to_string));
-        all.extend((!address.is_unspecified()).then(|| address.to_string()));
+        alt_names.extend(addresses::of_this_host().iter().map(ToString::to_string));
+        if !address.is_unspecified() {
+            alt_names.insert(address.to_string());
+        }
     }
-    all.retain(|name| pki::may_certify(issuer.facts(), name));
-    all.insert(names.address.clone());
-    Request { common_name: file.name.0.clone(), names: all.into_iter().collect() }
+
+    alt_names.retain(|name| pki::may_certify(issuer.facts(), name));
+    alt_names.insert(names.address.clone());
+    Request { common_name: file.name.0.clone(), names: alt_names.into_iter().collect() }
 }
 
 /// Returns a new peer or client certificate for a member, if one is due and a CA can sign it. Writes nothing.
@@ -93,26 +96,30 @@ pub(in crate::process) fn next_leaf(
     member: &MemberDir,
     file: &MemberFile,
     side: Side,
-    known: &Authorities,
+    authorities: &Authorities,
     names: &Names,
     lifetime: Duration,
 ) -> Result<Option<Issued>, TlsError> {
-    let Some(issuer) = known.issuer() else {
+    let Some(issuer) = authorities.issuer() else {
         return Ok(None);
     };
+
     let dir = member.certificate(side);
     // etcd cannot read such a certificate either, so nothing is lost by replacing it.
-    let stored = read(&dir, ["tls.crt", "tls.key"], known)
+    let stored = read(&dir, ["tls.crt", "tls.key"], authorities)
         .unwrap_or_else(|error| StoredCertificate::Unreadable { why: error.to_string() });
-    let issued = renewed(&stored, &leaf_request(file, side, issuer, names), known, lifetime)?;
+    let issued = issue_if_due(&stored, &leaf_request(file, side, issuer, names), authorities, lifetime)?;
+
     if let (Some(issued), StoredCertificate::Leaf(_)) = (&issued, stored) {
-        let (current, trusted) = (stored_leaf(member, side)?, known.bundle());
+        let current = stored_leaf(member, side)?;
+        let trusted = authorities.bundle();
         for usage in Usage::BOTH {
             if verify_leaf(&current, side, &trusted, &[usage]).is_ok() {
                 verify_leaf(&issued.certificate, side, &trusted, &[usage])?;
             }
         }
     }
+
     Ok(issued)
 }
 
@@ -134,7 +141,10 @@ pub(in crate::process) fn write_leaf(
 /// Returns an error if the certificate or its key is missing or unusable.
 pub(in crate::process) fn stored_leaf(member: &MemberDir, side: Side) -> Result<String, TlsError> {
     let dir = member.certificate(side);
-    match (read(&dir, ["tls.crt", "tls.key"], &Authorities::default())?, files::read(&dir.join("tls.crt"))?) {
+    let stored = read(&dir, ["tls.crt", "tls.key"], &Authorities::default())?;
+    let pem = files::read(&dir.join("tls.crt"))?;
+
+    match (stored, pem) {
         (StoredCertificate::Leaf(_), Some(certificate)) => Ok(certificate),
         _ => Err(TlsError::Authority(format!(
             "the member's {side} certificate in {} is missing or unusable, and no CA is available to \
@@ -159,31 +169,33 @@ pub(in crate::process) fn verify_leaf(
 /// Returns the cluster's client certificate for the planner, or `None` if it is missing or unusable.
 pub(in crate::process) fn client_leaf(
     dir: &ClusterDir,
-    known: &Authorities,
+    authorities: &Authorities,
 ) -> Result<Option<Leaf>, FileError> {
-    Ok(pki::in_use(&read(&dir.tls(), ["client.crt", "client.key"], known)?, CLIENT))
+    Ok(pki::in_use(&read(&dir.tls(), ["client.crt", "client.key"], authorities)?, CLIENT))
 }
 
 /// Issues the cluster's client certificate if it is due or the CA bundle next to it has changed.
 pub(crate) fn renew_client_leaf(
     dir: &ClusterDir,
-    known: &Authorities,
+    authorities: &Authorities,
     common_name: &str,
     lifetime: Duration,
 ) -> Result<(), TlsError> {
     let path = dir.tls();
-    let trust = known.bundle();
-    let trusts_others = files::read(&path.join("ca.crt"))?.as_deref() != Some(&trust);
-    let stored = match read(&path, ["client.crt", "client.key"], known)? {
-        StoredCertificate::Leaf(_) if trusts_others => {
+    let trust = authorities.bundle();
+    let has_bundle_changed = files::read(&path.join("ca.crt"))?.as_deref() != Some(&trust);
+    let stored = match read(&path, ["client.crt", "client.key"], authorities)? {
+        StoredCertificate::Leaf(_) if has_bundle_changed => {
             StoredCertificate::Unreadable { why: "the CA bundle has changed".into() }
         }
         stored => stored,
     };
+
     let request = Request { common_name: common_name.into(), names: Vec::new() };
-    let Some(issued) = renewed(&stored, &request, known, lifetime)? else {
+    let Some(issued) = issue_if_due(&stored, &request, authorities, lifetime)? else {
         return Ok(());
     };
+
     let key = issued.key.reveal();
     set::write(&path, &[("ca.crt", &trust), ("client.crt", &issued.certificate), ("client.key", key)])?;
     tracing::info!(path = %path.display(), "issued client certificate");
@@ -194,27 +206,35 @@ pub(crate) fn renew_client_leaf(
 /// while no client CA can sign.
 pub(in crate::process) fn identities(
     dir: &ClusterDir,
-    known: Sides<Authorities>,
+    authorities: Sides<Authorities>,
 ) -> Result<Sides<OperatorIdentity>, FileError> {
-    let identities = |authorities: Authorities, stored: Option<Identity>| match (authorities.issuer(), stored)
-    {
-        (Some(_), _) => OperatorIdentity::Signed(Box::new(authorities)),
-        (None, Some(stored)) => OperatorIdentity::Kept(stored),
-        (None, None) => OperatorIdentity::Nothing,
-    };
-    let stored = stored_client_identity(dir, &known.client)?;
-    Ok(Sides { peer: identities(known.peer, None), client: identities(known.client, stored) })
+    let stored = stored_client_identity(dir, &authorities.client)?;
+    Ok(Sides {
+        peer: operator_identity(authorities.peer, None),
+        client: operator_identity(authorities.client, stored),
+    })
+}
+
+fn operator_identity(authorities: Authorities, stored: Option<Identity>) -> OperatorIdentity {
+    if authorities.issuer().is_some() {
+        return OperatorIdentity::Signed(Box::new(authorities));
+    }
+    stored.map_or(OperatorIdentity::Nothing, OperatorIdentity::Kept)
 }
 
 /// Returns the stored client certificate and key, if they are usable.
-fn stored_client_identity(dir: &ClusterDir, known: &Authorities) -> Result<Option<Identity>, FileError> {
+fn stored_client_identity(
+    dir: &ClusterDir,
+    authorities: &Authorities,
+) -> Result<Option<Identity>, FileError> {
     let path = dir.tls();
-    if !matches!(read(&path, ["client.crt", "client.key"], known)?, StoredCertificate::Leaf(_)) {
+    if !matches!(read(&path, ["client.crt", "client.key"], authorities)?, StoredCertificate::Leaf(_)) {
         return Ok(None);
     }
+
     let certificate = files::read(&path.join("client.crt"))?;
     let key = files::read(&path.join("client.key"))?.map(SecretKey::new);
-    let authorities = known.bundle();
+    let authorities = authorities.bundle();
     Ok(certificate
         .zip(key)
         .map(|(certificate, key)| Identity { certificate, key, authorities }))
@@ -223,27 +243,28 @@ fn stored_client_identity(dir: &ClusterDir, known: &Authorities) -> Result<Optio
 fn read(
     dir: &Path,
     [certificate, key]: [&str; 2],
-    known: &Authorities,
+    authorities: &Authorities,
 ) -> Result<StoredCertificate, FileError> {
     let certificate = files::read(&dir.join(certificate))?;
     let key = files::read(&dir.join(key))?.map(SecretKey::new);
-    Ok(pki::stored_certificate(certificate.as_deref().zip(key.as_ref()), &known.candidates()))
+    Ok(pki::stored_certificate(certificate.as_deref().zip(key.as_ref()), &authorities.candidates()))
 }
 
 /// Returns a new certificate if the stored one is due for renewal and a CA can sign.
-fn renewed(
+fn issue_if_due(
     stored: &StoredCertificate,
     request: &Request,
-    known: &Authorities,
+    authorities: &Authorities,
     lifetime: Duration,
 ) -> Result<Option<Issued>, TlsError> {
     let now = Timestamp::now();
-    let Some(issuer) = known.issuer() else {
+    let Some(issuer) = authorities.issuer() else {
         return Ok(None);
     };
     let Some(reason) = issuer.renews(stored, request, now) else {
         return Ok(None);
     };
+
     tracing::debug!(subject = %request.common_name, reason, "certificate is due for renewal");
     Ok(Some(issuer.issue(request, now, lifetime)?))
 }
@@ -255,17 +276,20 @@ fn renewed(
 pub(in crate::process) fn trust_bundle(
     side: Side,
     trust: &BTreeSet<AuthorityId>,
-    known: &Authorities,
+    authorities: &Authorities,
 ) -> Result<String, TlsError> {
-    let bundle = trust.iter().map(|id| known.certificate(id)).collect::<Option<String>>();
-    let bundle = bundle.filter(|bundle| !bundle.is_empty());
-    bundle.ok_or_else(|| {
-        let ids: Vec<_> = trust.iter().map(|id| id.0.as_str()).collect();
-        TlsError::Authority(format!(
-            "the certificate of a trusted {side} CA is missing (trusted CAs: {}); restore it from a copy",
-            ids.join(", ")
-        ))
-    })
+    let bundle = trust.iter().map(|id| authorities.certificate(id)).collect::<Option<String>>();
+    if let Some(bundle) = bundle
+        && !bundle.is_empty()
+    {
+        return Ok(bundle);
+    }
+
+    let ids: Vec<_> = trust.iter().map(|id| id.0.as_str()).collect();
+    Err(TlsError::Authority(format!(
+        "the certificate of a trusted {side} CA is missing (trusted CAs: {}); restore it from a copy",
+        ids.join(", ")
+    )))
 }
 
 /// Writes a member's CA bundle, unless the file has it already.
@@ -274,6 +298,7 @@ pub(in crate::process) fn write_trust(member: &MemberDir, side: Side, bundle: &s
     if matches!(files::read(&path), Ok(Some(stored)) if stored == bundle) {
         return Ok(());
     }
+
     let dir = path.parent().unwrap_or(&path);
     set::create_private_dir(dir).map_err(|error| FileError::io("creating", dir, error))?;
     files::write(&path, bundle)
@@ -281,12 +306,13 @@ pub(in crate::process) fn write_trust(member: &MemberDir, side: Side, bundle: &s
 
 /// Checks that a member's certificate and CA bundle can be replaced.
 pub(in crate::process) fn check_writable(member: &MemberDir, side: Side) -> Result<(), FileError> {
-    member.certificate(side).ancestors().take(2).try_for_each(|dir| {
+    for dir in member.certificate(side).ancestors().take(2) {
         match access(dir, Access::WRITE_OK | Access::EXEC_OK) {
-            Ok(()) | Err(Errno::NOENT) => Ok(()),
-            Err(error) => Err(FileError::io("writing", dir, error.into())),
+            Ok(()) | Err(Errno::NOENT) => {}
+            Err(error) => return Err(FileError::io("writing", dir, error.into())),
         }
-    })
+    }
+    Ok(())
 }
 
 /// Returns the paths of a member's peer and client TLS files, where TLS is enabled.
@@ -295,8 +321,8 @@ pub(in crate::process) fn certificate_files(
     file: &MemberFile,
 ) -> Sides<Option<CertificateFiles>> {
     CertificateFiles::of(&file.transport, |side| {
-        let identity_of = member.certificate(side);
-        [identity_of.join("tls.crt"), identity_of.join("tls.key"), member.trust(side)]
+        let dir = member.certificate(side);
+        [dir.join("tls.crt"), dir.join("tls.key"), member.trust(side)]
     })
 }
 

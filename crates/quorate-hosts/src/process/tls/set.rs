@@ -31,35 +31,59 @@ pub(super) fn names(dir: &Path) -> Result<Vec<String>, FileError> {
 
 fn write_out(dir: &Path, files: &[(&str, &str)], for_group: bool) -> io::Result<()> {
     create_private_dir(dir)?;
+
     #[expect(
         clippy::disallowed_methods,
         reason = "unreadable files are replaced, and their links only dangle"
     )]
     let previous = names(dir).unwrap_or_default();
     let stale: Vec<_> = versions(dir)?;
-    let fresh = format!("..{}", stale.iter().map(|(number, _)| number + 1).max().unwrap_or_default());
-    create_private_dir(&dir.join(&fresh))?;
+
+    let next_number = stale.iter().map(|(number, _)| number + 1).max().unwrap_or_default();
+    let fresh = format!("..{next_number}");
+    write_version(&dir.join(&fresh), files, for_group)?;
+
+    let swap = dir.join("..swap");
+    let _ = fs::remove_file(&swap);
+    symlink(&fresh, &swap)?;
+    fs::rename(&swap, dir.join(CURRENT))?;
+
+    update_links(dir, files, &previous)?;
+    File::open(dir)?.sync_all()?;
+
+    for (_, old) in stale {
+        // An old version that cannot be deleted does no harm.
+        let _ = fs::remove_dir_all(dir.join(old));
+    }
+    Ok(())
+}
+
+fn write_version(version_dir: &Path, files: &[(&str, &str)], for_group: bool) -> io::Result<()> {
+    create_private_dir(version_dir)?;
+
     for (name, text) in files {
         let mut file = File::options()
             .write(true)
             .create(true)
             .truncate(true)
             .mode(0o400)
-            .open(dir.join(&fresh).join(name))?;
+            .open(version_dir.join(name))?;
         file.write_all(text.as_bytes())?;
         if for_group {
             file.set_permissions(Permissions::from_mode(0o440))?;
         }
         file.sync_all()?;
     }
+
     if for_group {
         // This comes last, because it clears the setgid bit from which the files got their group.
-        fs::set_permissions(dir.join(&fresh), Permissions::from_mode(0o750))?;
+        fs::set_permissions(version_dir, Permissions::from_mode(0o750))?;
     }
-    let swap = dir.join("..swap");
-    let _ = fs::remove_file(&swap);
-    symlink(&fresh, &swap)?;
-    fs::rename(&swap, dir.join(CURRENT))?;
+    Ok(())
+}
+
+/// Creates the symlink of each file, and deletes those of the `previous` files that are gone.
+fn update_links(dir: &Path, files: &[(&str, &str)], previous: &[String]) -> io::Result<()> {
     for (name, _) in files {
         let link = dir.join(name);
         if !link.is_symlink() {
@@ -68,14 +92,10 @@ fn write_out(dir: &Path, files: &[(&str, &str)], for_group: bool) -> io::Result<
             symlink(Path::new(CURRENT).join(name), link)?;
         }
     }
+
     for name in previous.iter().filter(|old| files.iter().all(|(name, _)| name != old)) {
         // A link that cannot be deleted only dangles.
         let _ = fs::remove_file(dir.join(name));
-    }
-    File::open(dir)?.sync_all()?;
-    for (_, old) in stale {
-        // An old version that cannot be deleted does no harm.
-        let _ = fs::remove_dir_all(dir.join(old));
     }
     Ok(())
 }

@@ -35,18 +35,15 @@ impl UserFiles {
         let Some(users) = world.desired.users.as_ref().filter(|users| !users.is_empty()) else {
             return Self::default();
         };
+
         let voters = world.incarnations.iter().filter(|member| {
             member.data.started && member.report.as_ref().is_none_or(|report| !report.learner)
         });
-        // The logins may have changed since the observation.
-        let state = |name, desired: &[Permission]| match desired.iter().any(Permission::is_password_mark) {
-            logs_in if logs_in == logins.logs_in(name) => store.state(name, desired),
-            _ => UserState::Pending,
-        };
+
         Self {
             users: users
                 .iter()
-                .map(|(name, desired)| (name.clone(), state(name, desired)))
+                .map(|(name, desired)| (name.clone(), user_state(store, &logins, name, desired)))
                 .collect(),
             endpoints: voters.map(|member| member.client_url.clone()).collect(),
             passwords: store.password_role.is_some(),
@@ -56,46 +53,80 @@ impl UserFiles {
 
     /// Updates the files of the users that are ready, and deletes the directories of removed users. A failure
     /// affects no other user, and the first error is returned.
-    pub fn keep(&self, dir: &ClusterDir, known: &Authorities, lifetime: Duration) -> Result<(), TlsError> {
-        let (all, endpoints) =
-            (dir.users(), Vec::from_iter(self.endpoints.iter().map(String::as_str)).join(","));
+    pub fn keep(
+        &self,
+        dir: &ClusterDir,
+        authorities: &Authorities,
+        lifetime: Duration,
+    ) -> Result<(), TlsError> {
         let admin = read_password(dir)?;
-        let removed = remove_users(dir, |name| !self.users.contains_key(name));
-        let update = |user: &str| -> Result<(), TlsError> {
-            let path = all.join(user);
-            #[expect(clippy::disallowed_methods, reason = "unreadable credentials are issued again")]
-            let data = read_user_files(&path).unwrap_or_default();
-            let (logs_in, renamed) = (self.logins.logs_in(user), &self.logins.renamed(user));
-            let password = match logs_in {
-                true => self.logins.password(user, admin.as_ref()),
-                false => admin.as_ref().filter(|_| self.passwords).map(|admin| admin.of_user(user)),
-            };
-            if logs_in && password.as_ref().is_none_or(Password::is_too_long) {
-                // The user keeps its previous password.
-                return Ok(());
+
+        let mut result = remove_users(dir, |name| !self.users.contains_key(name)).map_err(TlsError::from);
+        for (user, state) in &self.users {
+            if *state == UserState::Ready {
+                let updated = self.update_user(dir, user, admin.as_ref(), authorities, lifetime);
+                result = result.and(updated);
             }
-            let credentials =
-                UserCredentials { name: user, endpoints: &endpoints, password, logs_in, renamed };
-            let desired = known.files_of(&credentials, &data, Timestamp::now(), lifetime)?;
-            if desired != data {
-                set::write(&path, &pairs(&desired))?;
-            }
-            Ok(())
-        };
-        let ready = self.users.iter().filter(|(_, state)| **state == UserState::Ready);
-        ready
-            .map(|(user, _)| update(user))
-            .fold(removed.map_err(TlsError::from), Result::and)
+        }
+        result
     }
+
+    fn update_user(
+        &self,
+        dir: &ClusterDir,
+        user: &str,
+        admin: Option<&Password>,
+        authorities: &Authorities,
+        lifetime: Duration,
+    ) -> Result<(), TlsError> {
+        let path = dir.users().join(user);
+        #[expect(clippy::disallowed_methods, reason = "unreadable credentials are issued again")]
+        let data = read_user_files(&path).unwrap_or_default();
+
+        let logs_in = self.logins.logs_in(user);
+        let password = if logs_in {
+            self.logins.password(user, admin)
+        } else if self.passwords {
+            admin.map(|admin| admin.of_user(user))
+        } else {
+            None
+        };
+        if logs_in && password.as_ref().is_none_or(Password::is_too_long) {
+            // The user keeps its previous password.
+            return Ok(());
+        }
+
+        let endpoints = Vec::from_iter(self.endpoints.iter().map(String::as_str)).join(",");
+        let renamed = &self.logins.renamed(user);
+        let credentials = UserCredentials { name: user, endpoints: &endpoints, password, logs_in, renamed };
+        let desired = authorities.files_of(&credentials, &data, Timestamp::now(), lifetime)?;
+
+        if desired != data {
+            set::write(&path, &pairs(&desired))?;
+        }
+        Ok(())
+    }
+}
+
+fn user_state(store: &AuthStore, logins: &Logins, name: &str, desired: &[Permission]) -> UserState {
+    // The logins may have changed since the observation.
+    let was_observed_with_login = desired.iter().any(Permission::is_password_mark);
+    if was_observed_with_login != logins.logs_in(name) {
+        return UserState::Pending;
+    }
+
+    store.state(name, desired)
 }
 
 /// Returns the files in a user's directory, by name.
 pub(crate) fn read_user_files(dir: &Path) -> Result<BTreeMap<String, String>, FileError> {
-    let mut found = BTreeMap::new();
+    let mut contents = BTreeMap::new();
     for name in set::names(dir)? {
-        found.extend(files::read(&dir.join(&name))?.map(|text| (name, text)));
+        if let Some(text) = files::read(&dir.join(&name))? {
+            contents.insert(name, text);
+        }
     }
-    Ok(found)
+    Ok(contents)
 }
 
 /// Makes the directory `shared`, which a group can read, match a user's own directory.
@@ -116,12 +147,13 @@ pub(in crate::process) fn remove_users(
     dir: &ClusterDir,
     filter: impl Fn(&str) -> bool,
 ) -> Result<(), FileError> {
-    let all = dir.users();
-    let names = files::names(&all)?
-        .into_iter()
-        .filter(|name| filter(name))
-        .map(|name| all.join(name));
-    names
-        .filter(|path| matches!(set::names(path).as_deref(), Ok([_, ..])))
-        .try_for_each(|path| files::remove_dir(&path))
+    let users_dir = dir.users();
+    for name in files::names(&users_dir)?.into_iter().filter(|name| filter(name)) {
+        let path = users_dir.join(name);
+        let is_managed = matches!(set::names(&path).as_deref(), Ok([_, ..]));
+        if is_managed {
+            files::remove_dir(&path)?;
+        }
+    }
+    Ok(())
 }
