@@ -29,11 +29,8 @@ impl StoredState {
     /// Returns an error if the files of a CA are invalid.
     pub fn was_created_with(&self, access: &Access) -> Result<bool, HostsError> {
         for side in Side::ALL.into_iter().filter(|side| access.has_key(*side)) {
-            if !Authorities::of(&access.authorities(side)?)
-                .observed()
-                .trusted()
-                .is_subset(&self.extras.own_cas)
-            {
+            let authorities = Authorities::of(&access.authorities(side)?).observed();
+            if !authorities.trusted().is_subset(&self.extras.own_cas) {
                 return Ok(false);
             }
         }

@@ -31,15 +31,15 @@ impl Admin {
     }
 
     #[doc(hidden)]
-    pub async fn wish(&self, wish: ChangeRequest) -> Result<StoredState, HostsError> {
-        self.request_change(wish).await
+    pub async fn wish(&self, change: ChangeRequest) -> Result<StoredState, HostsError> {
+        self.request_change(change).await
     }
 }
 
 impl Agent {
     #[doc(hidden)]
     pub async fn member_ended(&self) {
-        self.wait_for_member_exit().await
+        self.wait_for_member_exit().await;
     }
 }
 
@@ -59,8 +59,8 @@ impl MemberFile {
 
 impl WorkDir {
     #[doc(hidden)]
-    pub async fn begin_in_turn(folder: PathBuf) -> Result<Self, ProcessError> {
-        Self::begin_when_unlocked(folder).await
+    pub async fn begin_in_turn(dir: PathBuf) -> Result<Self, ProcessError> {
+        Self::begin_when_unlocked(dir).await
     }
 
     #[doc(hidden)]

@@ -67,21 +67,28 @@ pub trait ClusterAccess {
 /// # Errors
 /// Refuses in that case.
 pub fn check_clock(world: &World) -> Result<(), HostsError> {
-    let members = || world.incarnations.iter();
-    let secured = members().filter(|member| member.running() && member.client_url.starts_with("https:"));
-    let offset = secured.filter_map(|member| member.clock_offset).min_by_key(|ahead| ahead.abs());
-    match offset {
-        Some(ahead) if ahead.abs() > CLOCKS_DIFFER && members().all(|member| member.report.is_none()) => {
-            Err(HostsError::Refused(format!(
-                "cannot connect to cluster {}: this machine's clock is {} minutes {} the hosts' clocks, which can make \
-                 certificates invalid; correct the clock, or run the command on a host",
-                world.cluster,
-                (ahead.abs().as_secs() + 30) / 60,
-                if ahead.is_positive() { "behind" } else { "ahead of" }
-            )))
-        }
-        _ => Ok(()),
+    let smallest_offset = world
+        .incarnations
+        .iter()
+        .filter(|member| member.running() && member.client_url.starts_with("https:"))
+        .filter_map(|member| member.clock_offset)
+        .min_by_key(|offset| offset.abs());
+    let Some(offset) = smallest_offset else {
+        return Ok(());
+    };
+
+    let has_response = world.incarnations.iter().any(|member| member.report.is_some());
+    if offset.abs() <= CLOCKS_DIFFER || has_response {
+        return Ok(());
     }
+
+    Err(HostsError::Refused(format!(
+        "cannot connect to cluster {}: this machine's clock is {} minutes {} the hosts' clocks, which can make \
+         certificates invalid; correct the clock, or run the command on a host",
+        world.cluster,
+        (offset.abs().as_secs() + 30) / 60,
+        if offset.is_positive() { "behind" } else { "ahead of" }
+    )))
 }
 
 impl ClusterAccess for ClusterDir {
@@ -102,6 +109,7 @@ impl ClusterAccess for ClusterDir {
         let path = Members::new(self.clone(), Binaries::default()).program(name).ok_or_else(|| {
             HostsError::Failed(format!("the etcd process of member {name} has just exited; try again"))
         })?;
+
         let binaries = Binaries::at(*version, path);
         binaries
             .compatible(*version)

@@ -44,10 +44,12 @@ impl AgentAuthority {
     }
 
     pub fn load(pem: &SecretKey) -> Result<Self> {
-        let (certificate, key) = pem.reveal().split_at(pem.reveal().find(KEY_HEADER).unwrap_or_default());
+        let key_start = pem.reveal().find(KEY_HEADER).unwrap_or_default();
+        let (certificate, key) = pem.reveal().split_at(key_start);
         let authority = Authority::load(certificate, SecretKey::new(key.trim())).map_err(|error| {
             HostsError::Failed(format!("cannot load agents.pem: {error}; copy it from another host"))
         })?;
+
         let request = Request { common_name: NAME.into(), names: vec![NAME.into()] };
         // Dated like the CA, because the clock of a host that has just booted may be wrong.
         let issued = authority.issue(&request, issued_at(authority.facts().since), LIFETIME)?;
@@ -67,21 +69,25 @@ impl AgentAuthority {
 
     /// Returns a server configuration that requires a client certificate issued by this CA.
     pub fn server(&self) -> Result<ServerConfig> {
-        let build = || -> std::result::Result<_, Box<dyn Error>> {
-            let provider = Arc::new(rustls::crypto::ring::default_provider());
-            let mut roots = RootCertStore::empty();
-            roots.add(CertificateDer::from_pem_slice(self.authority.certificate().as_bytes())?)?;
-            let clients =
-                WebPkiClientVerifier::builder_with_provider(roots.into(), Arc::clone(&provider)).build()?;
-            let certificate = CertificateDer::from_pem_slice(self.certificate.certificate.as_bytes())?;
-            let key = PrivateKeyDer::from_pem_slice(self.certificate.key.reveal().as_bytes())?;
-            let builder = ServerConfig::builder_with_provider(provider)
-                .with_protocol_versions(&[&rustls::version::TLS13])?;
-            Ok(builder
-                .with_client_cert_verifier(clients)
-                .with_single_cert(vec![certificate], key)?)
-        };
-        build().map_err(|error| HostsError::Failed(format!("cannot use agents.pem: {error}")))
+        self.build_server_config()
+            .map_err(|error| HostsError::Failed(format!("cannot use agents.pem: {error}")))
+    }
+
+    fn build_server_config(&self) -> std::result::Result<ServerConfig, Box<dyn Error>> {
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let mut roots = RootCertStore::empty();
+        roots.add(CertificateDer::from_pem_slice(self.authority.certificate().as_bytes())?)?;
+        let clients =
+            WebPkiClientVerifier::builder_with_provider(roots.into(), Arc::clone(&provider)).build()?;
+
+        let certificate = CertificateDer::from_pem_slice(self.certificate.certificate.as_bytes())?;
+        let key = PrivateKeyDer::from_pem_slice(self.certificate.key.reveal().as_bytes())?;
+
+        let builder = ServerConfig::builder_with_provider(provider)
+            .with_protocol_versions(&[&rustls::version::TLS13])?;
+        Ok(builder
+            .with_client_cert_verifier(clients)
+            .with_single_cert(vec![certificate], key)?)
     }
 
     /// Encodes the cluster state for storage in etcd: JSON, a newline, and the HMAC in hex. The signature is
@@ -100,11 +106,12 @@ impl AgentAuthority {
     /// Decodes a value written by [`Self::sign`]. Returns `None` unless an agent of this cluster signed it.
     pub fn verify(&self, value: &[u8]) -> Option<StoredState> {
         let (json, hex) = std::str::from_utf8(value).ok()?.split_once('\n')?;
-        let tag: Option<Vec<_>> = (0..hex.len())
+        let tag = (0..hex.len())
             .step_by(2)
             .map(|index| u8::from_str_radix(hex.get(index..index + 2)?, 16).ok())
-            .collect();
-        hmac::verify(&self.key(), json.as_bytes(), &tag?).ok()?;
+            .collect::<Option<Vec<_>>>()?;
+
+        hmac::verify(&self.key(), json.as_bytes(), &tag).ok()?;
         serde_json::from_str(json).ok()
     }
 

@@ -44,13 +44,16 @@ impl ChangeRequest {
     /// Applies the request. On error, `state` may be partly changed and must be discarded.
     pub(super) fn apply(self, state: &mut StoredState, now: Timestamp) -> Result<()> {
         let hosts_before = state.hosts.clone();
+
         match self {
             Self::Apply(spec, hosts) => {
                 let spec = spec.map(|spec| (*spec, state.extras.added.clone()));
                 return apply_manifest(state, spec, hosts);
             }
             Self::Users(users) => {
-                state.cluster.generation += i64::from(users != state.cluster.users);
+                if users != state.cluster.users {
+                    state.cluster.generation += 1;
+                }
                 state.cluster.users = users;
             }
             Self::Scale(size) => {
@@ -59,30 +62,39 @@ impl ChangeRequest {
             }
             Self::RemoveHost(name) => {
                 leave(state, &name, false)?;
-                enough_hosts(state)?;
+                check_enough_hosts(state)?;
             }
             Self::ForgetHost(name) => leave(state, &name, true)?,
             Self::Replace(name) => state.member_mut(&name)?.replace = true,
             Self::Restart(names) => {
                 for name in names {
-                    let member = state.member_mut(&name)?;
-                    if member.by_hand.is_some() {
-                        return Err(HostsError::Refused(format!(
-                            "cannot restart {name}: it was started manually, so no agent manages it"
-                        )));
-                    }
-                    member.restart = true;
+                    request_restart(state, &name)?;
                 }
             }
             Self::Rotate => state.rotate = Some(now),
             Self::Join(request) => state.join_request = Some(request),
             Self::Backups(backups) => state.backups = backups,
         }
+
         state.drop_removed_hosts();
         // Commands wait until the status reflects the latest generation.
-        state.cluster.generation += i64::from(state.hosts != hosts_before);
+        if state.hosts != hosts_before {
+            state.cluster.generation += 1;
+        }
         Ok(())
     }
+}
+
+fn request_restart(state: &mut StoredState, name: &MemberName) -> Result<()> {
+    let member = state.member_mut(name)?;
+    if member.by_hand.is_some() {
+        return Err(HostsError::Refused(format!(
+            "cannot restart {name}: it was started manually, so no agent manages it"
+        )));
+    }
+
+    member.restart = true;
+    Ok(())
 }
 
 /// Adds or updates hosts, and sets the spec and the added fields.
@@ -92,54 +104,70 @@ pub(super) fn apply_manifest(
     hosts: Vec<HostEntry>,
 ) -> Result<()> {
     let hosts_before = state.hosts.clone();
-    hosts.into_iter().try_for_each(|host| put_host(state, host))?;
-    let all: Vec<_> = state.hosts.iter().map(|host| host.spec.clone()).collect();
-    hosts::check(&all).map_err(HostsError::Refused)?;
-    spec.map_or(Ok(()), |(spec, added)| accept(state, spec, added))?;
+    for host in hosts {
+        put_host(state, host)?;
+    }
+    let host_specs: Vec<_> = state.hosts.iter().map(|host| host.spec.clone()).collect();
+    hosts::check(&host_specs).map_err(HostsError::Refused)?;
+
+    if let Some((spec, added)) = spec {
+        accept(state, spec, added)?;
+    }
+
     state.drop_removed_hosts();
-    state.cluster.generation += i64::from(state.hosts != hosts_before);
+    if state.hosts != hosts_before {
+        state.cluster.generation += 1;
+    }
     Ok(())
 }
 
 fn accept(state: &mut StoredState, spec: EtcdClusterSpec, added: added::Manifest) -> Result<()> {
     let before = &state.stored_record();
-    let spec = follow_extended(
-        before,
-        &Manifest { name: before.name.clone(), namespace: None, spec, users: UserSpecs::new() },
-        &added,
-    )
-    .map_err(|problems| {
+    let manifest = Manifest { name: before.name.clone(), namespace: None, spec, users: UserSpecs::new() };
+    let spec = follow_extended(before, &manifest, &added).map_err(|problems| {
         HostsError::Refused(problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))
     })?;
+
     if state.has_manual_members() && spec.version != before.spec.version {
         return Err(HostsError::Refused(
             "spec.version: cannot be changed until all manually started members are replaced".into(),
         ));
     }
+
     let grows = spec.size > before.spec.size;
-    state.cluster.generation += i64::from(spec != before.spec);
-    (state.cluster.spec, state.extras.added) = (spec, added);
-    if grows { enough_hosts(state) } else { Ok(()) }
+    if spec != before.spec {
+        state.cluster.generation += 1;
+    }
+    state.cluster.spec = spec;
+    state.extras.added = added;
+
+    if grows {
+        check_enough_hosts(state)?;
+    }
+    Ok(())
 }
 
-fn enough_hosts(state: &StoredState) -> Result<()> {
+fn check_enough_hosts(state: &StoredState) -> Result<()> {
     let staying = state.hosts.iter().filter(|host| !host.leaving).count();
     hosts::check_size(state.cluster.spec.size, staying).map_err(HostsError::Refused)
 }
 
 fn put_host(state: &mut StoredState, new: HostEntry) -> Result<()> {
-    let (name, address) = (&new.spec.name, new.spec.host());
+    let name = &new.spec.name;
+    let address = new.spec.host();
     if let Some(known) = state.host_of(&new.agent).filter(|known| known.spec.name != *name) {
         return Err(HostsError::Refused(format!(
             "the host at {address} is already in the cluster as {}, or is a clone of that host's disk",
             known.spec.name
         )));
     }
+
     let Some(known) = state.hosts.iter_mut().find(|known| known.spec.name == *name) else {
         state.extras.removed.remove(name);
         state.hosts.push(new);
         return Ok(());
     };
+
     if known.agent != new.agent {
         if known.spec.host() != address {
             return Err(HostsError::Refused(format!(
@@ -150,22 +178,21 @@ fn put_host(state: &mut StoredState, new: HostEntry) -> Result<()> {
         // The host was wiped. The planner then sees its member as missing and removes it from etcd.
         state.members.retain(|member| member.agent != known.agent);
     }
+
     *known = new;
     Ok(())
 }
 
-fn leave(state: &mut StoredState, name: &str, dead: bool) -> Result<()> {
+fn leave(state: &mut StoredState, name: &str, is_lost: bool) -> Result<()> {
     let agent = state.host(name)?.agent.clone();
-    state
-        .hosts
-        .iter_mut()
-        .filter(|host| host.agent == agent)
-        .for_each(|host| host.leaving = true);
-    state
-        .members
-        .iter_mut()
-        .filter(|member| member.agent == agent)
-        .for_each(|member| member.replace |= dead);
+    for host in state.hosts.iter_mut().filter(|host| host.agent == agent) {
+        host.leaving = true;
+    }
+    if is_lost {
+        for member in state.members.iter_mut().filter(|member| member.agent == agent) {
+            member.replace = true;
+        }
+    }
 
     // A bootstrap replaces no member. Without this one, it starts over, unless all others already serve.
     if state.cluster.record.cluster_id.is_none() {

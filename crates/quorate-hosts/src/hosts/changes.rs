@@ -34,18 +34,16 @@ pub struct Change {
 impl fmt::Display for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.text)?;
-        self.risk.map_or(Ok(()), |risk| write!(f, " ({risk})"))
+        if let Some(risk) = self.risk {
+            write!(f, " ({risk})")?;
+        }
+        Ok(())
     }
 }
 
 /// Returns the changes from the accepted spec and users to `spec` and `users`.
 pub fn of_spec(before: &RecordFile, spec: &EtcdClusterSpec, users: &UserSpecs) -> Vec<Change> {
-    let [old, new] = [&before.spec, spec].map(|spec| {
-        let mut fields = BTreeMap::new();
-        flatten("spec", serde_json::to_value(spec).unwrap_or_default(), &mut fields);
-        fields
-    });
-    let mut changes = of_fields(&old, &new);
+    let mut changes = field_changes(&spec_fields(&before.spec), &spec_fields(spec));
     changes.extend(differences(&before.users, users).map(|(name, old, new)| {
         let (description, risk) = match (old, new) {
             (None, _) => ("added", None),
@@ -57,36 +55,51 @@ pub fn of_spec(before: &RecordFile, spec: &EtcdClusterSpec, users: &UserSpecs) -
     changes
 }
 
+fn spec_fields(spec: &EtcdClusterSpec) -> BTreeMap<String, String> {
+    let mut fields = BTreeMap::new();
+    flatten("spec", serde_json::to_value(spec).unwrap_or_default(), &mut fields);
+    fields
+}
+
 /// Returns the changes to the added fields.
 pub fn of_added(before: &added::Manifest, added: &added::Manifest) -> Vec<Change> {
-    of_fields(&added_fields(before), &added_fields(added))
+    field_changes(&added_fields(before), &added_fields(added))
 }
 
 /// Returns the added fields that are set, by dotted path.
 pub(super) fn added_fields(added: &added::Manifest) -> BTreeMap<String, String> {
     let mut fields = BTreeMap::new();
     if let Ok(Value::Object(parts)) = serde_json::to_value(added) {
-        parts.into_iter().for_each(|(name, part)| flatten(&name, part, &mut fields));
+        for (name, part) in parts {
+            flatten(&name, part, &mut fields);
+        }
     }
     fields
 }
 
-fn of_fields(old: &BTreeMap<String, String>, new: &BTreeMap<String, String>) -> Vec<Change> {
+fn field_changes(old: &BTreeMap<String, String>, new: &BTreeMap<String, String>) -> Vec<Change> {
     differences(old, new)
-        .map(|(path, old, new)| {
-            let text = match HIDDEN.iter().any(|hidden| path.starts_with(hidden)) {
-                true => format!("{path}: changed"),
-                false => format!("{path}: {} → {}", or_unset(old), or_unset(new)),
-            };
-            Change { text, risk: risk(path, &or_unset(old), &or_unset(new)) }
-        })
+        .map(|(path, old, new)| field_change(path, &or_unset(old), &or_unset(new)))
         .collect()
+}
+
+fn field_change(path: &str, old: &str, new: &str) -> Change {
+    let is_hidden = HIDDEN.iter().any(|hidden| path.starts_with(hidden));
+    let text = if is_hidden {
+        format!("{path}: changed")
+    } else {
+        format!("{path}: {old} → {new}")
+    };
+    Change { text, risk: risk(path, old, new) }
 }
 
 /// Returns the changes to the users' passwords and file names. No password is shown.
 pub fn of_logins(before: &Logins, logins: &Logins) -> Vec<Change> {
-    let change = |user| Change { text: format!("user {user}: password or file names changed"), risk: None };
-    logins.differences(before).into_iter().map(change).collect()
+    logins
+        .differences(before)
+        .into_iter()
+        .map(|user| Change { text: format!("user {user}: password or file names changed"), risk: None })
+        .collect()
 }
 
 fn risk(path: &str, old: &str, new: &str) -> Option<&'static str> {
@@ -103,44 +116,56 @@ fn risk(path: &str, old: &str, new: &str) -> Option<&'static str> {
 
 /// Returns the changes to the hosts. `hosts` must be [completed](HostSpec::completed).
 pub fn of_hosts(state: &StoredState, hosts: &[HostSpec], settings: &HostSettings) -> Vec<Change> {
-    let mut changes = Vec::new();
-    for host in hosts {
-        let name = &host.name;
-        let returns = state.was_removed(name).then_some("brings back a removed host");
-        let Ok(known) = state.host(name).map(|known| &known.spec) else {
-            changes.push(Change { text: format!("host {name}: added at {}", host.host()), risk: returns });
-            continue;
-        };
-        let opens = |side| !known.listens_on(side).is_empty() && host.listens_on(side).is_empty();
-        let opens = Side::ALL.into_iter().any(opens).then_some("listens on all addresses");
-        changes.extend(differences(&fields(known), &fields(host)).map(|(field, old, new)| Change {
-            text: format!("host {name}: {field} {} → {}", or_unset(old), or_unset(new)),
-            risk: returns.or(opens.filter(|_| field.starts_with("listen"))),
-        }));
-    }
+    let mut changes: Vec<_> = hosts.iter().flat_map(|host| host_changes(state, host)).collect();
+
     if settings.require_client_certificates && state.has_optional_client_certificates() {
         let text = "requireClientCertificates: false → true".into();
         changes.push(Change { text, risk: Some("rejects clients without a certificate") });
     }
+
     let groups = differences(state.credential_groups(), &settings.credential_groups);
     changes.extend(groups.map(|(user, old, new)| Change {
         text: format!("credentialGroups.{user}: {} → {}", or_unset(old), or_unset(new)),
         risk: None,
     }));
+
     changes
 }
 
-/// Checks that the hosts of a cluster can be changed to `hosts`. `serves` tells whether it has a quorum.
+fn host_changes(state: &StoredState, host: &HostSpec) -> Vec<Change> {
+    let name = &host.name;
+    let host_risk = state.was_removed(name).then_some("brings back a removed host");
+    let Ok(known) = state.host(name).map(|known| &known.spec) else {
+        return vec![Change { text: format!("host {name}: added at {}", host.host()), risk: host_risk }];
+    };
+
+    let lifts_restriction = Side::ALL
+        .into_iter()
+        .any(|side| !known.listens_on(side).is_empty() && host.listens_on(side).is_empty());
+
+    let mut changes = Vec::new();
+    for (field, old, new) in differences(&host_fields(known), &host_fields(host)) {
+        let text = format!("host {name}: {field} {} → {}", or_unset(old), or_unset(new));
+        let field_risk =
+            (lifts_restriction && field.starts_with("listen")).then_some("listens on all addresses");
+        changes.push(Change { text, risk: host_risk.or(field_risk) });
+    }
+    changes
+}
+
+/// Checks that the hosts of a cluster can be changed to `hosts`.
 ///
 /// # Errors
 /// Returns the reason why a change would take members down.
-pub fn check_hosts(state: &StoredState, hosts: &[HostSpec], serves: bool) -> Result<(), String> {
+pub fn check_hosts(state: &StoredState, hosts: &[HostSpec], has_quorum: bool) -> Result<(), String> {
     let mut unreachable = Vec::new();
     for (_, known) in state.placed() {
         let Some(host) = hosts.iter().find(|host| host.name == known.spec.name) else {
             continue;
         };
-        let (name, known) = (&host.name, &known.spec);
+
+        let name = &host.name;
+        let known = &known.spec;
         if host.client_port() != known.client_port() {
             return Err(format!(
                 "host {name} has a member on port {}, which cannot change to {}: keep the port, or move the \
@@ -153,8 +178,9 @@ pub fn check_hosts(state: &StoredState, hosts: &[HostSpec], serves: bool) -> Res
             unreachable.push(name.as_str());
         }
     }
+
     let members = state.members.len();
-    if serves && !unreachable.is_empty() && members - unreachable.len() < quorum(members) {
+    if has_quorum && !unreachable.is_empty() && members - unreachable.len() < quorum(members) {
         return Err(format!(
             "the members on {} do not listen on their new addresses, so the cluster would lose quorum: add \
              those addresses to listen first, or change one host at a time",
@@ -166,8 +192,15 @@ pub fn check_hosts(state: &StoredState, hosts: &[HostSpec], serves: bool) -> Res
 
 /// Returns whether the member of a host gets an address on which it does not listen until it restarts.
 pub(super) fn misses_new_address(old: &HostSpec, new: &HostSpec) -> bool {
-    let misses = |side| !old.listens_on(side).is_empty() && !old.listens_on(side).contains(&new.address);
-    new.dns_name.is_none() && new.host() != old.host() && Side::ALL.into_iter().any(misses)
+    let has_new_ip_address = new.dns_name.is_none() && new.host() != old.host();
+    if !has_new_ip_address {
+        return false;
+    }
+
+    Side::ALL.into_iter().any(|side| {
+        let addresses = old.listens_on(side);
+        !addresses.is_empty() && !addresses.contains(&new.address)
+    })
 }
 
 /// Checks the parts of a manifest that hosts cannot apply. `before` is the accepted spec, if there is one.
@@ -179,23 +212,25 @@ pub fn check_manifest(
     settings: &HostSettings,
     before: Option<&EtcdClusterSpec>,
 ) -> Result<(), String> {
-    let is_given = |spec: &EtcdClusterSpec, side| Tls::external_source(spec.tls.as_ref(), side).is_some();
     // The first release accepted these modes with a warning, and such a cluster must still accept its manifest.
-    let is_new =
-        |side: &Side| is_given(&manifest.spec, *side) && !before.is_some_and(|old| is_given(old, *side));
-    if let Some(side) = Side::ALL.into_iter().find(is_new) {
+    let newly_external = Side::ALL.into_iter().find(|side| {
+        has_external_ca(&manifest.spec, *side) && !before.is_some_and(|old| has_external_ca(old, *side))
+    });
+    if let Some(side) = newly_external {
         return Err(format!(
             "spec.tls.{side}.mode: Secrets and cert-manager exist only on Kubernetes; to use your own CA on \
              hosts, remove the mode and set tls.folder in the EtcdHosts document"
         ));
     }
-    if let Some(user) = settings
+
+    let unknown_user = settings
         .credential_groups
         .keys()
-        .find(|user| !manifest.users.contains_key(*user))
-    {
+        .find(|user| !manifest.users.contains_key(*user));
+    if let Some(user) = unknown_user {
         return Err(format!("credentialGroups: the manifest has no EtcdUser {user:?}"));
     }
+
     let adopts = manifest.spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.adopt);
     if before.is_none() && settings.login.is_some() && !adopts {
         return Err("login: only spec.bootstrap.adopt uses this field; remove it".into());
@@ -203,7 +238,12 @@ pub fn check_manifest(
     if settings.tls.is_some() && manifest.spec.join().is_some() {
         return Err("tls: a migration takes its CAs from spec.bootstrap.join.tls; remove this field".into());
     }
+
     Ok(())
+}
+
+fn has_external_ca(spec: &EtcdClusterSpec, side: Side) -> bool {
+    Tls::external_source(spec.tls.as_ref(), side).is_some()
 }
 
 /// Checks the users of a manifest for a cluster that accepts TLS clients without a certificate.
@@ -217,12 +257,13 @@ pub fn check_users(manifest: &Manifest, settings: &HostSettings) -> Result<(), S
     {
         return Ok(());
     }
+
     Err("EtcdUsers authenticate with certificates, but this cluster does not ask clients for one: manage users \
          with etcdctl, or set requireClientCertificates: true in the EtcdHosts document"
         .into())
 }
 
-fn fields(host: &HostSpec) -> BTreeMap<String, String> {
+fn host_fields(host: &HostSpec) -> BTreeMap<String, String> {
     let list = |addresses: &BTreeSet<_>| {
         (!addresses.is_empty()).then(|| Vec::from_iter(addresses.iter().map(ToString::to_string)).join(","))
     };
@@ -234,6 +275,7 @@ fn fields(host: &HostSpec) -> BTreeMap<String, String> {
         ("listen", list(&host.listen)),
         ("listenPeer", list(&host.listen_peer)),
     ];
+
     fields
         .into_iter()
         .filter_map(|(name, value)| Some((name.to_owned(), value?)))
@@ -244,9 +286,9 @@ fn fields(host: &HostSpec) -> BTreeMap<String, String> {
 fn flatten(path: &str, value: Value, fields: &mut BTreeMap<String, String>) {
     match value {
         Value::Object(object) => {
-            object
-                .into_iter()
-                .for_each(|(key, value)| flatten(&format!("{path}.{key}"), value, fields));
+            for (key, value) in object {
+                flatten(&format!("{path}.{key}"), value, fields);
+            }
         }
         Value::Null => {}
         Value::String(text) => _ = fields.insert(path.to_owned(), text),

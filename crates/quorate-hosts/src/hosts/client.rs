@@ -71,10 +71,12 @@ impl Agents {
     pub fn new(pem: &SecretKey) -> Result<Self> {
         let authority = AgentAuthority::load(pem)?;
         let connector = secured(Arc::new(authority.client()?), NAME.try_into().ok().as_ref());
+
         let mut http = Client::builder(TokioExecutor::new());
         http.pool_max_idle_per_host(1)
             .pool_idle_timeout(IDLE_TIMEOUT)
             .pool_timer(TokioTimer::new());
+
         Ok(Self { authority, http: http.build(connector), silent: Arc::default() })
     }
 
@@ -88,27 +90,35 @@ impl Agents {
         request: &Request,
     ) -> std::result::Result<T, CallError> {
         let body = serde_json::to_vec(request).map_err(HostsError::from)?;
-        let (socket, post) = (socket(host), self.post(host, REQUESTS, body, request.deadline()));
+        let post = self.post(host, REQUESTS, body, request.deadline());
         let response = if request.is_broadcast() {
-            let wait = if self.is_silent(host) {
-                BRIEF_WAIT
-            } else {
-                Duration::MAX
-            };
-            match timeout(wait, tokio::spawn(post)).await {
-                Ok(Ok(response)) => response,
-                _ => Err(self
-                    .silent
-                    .lock()
-                    .get(&socket)
-                    .cloned()
-                    .unwrap_or_else(|| no_response(BRIEF_WAIT))),
-            }
+            self.broadcast(host, post).await
         } else {
             post.await
         };
+
         let response = response.map_err(|why| unreachable(host, why))?;
-        Ok(serde_json::from_slice::<Result<T>>(&response).map_err(HostsError::from)??)
+        let result: Result<T> = serde_json::from_slice(&response).map_err(HostsError::from)?;
+        Ok(result?)
+    }
+
+    /// Sends a broadcast in the background. Waits only briefly for the response if the host is silent.
+    async fn broadcast(
+        &self,
+        host: &HostSpec,
+        post: impl Future<Output = std::result::Result<Bytes, String>> + Send + 'static,
+    ) -> std::result::Result<Bytes, String> {
+        let wait = if self.is_silent(host) {
+            BRIEF_WAIT
+        } else {
+            Duration::MAX
+        };
+        if let Ok(Ok(response)) = timeout(wait, tokio::spawn(post)).await {
+            return response;
+        }
+
+        let last_error = self.silent.lock().get(&socket(host)).cloned();
+        Err(last_error.unwrap_or_else(|| no_response(BRIEF_WAIT)))
     }
 
     /// Uploads the part of a snapshot that starts at `offset`.
@@ -123,20 +133,14 @@ impl Agents {
     }
 
     pub async fn order(&self, host: &HostEntry, replica: &Replica, order: Order) -> ReportResult {
-        self.request_report(host, &Request::Order(host.agent.clone(), Box::new(replica.clone()), order))
-            .await
+        let request = Request::Order(host.agent.clone(), Box::new(replica.clone()), order);
+        self.request_report(host, &request).await
     }
 
     /// Sends the same order to all hosts concurrently.
     pub async fn order_all(&self, replica: &Replica, order: Order) -> Vec<ReportResult> {
-        join_all(
-            replica
-                .register
-                .hosts
-                .iter()
-                .map(|host| self.order(host, replica, order.clone())),
-        )
-        .await
+        let hosts = &replica.register.hosts;
+        join_all(hosts.iter().map(|host| self.order(host, replica, order.clone()))).await
     }
 
     /// Requests a report from all hosts without sending them the cluster state.
@@ -147,17 +151,20 @@ impl Agents {
     /// Returns the newest cluster state among `replica` and the copies on its hosts.
     /// A takeover and the start of a member wait for this, so no host gets more than [`BRIEF_WAIT`].
     pub async fn newest(&self, replica: Replica) -> Replica {
-        let requests = replica.register.hosts.iter().map(async |host| {
-            let response = timeout(BRIEF_WAIT, self.request::<AgentView>(&host.spec, &Request::Known)).await;
-            if response.is_err() {
-                self.silent
-                    .lock()
-                    .entry(socket(&host.spec))
-                    .or_insert_with(|| no_response(BRIEF_WAIT));
-            }
-            response.ok()?.ok()?.replica
-        });
+        let requests = replica.register.hosts.iter().map(|host| self.fetch_replica(&host.spec));
         join_all(requests).await.into_iter().flatten().fold(replica, Replica::merged)
+    }
+
+    async fn fetch_replica(&self, host: &HostSpec) -> Option<Replica> {
+        let Ok(response) = timeout(BRIEF_WAIT, self.request::<AgentView>(host, &Request::Known)).await else {
+            self.silent
+                .lock()
+                .entry(socket(host))
+                .or_insert_with(|| no_response(BRIEF_WAIT));
+            return None;
+        };
+
+        response.ok()?.replica
     }
 
     /// Sends a request whose response is a [`Report`], and checks the agent ID in the report.
@@ -165,14 +172,17 @@ impl Agents {
         let sent = Timestamp::now();
         let report: Report = self.call(&host.spec, request).await?;
         if report.agent != host.agent {
-            let (name, address) = (&host.spec.name, host.spec.host());
+            let name = &host.spec.name;
+            let address = host.spec.host();
             return Err(CallError::Failed(HostsError::Failed(format!(
                 "the agent on {name} has an unexpected ID: if the host was wiped, run \
                  `quorate host add {name}={address}`"
             ))));
         }
+
         // The report was made at some time during the request, and a difference of less than a second does not matter.
-        let ahead = report.now.duration_since(report.now.max(sent).min(Timestamp::now()));
+        let nearest_local_time = report.now.max(sent).min(Timestamp::now());
+        let ahead = report.now.duration_since(nearest_local_time);
         let ahead = if ahead.as_secs() == 0 {
             SignedDuration::ZERO
         } else {
@@ -189,20 +199,24 @@ impl Agents {
         body: Vec<u8>,
         deadline: Duration,
     ) -> impl Future<Output = std::result::Result<Bytes, String>> + use<> {
-        let (socket, http, silent) = (socket(host), self.http.clone(), Arc::clone(&self.silent));
+        let socket = socket(host);
+        let http = self.http.clone();
+        let silent = Arc::clone(&self.silent);
+
         let request = hyper::Request::post(format!("https://{socket}{path}")).body(Full::from(body));
-        let requested = Box::pin(async move {
+        let exchange = Box::pin(async move {
             let response = http.request(request?).await?.into_body();
-            Ok::<_, Box<dyn Error + Send + Sync>>(
-                Limited::new(response, BODY_LIMIT).collect().await?.to_bytes(),
-            )
+            let bytes = Limited::new(response, BODY_LIMIT).collect().await?.to_bytes();
+            Ok::<_, Box<dyn Error + Send + Sync>>(bytes)
         });
+
         async move {
             let start = Instant::now();
-            let response = match timeout(deadline, requested).await {
+            let response = match timeout(deadline, exchange).await {
                 Ok(response) => response.map_err(|error| explain(&*error)),
                 Err(_) => Err(no_response(deadline)),
             };
+
             match &response {
                 Err(why) if start.elapsed() >= BRIEF_WAIT => silent.lock().insert(socket, why.clone()),
                 _ => silent.lock().remove(&socket),
@@ -226,10 +240,13 @@ fn no_response(deadline: Duration) -> String {
 }
 
 fn explain(error: &(dyn Error + 'static)) -> String {
-    let mut causes = std::iter::successors(Some(error), |error| (*error).source());
-    let is_timeout = |error: &io::Error| error.kind() == io::ErrorKind::TimedOut;
-    match causes.any(|cause| cause.downcast_ref().is_some_and(is_timeout)) {
-        true => "the connection timed out, so the host is down or a firewall blocks the port".into(),
-        false => chain(error),
+    let is_timeout = std::iter::successors(Some(error), |error| (*error).source())
+        .filter_map(|cause| cause.downcast_ref::<io::Error>())
+        .any(|cause| cause.kind() == io::ErrorKind::TimedOut);
+
+    if is_timeout {
+        "the connection timed out, so the host is down or a firewall blocks the port".into()
+    } else {
+        chain(error)
     }
 }

@@ -5,9 +5,9 @@
 //! holds the leader key. A renewal is not a write.
 //!
 //! etcd grants no leases when it is out of space, and only a leading agent can reclaim space. In that case
-//! the agent on the host of etcd's Raft leader becomes a stand-in leader. Raft has at most one leader per
+//! the agent on the host of etcd's Raft leader becomes a fallback leader. Raft has at most one leader per
 //! term, and the term fences earlier leading agents. A majority of the hosts must accept every write or
-//! removal by a stand-in first.
+//! removal by a fallback leader first.
 
 use std::{
     cell::{Cell, RefCell},
@@ -45,11 +45,11 @@ fn boot_time() -> Duration {
 /// The right to act as the leading agent.
 #[derive(Debug)]
 pub(super) struct Lease {
-    /// The ID of the leader key's lease. 0 for a stand-in, which matches what etcd reports for a missing key.
+    /// The ID of the leader key's lease. 0 for a fallback leader, which matches what etcd reports for a missing key.
     id: i64,
-    /// The revision at which the leader key was written, or at which a stand-in took over.
+    /// The revision at which the leader key was written, or at which a fallback leader took over.
     pub term: i64,
-    /// The Raft term for a stand-in, and 0 otherwise.
+    /// The Raft term for a fallback leader, and 0 otherwise.
     pub raft_term: u64,
     renewed: Cell<Duration>,
 }
@@ -100,33 +100,35 @@ impl Election {
         let endpoints = placed
             .iter()
             .map(|(member, host)| state.site(&host.spec).endpoint(&member.recipe.transport));
-        let old = state
+        let join_endpoints = state
             .cluster
             .record
             .open_join()
             .into_iter()
             .flat_map(|join| &join.endpoints)
             .map(|url| Endpoint::at(url));
-        let desired = (endpoints.chain(old).collect::<Vec<_>>(), credentials);
-        if *self.client_config.borrow() != desired {
-            let http = Http::with(desired.1.clone());
-            self.members.replace(
-                desired
-                    .0
-                    .iter()
-                    .map(|endpoint| MemberClient::new(endpoint.clone(), http.clone(), None))
-                    .collect(),
-            );
-            self.client_config.replace(desired);
+
+        let config = (endpoints.chain(join_endpoints).collect::<Vec<_>>(), credentials);
+        if *self.client_config.borrow() == config {
+            return;
         }
+
+        let (endpoints, credentials) = &config;
+        let http = Http::with(credentials.clone());
+        let clients = endpoints
+            .iter()
+            .map(|endpoint| MemberClient::new(endpoint.clone(), http.clone(), None))
+            .collect();
+        self.members.replace(clients);
+        self.client_config.replace(config);
     }
 
     /// Acquires the leader key unless it has a lease. A key without a lease, such as one copied from another cluster,
     /// counts as free.
     pub async fn campaign(&self, host: &str) -> Result<Campaign> {
         self.call_any(async |member| {
-            if let Some(Key { lease, .. }) =
-                member.key(self.cluster, LEADER).await?.filter(|key| key.lease != 0)
+            if let Some(Key { lease, .. }) = member.key(self.cluster, LEADER).await?
+                && lease != 0
             {
                 let ttl = member.granted_ttl(lease).await?;
                 return Ok(if ttl > TTL {
@@ -135,12 +137,14 @@ impl Election {
                     Campaign::Lost
                 });
             }
+
             let renewed = Cell::new(boot_time());
             let id = member.new_lease(TTL).await?;
-            let term = member
-                .put_if((LEADER, 0), LEADER, Key { value: host.into(), lease: id })
-                .await?;
-            Ok(term.map_or(Campaign::Lost, |term| Campaign::Won(Lease { id, term, raft_term: 0, renewed })))
+            let key = Key { value: host.into(), lease: id };
+            match member.put_if((LEADER, 0), LEADER, key).await? {
+                Some(term) => Ok(Campaign::Won(Lease { id, term, raft_term: 0, renewed })),
+                None => Ok(Campaign::Lost),
+            }
         })
         .await
     }
@@ -151,18 +155,19 @@ impl Election {
         self.call_any(async |member| member.delete_if(LEADER, lease).await).await
     }
 
-    /// Becomes a stand-in leader if etcd is out of space, no agent holds the leader key, and the member at
+    /// Becomes a fallback leader if etcd is out of space, no agent holds the leader key, and the member at
     /// `own` is the Raft leader.
     pub async fn stand_in(&self, own: &Endpoint) -> Option<Lease> {
         let member = self.members.borrow().iter().find(|client| client.endpoint() == own)?.clone();
         let renewed = Cell::new(boot_time());
-        let report = member
-            .report_of_ready()
-            .await
-            .ok()
-            .filter(|report| report.leader == Some(report.id))?;
+        let report = member.report_of_ready().await.ok()?;
+        if report.leader != Some(report.id) {
+            return None;
+        }
+
         let lease = Lease { id: 0, term: report.revision, raft_term: report.term, renewed };
-        self.renew(&lease).await.ok().map(|()| lease)
+        self.renew(&lease).await.ok()?;
+        Some(lease)
     }
 
     async fn renew(&self, lease: &Lease) -> Result<()> {
@@ -171,6 +176,7 @@ impl Election {
         } else if !self.is_full().await? {
             return Err(HostsError::NotLeading);
         }
+
         // A partitioned etcd leader keeps renewing leases for a while, and a client may have deleted the key.
         self.confirm(lease).await
     }
@@ -188,6 +194,7 @@ impl Election {
         let mut pause = RENEW_INTERVAL;
         while lease.is_valid() {
             tokio::time::sleep(pause).await;
+
             let sent = boot_time();
             pause = match self.renew(lease).await {
                 Ok(()) => {
@@ -200,13 +207,15 @@ impl Election {
         }
     }
 
-    /// Confirms with a linearizable read that `lease` holds the leader key or, for a stand-in, that no agent
+    /// Confirms with a linearizable read that `lease` holds the leader key or, for a fallback leader, that no agent
     /// holds it.
     pub async fn confirm(&self, lease: &Lease) -> Result<()> {
         let key = self.call_any(async |member| member.key(self.cluster, LEADER).await).await?;
-        (key.map_or(0, |key| key.lease) == lease.id)
-            .then_some(())
-            .ok_or(HostsError::NotLeading)
+        let holder = key.map_or(0, |key| key.lease);
+        if holder != lease.id {
+            return Err(HostsError::NotLeading);
+        }
+        Ok(())
     }
 
     /// Revokes the lease so that another agent can take over immediately. If the call fails, the lease
@@ -217,10 +226,8 @@ impl Election {
 
     /// Reads the signed cluster state from etcd.
     pub async fn read(&self) -> Result<Option<Vec<u8>>> {
-        Ok(self
-            .call_any(async |member| member.key(self.cluster, STATE_KEY).await)
-            .await?
-            .map(|key| key.value))
+        let key = self.call_any(async |member| member.key(self.cluster, STATE_KEY).await).await?;
+        Ok(key.map(|key| key.value))
     }
 
     /// Writes the signed cluster state and returns whether etcd stored it. etcd rejects writes while a
@@ -229,11 +236,10 @@ impl Election {
         if lease.stands_in() {
             return Ok(false);
         }
+
         let written = self.call_any(async |member| {
-            match member
-                .put_if((LEADER, lease.id), STATE_KEY, Key { value: value.into(), lease: 0 })
-                .await
-            {
+            let key = Key { value: value.into(), lease: 0 };
+            match member.put_if((LEADER, lease.id), STATE_KEY, key).await {
                 Err(Failure {
                     code: Some(tonic::Code::ResourceExhausted | tonic::Code::DataLoss), ..
                 }) => Ok(Some(false)),
@@ -249,16 +255,20 @@ impl Election {
         call: impl AsyncFn(&MemberClient) -> std::result::Result<T, Failure>,
     ) -> Result<T> {
         let members = self.members.borrow().clone();
-        let mut first = None;
+        let mut first_failure = None;
         for member in &members {
             match Box::pin(call(member)).await {
                 Ok(response) => return Ok(response),
-                Err(failure) => _ = first.get_or_insert(failure),
+                Err(failure) => _ = first_failure.get_or_insert(failure),
             }
             self.members
                 .borrow_mut()
                 .sort_by_key(|client| client.endpoint() == member.endpoint());
         }
-        Err(first.map_or_else(|| HostsError::Failed("no member has been started yet".into()), Into::into))
+
+        match first_failure {
+            Some(failure) => Err(failure.into()),
+            None => Err(HostsError::Failed("no member has been started yet".into())),
+        }
     }
 }

@@ -42,6 +42,7 @@ impl Amendment {
     /// Applies the request.
     pub fn apply(self, state: &mut StoredState) -> Result<()> {
         let before = state.extras.clone();
+
         match self {
             Self::Drain(name) if !state.is_drained(&name) => {
                 check_drain(state, &name)?;
@@ -51,21 +52,27 @@ impl Amendment {
             Self::Drain(_) => {}
             Self::Undrain(name) => {
                 state.host(&name)?;
-                if state.extras.drained.remove(&name) {
+                let was_drained = state.extras.drained.remove(&name);
+                if was_drained {
                     set_restart(state, &name, false)?;
                 }
             }
             Self::Settings { require_client_certificates, credential_groups } => {
-                state.extras.optional_client_certificates &= !require_client_certificates;
+                if require_client_certificates {
+                    state.extras.optional_client_certificates = false;
+                }
                 state.extras.credential_groups = credential_groups;
             }
             Self::Logins(logins) => state.set_logins(logins),
             Self::Apply { spec, hosts, added } => {
-                change_request::apply_manifest(state, Some((*spec, *added)), hosts)?
+                change_request::apply_manifest(state, Some((*spec, *added)), hosts)?;
             }
         }
+
         // Commands wait until the status reflects the latest generation.
-        state.cluster.generation += i64::from(state.extras != before);
+        if state.extras != before {
+            state.cluster.generation += 1;
+        }
         Ok(())
     }
 }
@@ -73,8 +80,9 @@ impl Amendment {
 /// A drain stops the member as a restart does: the planner moves clients and leadership away first.
 fn set_restart(state: &mut StoredState, host: &str, restart: bool) -> Result<()> {
     let agent = state.host(host)?.agent.clone();
-    let on_host = state.members.iter_mut().filter(|member| member.agent == agent);
-    on_host.for_each(|member| member.restart = restart);
+    for member in state.members.iter_mut().filter(|member| member.agent == agent) {
+        member.restart = restart;
+    }
     Ok(())
 }
 
@@ -83,6 +91,7 @@ fn check_drain(state: &StoredState, name: &str) -> Result<()> {
     if state.cluster.record.cluster_id.is_none() {
         return refused("the cluster has not formed yet".into());
     }
+
     let Some(member) = state.member_on(state.host(name)?) else {
         return Ok(());
     };
@@ -92,6 +101,7 @@ fn check_drain(state: &StoredState, name: &str) -> Result<()> {
     if state.cluster.spec.paused {
         return refused("the cluster is paused; remove spec.paused first".into());
     }
+
     Ok(())
 }
 

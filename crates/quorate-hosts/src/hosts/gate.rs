@@ -15,7 +15,7 @@ use super::{
     error::{HostsError, Result},
     extras::drain_notice,
     observe,
-    stored_state::{Replica, StoredState},
+    stored_state::{HostEntry, Replica, StoredState},
 };
 
 /// Observes the hosts once without changing anything on them.
@@ -27,23 +27,28 @@ pub(super) async fn probe(agents: &Agents, replica: &Replica) -> Result<Observed
 
 /// Like [`probe`], but also queries the etcd members.
 pub(super) async fn world(agents: &Agents, replica: &Replica) -> Result<World> {
-    Ok(observe_world(probe(agents, replica).await?, &mut Clients::new(Arc::default()), Policy::hosts(), None)
-        .await)
+    let observed = probe(agents, replica).await?;
+    let mut clients = Clients::new(Arc::default());
+    Ok(observe_world(observed, &mut clients, Policy::hosts(), None).await)
 }
 
 /// Returns the members that stop serving when `after` replaces `before`: those that are dropped, drained, or expected at
 /// an address on which they do not listen.
 pub(super) fn taken_down(before: &StoredState, after: &StoredState) -> Vec<MemberName> {
-    let affected = before.placed().filter(|(member, old)| {
-        match after.placed().find(|(kept, _)| kept.name == member.name) {
-            Some((_, new)) => {
-                after.is_drained(&new.spec.name) && !before.is_drained(&old.spec.name)
-                    || misses_new_address(&old.spec, &new.spec)
-            }
-            None => true,
-        }
-    });
-    affected.map(|(member, _)| member.name.clone()).collect()
+    before
+        .placed()
+        .filter(|(member, host)| is_taken_down(&member.name, host, before, after))
+        .map(|(member, _)| member.name.clone())
+        .collect()
+}
+
+fn is_taken_down(name: &MemberName, old_host: &HostEntry, before: &StoredState, after: &StoredState) -> bool {
+    let Some((_, new_host)) = after.placed().find(|(member, _)| member.name == *name) else {
+        return true;
+    };
+
+    let is_newly_drained = after.is_drained(&new_host.spec.name) && !before.is_drained(&old_host.spec.name);
+    is_newly_drained || misses_new_address(&old_host.spec, &new_host.spec)
 }
 
 /// Checks with the current health that the cluster keeps its quorum without `members`. The members of drained hosts
@@ -53,19 +58,24 @@ pub(super) async fn check(agents: &Agents, replica: &Replica, members: &[MemberN
     if members.is_empty() || state.cluster.record.cluster_id.is_none() {
         return Ok(());
     }
-    let (mut down, mut drains, mut named) = (members.to_vec(), String::new(), Vec::new());
+
+    let mut down = members.to_vec();
+    let mut drains = String::new();
+    let mut descriptions = Vec::new();
     for (member, host) in state.placed() {
         if members.contains(&member.name) {
-            named.push(format!("{} on {}", member.name, host.spec.name));
+            descriptions.push(format!("{} on {}", member.name, host.spec.name));
         } else if state.is_drained(&host.spec.name) {
             down.push(member.name.clone());
             drains += &format!("; {}", drain_notice(&host.spec.name));
         }
     }
-    may_take_down(&Box::pin(world(agents, replica)).await?, &down, Timestamp::now()).map_err(|reason| {
+
+    let world = Box::pin(world(agents, replica)).await?;
+    may_take_down(&world, &down, Timestamp::now()).map_err(|reason| {
         HostsError::Refused(format!(
             "the cluster would lose quorum without {}: {reason}{drains}",
-            named.join(", ")
+            descriptions.join(", ")
         ))
     })
 }

@@ -55,7 +55,8 @@ impl Deref for HostDir {
 impl HostDir {
     /// Returns the directory at `path` if it belongs to a multi-host cluster.
     pub fn at(path: &Path) -> Option<Self> {
-        Some(Self(ClusterDir::new(path))).filter(|dir| dir.authority().exists())
+        let dir = Self(ClusterDir::new(path));
+        dir.authority().exists().then_some(dir)
     }
 
     /// Returns whether this is an agent's directory. Commands do not write cluster files there.
@@ -65,11 +66,11 @@ impl HostDir {
 
     /// Returns the etcd binaries that are installed for an agent or kept for an administrator.
     pub fn binaries(&self) -> Binaries {
-        Binaries::installed(&if self.is_of_agent() {
-            ETCD_BINARY_DIR.into()
+        if self.is_of_agent() {
+            Binaries::installed(Path::new(ETCD_BINARY_DIR))
         } else {
-            self.links()
-        })
+            Binaries::installed(&self.links())
+        }
     }
 
     /// Returns the directory for a command's large temporary files. Each user has a separate one, because the
@@ -114,10 +115,12 @@ impl HostDir {
         let Some(text) = files::read(&self.state_file())? else {
             return Ok(None);
         };
+
         let invalid = |reason| FileError::Invalid(self.state_file(), reason);
         // The parser's message is omitted because it may quote a private key.
         let replica: Replica = serde_json::from_str(&text)
             .map_err(|error| invalid(format!("cannot parse line {}", error.line())))?;
+
         match replica.register.format {
             FORMAT => Ok(Some(replica)),
             other => Err(invalid(format!("format {other} requires a newer version of Quorate")).into()),

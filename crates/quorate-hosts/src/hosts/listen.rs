@@ -39,6 +39,7 @@ impl ListenFile {
         let Some(text) = files::read(&dir.listen())? else {
             return Ok(Self::default());
         };
+
         Ok(serde_json::from_str(&text)
             .map_err(|error| FileError::Invalid(dir.listen(), error.to_string()))?)
     }
@@ -48,6 +49,7 @@ impl ListenFile {
         if self.addresses.is_empty() {
             return vec![wildcard_addresses(port).to_vec()];
         }
+
         self.addresses
             .iter()
             .map(|address| vec![SocketAddr::new(*address, port)])

@@ -49,15 +49,20 @@ impl MemberLog {
 /// # Errors
 /// Returns an error if the file cannot be read or is not a regular file.
 pub fn tail(path: &Path) -> Result<String, FileError> {
-    let read = || {
-        // Reading a pipe or a terminal would block, and would take the data from its real reader.
-        if !fs::metadata(path)?.is_file() {
-            return Err(io::Error::other("not a regular file"));
-        }
-        let (mut file, mut bytes) = (File::open(path)?, Vec::new());
-        file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(LIMIT as u64)))?;
-        file.take(LIMIT as u64).read_to_end(&mut bytes)?;
-        Ok(String::from_utf8_lossy(&bytes).into_owned())
-    };
-    read().map_err(|error| FileError::io("reading", path, error))
+    read_tail(path).map_err(|error| FileError::io("reading", path, error))
+}
+
+fn read_tail(path: &Path) -> io::Result<String> {
+    // Reading a pipe or a terminal would block, and would take the data from its real reader.
+    if !fs::metadata(path)?.is_file() {
+        return Err(io::Error::other("not a regular file"));
+    }
+
+    let mut file = File::open(path)?;
+    let start = file.metadata()?.len().saturating_sub(LIMIT as u64);
+    file.seek(SeekFrom::Start(start))?;
+
+    let mut bytes = Vec::new();
+    file.take(LIMIT as u64).read_to_end(&mut bytes)?;
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }

@@ -1,6 +1,9 @@
 //! Builds the observed state from the cluster state and the hosts' reports. Performs no I/O.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
 
 use jiff::{SignedDuration, Timestamp};
 use quorate_engine::Observed;
@@ -21,7 +24,7 @@ use super::{
     error::{HostsError, Result},
     extras::drain_notice,
     host_dir::AGENT,
-    protocol::Report,
+    protocol::{MemberReport, Report},
     share::Share,
     stored_state::{HostEntry, MemberEntry, Replica, StoredState},
 };
@@ -30,7 +33,7 @@ use crate::process::{
     backups::BackupsFile,
     cluster_dir::ClusterDir,
     manifest::effective_spec,
-    network::Network,
+    network::{Network, Site},
 };
 
 /// Returns the credentials for connecting to the members.
@@ -50,19 +53,17 @@ pub(super) fn observed(
     now: Timestamp,
 ) -> Result<Observed> {
     let stored_state = &replica.register;
-    let BackupsFile { newest, failure, .. } = stored_state.backups.clone();
-    let failure = unusable_schedule(&stored_state.cluster.spec).or(failure);
-    let failure = failure.or_else(|| Share::of(stored_state, reports)?.problem());
     let mut desired = desired(stored_state, reports)?;
     let certificates = Sides::each(|side| replica.authorities(side).observed());
     desired.ca_changes = Sides::each(|side| stored_state.ca_change(side, certificates.get(side)));
     stored_state.logins().mark(&mut desired.users, replica.password.as_ref());
+
     let hosts = stored_state
         .hosts
         .iter()
         .zip(reports)
         .map(|(entry, response)| host(stored_state, entry, response, desired.version));
-    let mut seen = Observed {
+    let mut observed = Observed {
         hosts: hosts.collect(),
         cluster: stored_state.cluster.name.clone(),
         uid: stored_state.cluster.uid.clone(),
@@ -77,10 +78,7 @@ pub(super) fn observed(
         snapshots: Vec::new(),
         orphaned_volumes: Vec::new(),
         successor: None,
-        backups: Some(
-            Backups { newest, failure, recording: None }
-                .checked(stored_state.cluster.record.cluster_id, None),
-        ),
+        backups: Some(backups(stored_state, reports)),
         restored: stored_state.cluster.restored.as_ref().map(|restored| restored.message.clone()),
         domain: None,
         credentials,
@@ -88,50 +86,88 @@ pub(super) fn observed(
         ready_by_kubelet: BTreeSet::new(),
         first_starts: Vec::new(),
     };
-    seen.desired.warnings.extend(zone_warning(&seen.hosts));
-    for ((host, response), state) in stored_state.hosts.iter().zip(reports).zip(&seen.hosts) {
+    observed.desired.warnings.extend(zone_warning(&observed.hosts));
+
+    for (host, response) in stored_state.hosts.iter().zip(reports) {
         let Some(member) = stored_state.member_on(host) else {
             continue;
         };
-        let mut instance = incarnation(stored_state, member, host, response, state.trouble.clone(), now);
-        let mut endpoint = stored_state.site(&host.spec).endpoint(&instance.transport);
-        if let Some(peer_url) = &member.by_hand {
-            // The options of a manually started member can be neither read nor changed.
-            let assumed =
-                configuration::assumed(&seen.desired, &seen.configurations, instance.transport.clone());
-            instance.options = assumed.options;
-            instance.server_only = seen.desired.server_only;
-            instance.has_unknown_template = true;
-            instance.peer_url.clone_from(peer_url);
-            instance.misplaced = Some("it was started manually".into());
-            instance.keeps_address = true;
-            endpoint.metrics_url = None;
-        } else if instance.data.started && (!member.started || instance.template() != member.recipe) {
-            seen.first_starts.push(instance.name.clone());
-        }
-        seen.endpoints.insert(instance.name.clone(), endpoint);
-        seen.incarnations.push(instance);
-        let Ok((report, ahead)) = response else {
-            continue;
-        };
-        seen.snapshots.extend(
-            report
-                .snapshots
-                .iter()
-                .map(|snapshot| snapshot_in_local_time(snapshot.clone(), *ahead)),
-        );
-        for side in Side::ALL {
-            let converted = |leaf: &Leaf| Leaf { since: to_local_time(leaf.since, *ahead), ..leaf.clone() };
-            let certificates = seen.certificates.get_mut(side);
-            certificates.leaves.extend(report.leaves.get(side).iter().map(converted));
-            if let Some(fault) = report.certificate_faults.get(side) {
-                certificates
-                    .shortcoming
-                    .get_or_insert_with(|| format!("{}: {fault}", host.spec.name));
-            }
+
+        add_member(&mut observed, stored_state, member, host, response, now);
+        if let Ok((report, ahead)) = response {
+            add_snapshots_and_certificates(&mut observed, host, report, *ahead);
         }
     }
-    Ok(seen)
+
+    Ok(observed)
+}
+
+fn backups(state: &StoredState, reports: &[ReportResult]) -> Backups {
+    let BackupsFile { newest, failure, .. } = state.backups.clone();
+    let failure = unusable_schedule(&state.cluster.spec)
+        .or(failure)
+        .or_else(|| Share::of(state, reports)?.problem());
+
+    Backups { newest, failure, recording: None }.checked(state.cluster.record.cluster_id, None)
+}
+
+fn add_member(
+    observed: &mut Observed,
+    state: &StoredState,
+    member: &MemberEntry,
+    host: &HostEntry,
+    response: &ReportResult,
+    now: Timestamp,
+) {
+    let problem = problem(state, host, response, observed.desired.version);
+    let mut incarnation = incarnation(state, member, host, response, problem, now);
+    let mut endpoint = state.site(&host.spec).endpoint(&incarnation.transport);
+
+    if let Some(peer_url) = &member.by_hand {
+        // The options of a manually started member can be neither read nor changed.
+        let assumed = configuration::assumed(
+            &observed.desired,
+            &observed.configurations,
+            incarnation.transport.clone(),
+        );
+        incarnation.options = assumed.options;
+        incarnation.server_only = observed.desired.server_only;
+        incarnation.has_unknown_template = true;
+        incarnation.peer_url.clone_from(peer_url);
+        incarnation.misplaced = Some("it was started manually".into());
+        incarnation.keeps_address = true;
+        endpoint.metrics_url = None;
+    } else if incarnation.data.started && (!member.started || incarnation.template() != member.recipe) {
+        observed.first_starts.push(incarnation.name.clone());
+    }
+
+    observed.endpoints.insert(incarnation.name.clone(), endpoint);
+    observed.incarnations.push(incarnation);
+}
+
+fn add_snapshots_and_certificates(
+    observed: &mut Observed,
+    host: &HostEntry,
+    report: &Report,
+    ahead: SignedDuration,
+) {
+    for snapshot in &report.snapshots {
+        observed.snapshots.push(snapshot_in_local_time(snapshot.clone(), ahead));
+    }
+
+    for side in Side::ALL {
+        let certificates = observed.certificates.get_mut(side);
+        for leaf in report.leaves.get(side) {
+            certificates
+                .leaves
+                .push(Leaf { since: to_local_time(leaf.since, ahead), ..leaf.clone() });
+        }
+        if let Some(fault) = report.certificate_faults.get(side) {
+            certificates
+                .shortcoming
+                .get_or_insert_with(|| format!("{}: {fault}", host.spec.name));
+        }
+    }
 }
 
 /// Returns the failures of optional parts in the hosts' reports, each with the name of its host.
@@ -139,19 +175,16 @@ pub(super) fn optional_failures(
     state: &StoredState,
     responses: &[ReportResult],
 ) -> Vec<(OptionalPart, String)> {
-    let reports = state
-        .hosts
-        .iter()
-        .zip(responses)
-        .filter_map(|(host, response)| Some((host, &response.as_ref().ok()?.0)));
-    reports
-        .flat_map(|(host, report)| {
-            report
-                .failures
-                .iter()
-                .map(|(part, reason)| (*part, format!("{}: {reason}", host.spec.name)))
-        })
-        .collect()
+    let mut failures = Vec::new();
+    for (host, response) in state.hosts.iter().zip(responses) {
+        let Ok((report, _)) = response else {
+            continue;
+        };
+        for (part, reason) in &report.failures {
+            failures.push((*part, format!("{}: {reason}", host.spec.name)));
+        }
+    }
+    failures
 }
 
 /// Returns the user's own CAs while a rotation replaces them. A certificate named `client` from such a CA must not get
@@ -169,6 +202,7 @@ fn user_cas(state: &StoredState, desired: &Desired) -> BTreeSet<AuthorityId> {
 pub(super) fn desired(state: &StoredState, reports: &[ReportResult]) -> Result<Desired> {
     let transports: Vec<_> = state.members.iter().map(|member| member.recipe.transport.clone()).collect();
     let mut desired = effective_spec(&state.cluster, &transports).map_err(HostsError::Failed)?;
+
     if state.has_manual_members() {
         // Manually started members cannot follow a change of TLS, so it waits until they have been replaced.
         desired.tls = Sides::each(|side| {
@@ -181,28 +215,19 @@ pub(super) fn desired(state: &StoredState, reports: &[ReportResult]) -> Result<D
         desired.client_plaintext = false;
         desired.server_only = false;
     }
+
     for side in Side::ALL {
         // The user's own CA is replaced only on request.
         if desired.tls.get(side).under_tls() && state.trusts_own_ca(side) && state.rotate.is_none() {
             *desired.tls.get_mut(side) = Source::Given;
         }
     }
+
     desired.rotate = state.rotate;
     desired.join_request = state.join_request;
     desired.replaces_misplaced = true;
-    let version = desired.version;
-    for (host, response) in state.hosts.iter().zip(reports) {
-        if response.as_ref().is_ok_and(|(report, _)| !report.versions.contains(&version)) {
-            desired.unfit.push(not_installed(version, &host.spec.name));
-        }
-        let is_too_old = response.as_ref().is_ok_and(|(report, _)| report.network.is_none());
-        if is_too_old && state.site(&host.spec).network != Network::default() {
-            let name = &host.spec.name;
-            desired
-                .unfit
-                .push(format!("the agent on {name} is too old for its network settings: upgrade it"));
-        }
-    }
+    desired.unfit.extend(unmet_requirements(state, reports, desired.version));
+
     let mut spec = state.cluster.spec.clone();
     // `up` has already applied spec.bootstrap.
     spec.bootstrap = None;
@@ -211,10 +236,32 @@ pub(super) fn desired(state: &StoredState, reports: &[ReportResult]) -> Result<D
     desired
         .not_applied
         .extend(added_not_applied(&state.added_fields().spec, "on hosts"));
+
     // `up` implements spec.asleep by stopping the members. Without members, no agent could lead and wake them
     // up.
     desired.asleep = false;
     Ok(desired)
+}
+
+/// Returns the reasons why hosts that respond cannot run the desired configuration.
+fn unmet_requirements(state: &StoredState, reports: &[ReportResult], version: EtcdVersion) -> Vec<String> {
+    let mut reasons = Vec::new();
+    for (host, response) in state.hosts.iter().zip(reports) {
+        let Ok((report, _)) = response else {
+            continue;
+        };
+
+        let name = &host.spec.name;
+        if !report.versions.contains(&version) {
+            reasons.push(not_installed(version, name));
+        }
+
+        let is_too_old = report.network.is_none();
+        if is_too_old && state.site(&host.spec).network != Network::default() {
+            reasons.push(format!("the agent on {name} is too old for its network settings: upgrade it"));
+        }
+    }
+    reasons
 }
 
 fn host(state: &StoredState, entry: &HostEntry, response: &ReportResult, desired: EtcdVersion) -> Host {
@@ -235,25 +282,33 @@ fn problem(
     desired: EtcdVersion,
 ) -> Option<String> {
     let name = &entry.spec.name;
-    let drained = state.is_drained(name).then(|| drain_notice(name));
     let report = match response {
         Ok((report, _)) => report,
         Err(error @ CallError::Unreachable { .. }) => {
-            let silent = format!(
+            let mut message = format!(
                 "host {name} is silent ({error}); check that it is switched on; if its address has changed, run \
                  `quorate host add {name}=ADDRESS`; if it is permanently lost, run `quorate host forget {name}`"
             );
-            return Some([silent].into_iter().chain(drained).collect::<Vec<_>>().join("; "));
+            if state.is_drained(name) {
+                message += &format!("; {}", drain_notice(name));
+            }
+            return Some(message);
         }
         Err(error) => return Some(error.to_string()),
     };
+
     if let Some(reason) = &report.trouble {
         return Some(format!("{name}: {reason}"));
     }
+
     // The state of an admitted member explains these problems.
     if state.member_on(entry).is_some_and(|member| member.admission.is_some()) {
         return None;
     }
+    if state.is_drained(name) {
+        return Some(drain_notice(name));
+    }
+
     // A new member gets the lowest version that the cluster runs.
     let version = state
         .members
@@ -261,7 +316,11 @@ fn problem(
         .map(|member| member.recipe.version)
         .min()
         .unwrap_or(desired);
-    drained.or_else(|| (!report.versions.contains(&version)).then(|| not_installed(version, name)))
+    if !report.versions.contains(&version) {
+        return Some(not_installed(version, name));
+    }
+
+    None
 }
 
 fn not_installed(version: EtcdVersion, host: &str) -> String {
@@ -278,60 +337,52 @@ fn incarnation(
     problem: Option<String>,
     now: Timestamp,
 ) -> Incarnation {
-    let (name, site) = (&host.spec.name, state.site(&host.spec));
+    let name = &host.spec.name;
+    let site = state.site(&host.spec);
+    let report = response.as_ref().ok().map(|(report, _)| report);
     let ahead = response.as_ref().ok().map(|(_, ahead)| *ahead);
-    let reported = response
-        .as_ref()
-        .ok()
-        .and_then(|(report, _)| report.member.as_ref())
+    let member_report = report
+        .and_then(|report| report.member.as_ref())
         .filter(|reported| reported.name == member.name);
-    let unusable = problem.clone().filter(|_| member.admission.is_none());
-    let is_unusable = reported.is_none() && !member.started && problem.is_some();
-    let (process, data) = match reported {
-        Some(reported) => {
-            let mut data = Data::from(reported.data);
-            if let Ok((Report { data_fault: Some(fault), .. }, _)) = response {
-                data.contents = fault.clone().into();
-            } else if let Ok((Report { integrity: Some(integrity), .. }, _)) = response {
-                data.contents = quorate_plan::Contents::Inspected(*integrity);
-            }
-            (process_in_local_time(reported.process.clone(), ahead.unwrap_or_default()), data)
-        }
-        // Assume the last known state, so that the reconciler still queries this member's etcd.
-        None if member.started => (Process::Running { since: member.created }, Data::known(true, true)),
-        None => {
-            let reason =
-                problem.unwrap_or_else(|| format!("{name} is still creating the member's directory"));
-            (Process::Blocked { why: reason, at: member.created }, Data::known(false, false))
+
+    let (process, data, resources) = match (response, member_report) {
+        (Ok((report, ahead)), Some(member_report)) => (
+            process_in_local_time(member_report.process.clone(), *ahead),
+            reported_data(report, member_report),
+            reported_resources(report, *ahead),
+        ),
+        _ => {
+            let (process, data) = assumed_state(member, name, problem.clone());
+            (process, data, Resources::default())
         }
     };
-    let is_stopped = response.as_ref().is_ok_and(|(report, _)| report.is_down)
+
+    let is_unusable = member_report.is_none() && !member.started && problem.is_some();
+    let is_stopped = report.is_some_and(|report| report.is_down)
         || (state.is_drained(name) && matches!(process, Process::Blocked { .. }));
-    let created = reported.and_then(|reported| reported.made.clone());
-    let network = response.as_ref().ok().and_then(|(report, _)| report.network.as_ref());
-    let drift = created.as_ref().and_then(|(_, address)| {
-        // An agent that is too old to report its settings could not change them either.
-        let own = network.unwrap_or(&site.network);
-        let advertised = own.dns_name.clone().unwrap_or_else(|| address.to_string());
-        if advertised != site.host() {
-            let message = format!("address: {advertised} → {}", site.host());
-            Some(Drift::new(DriftCause::Address(advertised), message))
-        } else if own.listen != site.network.listen {
-            Some(Drift::new(DriftCause::Listeners, "listen addresses"))
-        } else {
-            (*own != site.network)
-                .then(|| Drift::new(DriftCause::ClientCertificates, "requireClientCertificates"))
-        }
-    });
-    let template = created.map_or_else(|| member.recipe.clone(), |(template, _)| template);
-    let resources = reported.and(response.as_ref().ok()).map(|(report, ahead)| Resources {
-        oom_killed: report.oom_killed.map(|at| to_local_time(at, *ahead)),
-        space: report.space,
-        stall: report.stall,
-        database_revision: report.database_revision,
-        ..Resources::default()
-    });
+    let blocker = if is_unusable {
+        Some(Blocker::Manual)
+    } else if is_stopped {
+        Some(Blocker::Stopped)
+    } else {
+        None
+    };
+
+    let misplaced = if host.leaving {
+        Some(format!("its host {name} is being removed"))
+    } else if member.admission.is_none() {
+        problem
+    } else {
+        None
+    };
+
+    let network = report.and_then(|report| report.network.as_ref());
+    let (template, drift) = match member_report.and_then(|reported| reported.made.clone()) {
+        Some((template, address)) => (template, drift(&site, address, network)),
+        None => (member.recipe.clone(), None),
+    };
     let mut peer_urls = site.urls(Side::Peer, template.transport.peer.listen).into_iter();
+
     Incarnation {
         peer_url: peer_urls.next().unwrap_or_default(),
         second_peer_url: peer_urls.next(),
@@ -339,13 +390,11 @@ fn incarnation(
         admission: member.admission.clone(),
         supervised: true,
         supervisor_responded: response.is_ok(),
-        blocker: is_unusable
-            .then_some(Blocker::Manual)
-            .or(is_stopped.then_some(Blocker::Stopped)),
-        resources: resources.unwrap_or_default(),
+        blocker,
+        resources,
         drift,
         clock_offset: ahead,
-        misplaced: host.leaving.then(|| format!("its host {name} is being removed")).or(unusable),
+        misplaced,
         draining: member.draining.map(Draining::seen),
         returned: member.returned,
         // The request is cleared from the cluster state after the restart, because timestamps from two hosts
@@ -354,6 +403,55 @@ fn incarnation(
         replace_requested: member.replace,
         node: name.clone(),
         ..Incarnation::new(member.name.clone(), template, member.created, process, data)
+    }
+}
+
+fn reported_data(report: &Report, member: &MemberReport) -> Data {
+    let mut data = Data::from(member.data);
+    if let Some(fault) = &report.data_fault {
+        data.contents = fault.clone().into();
+    } else if let Some(integrity) = report.integrity {
+        data.contents = quorate_plan::Contents::Inspected(integrity);
+    }
+    data
+}
+
+fn reported_resources(report: &Report, ahead: SignedDuration) -> Resources {
+    Resources {
+        oom_killed: report.oom_killed.map(|at| to_local_time(at, ahead)),
+        space: report.space,
+        stall: report.stall,
+        database_revision: report.database_revision,
+        ..Resources::default()
+    }
+}
+
+/// Returns the state of a member that its host has not reported.
+fn assumed_state(member: &MemberEntry, host: &str, problem: Option<String>) -> (Process, Data) {
+    // Assume the last known state, so that the reconciler still queries this member's etcd.
+    if member.started {
+        return (Process::Running { since: member.created }, Data::known(true, true));
+    }
+
+    let reason = problem.unwrap_or_else(|| format!("{host} is still creating the member's directory"));
+    (Process::Blocked { why: reason, at: member.created }, Data::known(false, false))
+}
+
+/// Returns how the reported address and network settings of a member differ from the desired `site`.
+fn drift(site: &Site, address: IpAddr, network: Option<&Network>) -> Option<Drift> {
+    // An agent that is too old to report its settings could not change them either.
+    let network = network.unwrap_or(&site.network);
+    let advertised = network.dns_name.clone().unwrap_or_else(|| address.to_string());
+
+    if advertised != site.host() {
+        let message = format!("address: {advertised} → {}", site.host());
+        Some(Drift::new(DriftCause::Address(advertised), message))
+    } else if network.listen != site.network.listen {
+        Some(Drift::new(DriftCause::Listeners, "listen addresses"))
+    } else if *network != site.network {
+        Some(Drift::new(DriftCause::ClientCertificates, "requireClientCertificates"))
+    } else {
+        None
     }
 }
 

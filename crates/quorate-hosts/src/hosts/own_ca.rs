@@ -5,18 +5,18 @@ use std::{collections::BTreeMap, fmt};
 use jiff::Timestamp;
 use quorate_api::{EtcdClusterSpec, Tls, manifest::hosts::HostSpec};
 use quorate_join::Access;
-use quorate_pki::{Authorities, Certificate, Request, may_certify, verify_strictly};
+use quorate_pki::{Authorities, Request, may_certify, verify_strictly};
 use quorate_plan::{
     Policy, Side, Sides,
     certificates::{CaChange, Certificates, awaited},
-    transport::Listen,
+    transport::{AuthorityId, Listen},
 };
 use serde::{Deserialize, Serialize};
 
 use super::{
     changes::Change,
     error::{HostsError, Result},
-    stored_state::{CaReplacement, MemberEntry, Replica, StoredState},
+    stored_state::{CaReplacement, Replica, StoredState},
 };
 use crate::process::tls::{LOOPBACK_NAMES, usages};
 
@@ -35,7 +35,8 @@ impl fmt::Debug for NewCas {
 
 impl NewCas {
     /// Returns the CAs in `access` that the cluster neither has nor is changing to. A CA that was replaced never comes
-    /// back, because its key may have leaked, and an outdated directory may still hold it. `note` is told of such a CA.
+    /// back, because its key may have leaked, and an outdated directory may still hold it. Such a CA is reported
+    /// to `note`.
     ///
     /// # Errors
     /// Returns an error if a new CA is invalid, or if the cluster cannot change its CAs now.
@@ -48,14 +49,10 @@ impl NewCas {
                 ));
                 continue;
             }
+
             let files = access.authorities(side)?;
             let given = Authorities::of(&files).observed();
-            let was_replaced = given.issuer.as_ref().is_some_and(|id| {
-                let is_in_use = state.cas(side).trusted().contains(id)
-                    || Side::ALL.into_iter().any(|side| state.lasting_cas(side).trusted().contains(id));
-                state.extras.own_cas.contains(id) && (state.rotate.is_some() || !is_in_use)
-            });
-            if was_replaced {
+            if given.issuer.as_ref().is_some_and(|id| state.was_ca_replaced(side, id)) {
                 note(&format!("the {side} CA in tls.folder is ignored, because it was replaced earlier"));
             } else if given.authorities != state.lasting_cas(side).authorities {
                 check_validity(side, &given, now)?;
@@ -63,6 +60,7 @@ impl NewCas {
                 *new.0.get_mut(side) = Some(files);
             }
         }
+
         Ok(new)
     }
 
@@ -73,11 +71,10 @@ impl NewCas {
 
     /// Returns whether a new CA may not certify the loopback names, which agents up to 7304d5e always ask for.
     pub(super) fn forbids_loopback(&self) -> bool {
-        let forbids = |ca: Certificate| LOOPBACK_NAMES.iter().any(|name| !may_certify(&ca, name));
         Side::ALL
             .into_iter()
             .filter_map(|side| Authorities::of(self.0.get(side).as_ref()?).certificates().pop())
-            .any(forbids)
+            .any(|ca| LOOPBACK_NAMES.iter().any(|name| !may_certify(&ca, name)))
     }
 
     /// Describes the replacements.
@@ -108,47 +105,71 @@ pub fn check_issuers(
         .map(|host| &host.spec)
         .filter(|known| hosts.iter().all(|host| host.name != known.name));
     let addresses = Vec::from_iter(hosts.iter().chain(unlisted).map(HostSpec::host));
+
     for side in Side::ALL {
-        let is_plain = |member: &MemberEntry| member.recipe.transport.get(side).listen == Listen::Plain;
         let cas = match new.0.get(side) {
             Some(files) => Authorities::of(files),
-            None if !state.members.is_empty() && state.members.iter().all(is_plain) => continue,
+            None if is_plaintext_only(state, side) => continue,
             None => replica.authorities(side),
         };
-        let Some(ca) = cas.certificates().pop() else {
-            continue;
-        };
-        let refused = |reason| {
-            HostsError::Refused(format!("the {side} CA {:?} cannot be used: {reason}", ca.common_name))
-        };
+
         let mut names = addresses.clone();
         if side == Side::Client {
             names.extend(Tls::extra_names(spec.tls.as_ref()));
         }
-        if let Some(name) = names.iter().find(|name| !may_certify(&ca, name)) {
-            return Err(refused(format!(
-                "its name constraints do not permit {name}; use another name or another CA"
-            )));
-        }
-        // Only the agents have the key of a CA that is in use.
-        let Some(issuer) = cas.issuer() else {
-            continue;
-        };
-        let (request, now) = (Request { common_name: state.cluster.name.clone(), names }, Timestamp::now());
-        let trial = issuer.issue(&request, now, Policy::default().leaf_life)?;
-        let usages = usages(side, state.has_optional_client_certificates());
-        verify_strictly(&trial.certificate, issuer.certificate(), usages, now)
-            .map_err(|rejection| refused(rejection.to_string()))?;
+        check_issuer(state, side, &cas, names)?;
     }
+
+    Ok(())
+}
+
+fn is_plaintext_only(state: &StoredState, side: Side) -> bool {
+    !state.members.is_empty()
+        && state
+            .members
+            .iter()
+            .all(|member| member.recipe.transport.get(side).listen == Listen::Plain)
+}
+
+/// Checks that the newest of `cas` can issue a working certificate for `names`.
+fn check_issuer(state: &StoredState, side: Side, cas: &Authorities, names: Vec<String>) -> Result<()> {
+    let Some(ca) = cas.certificates().pop() else {
+        return Ok(());
+    };
+    let refused =
+        |reason| HostsError::Refused(format!("the {side} CA {:?} cannot be used: {reason}", ca.common_name));
+
+    if let Some(name) = names.iter().find(|name| !may_certify(&ca, name)) {
+        return Err(refused(format!(
+            "its name constraints do not permit {name}; use another name or another CA"
+        )));
+    }
+
+    // Only the agents have the key of a CA that is in use.
+    let Some(issuer) = cas.issuer() else {
+        return Ok(());
+    };
+
+    let request = Request { common_name: state.cluster.name.clone(), names };
+    let now = Timestamp::now();
+    let trial = issuer.issue(&request, now, Policy::default().leaf_life)?;
+    let usages = usages(side, state.has_optional_client_certificates());
+    verify_strictly(&trial.certificate, issuer.certificate(), usages, now)
+        .map_err(|rejection| refused(rejection.to_string()))?;
     Ok(())
 }
 
 fn check_validity(side: Side, cas: &Certificates, now: Timestamp) -> Result<()> {
-    let issuer = cas.authorities.iter().find(|ca| cas.issuer.as_ref() == Some(&ca.id));
-    let problem = match issuer.map(|ca| (awaited(ca.since, now), ca.until)) {
-        Some((Some(start), _)) => format!("is not valid before {start:.0}"),
-        Some((_, end)) if end <= now => format!("expired at {end:.0}"),
-        _ => return Ok(()),
+    let Some(issuer) = cas.authorities.iter().find(|ca| cas.issuer.as_ref() == Some(&ca.id)) else {
+        return Ok(());
+    };
+
+    let problem = if let Some(start) = awaited(issuer.since, now) {
+        format!("is not valid before {start:.0}")
+    } else if issuer.until <= now {
+        format!("expired at {:.0}", issuer.until)
+    } else {
+        return Ok(());
     };
     Err(HostsError::Refused(format!("the {side} CA in tls.folder {problem}")))
 }
@@ -177,16 +198,28 @@ impl StoredState {
         cas
     }
 
+    /// Returns whether a CA of the user has been replaced, or a rotation is replacing it.
+    fn was_ca_replaced(&self, side: Side, id: &AuthorityId) -> bool {
+        let is_in_use = self.cas(side).trusted().contains(id)
+            || Side::ALL.into_iter().any(|side| self.lasting_cas(side).trusted().contains(id));
+        self.extras.own_cas.contains(id) && (self.rotate.is_some() || !is_in_use)
+    }
+
     /// Returns the replacement that is in progress, given the CAs that exist.
     pub(super) fn ca_change(&self, side: Side, cas: &Certificates) -> Option<Box<CaChange>> {
         let CaReplacement { issuer, retiring, since } = self.extras.ca_replacements.get(side).as_ref()?;
-        let (retiring, is_switched) = (retiring & &cas.trusted(), cas.issuer.as_ref() == Some(issuer));
-        let is_over = cas.authorities.last()?.id != *issuer || (is_switched && retiring.is_empty());
-        (!is_over).then(|| {
-            let replaces_managed_ca = !retiring.is_subset(&self.extras.own_cas);
-            CaChange { replaces_managed_ca, ..CaChange::to(issuer.clone(), retiring, *since, is_switched) }
-                .into()
-        })
+        let retiring = retiring & &cas.trusted();
+        let is_switched = cas.issuer.as_ref() == Some(issuer);
+
+        let is_superseded = cas.authorities.last()?.id != *issuer;
+        let is_complete = is_switched && retiring.is_empty();
+        if is_superseded || is_complete {
+            return None;
+        }
+
+        let replaces_managed_ca = !retiring.is_subset(&self.extras.own_cas);
+        let change = CaChange::to(issuer.clone(), retiring, *since, is_switched);
+        Some(Box::new(CaChange { replaces_managed_ca, ..change }))
     }
 }
 
@@ -207,20 +240,25 @@ impl Replica {
     /// Begins to replace the CAs. The current CA issues certificates until the members trust the new ones.
     pub(super) fn replace_cas(&mut self, new: &NewCas, now: Timestamp) -> Result<()> {
         check_replaceable(&self.register)?;
+
         for side in Side::ALL {
             let Some(files) = new.0.get(side) else {
                 continue;
             };
-            let (before, given) = (self.authorities(side).observed(), Authorities::of(files).observed());
+
+            let before = self.authorities(side).observed();
+            let given = Authorities::of(files).observed();
             let retiring = &before.trusted() - &given.trusted();
             let issuer = given
                 .issuer
                 .ok_or_else(|| HostsError::Refused(format!("the new {side} CA has no key")))?;
+
             self.add_own_cas(side, files.clone());
             self.change_authorities(side, Authorities::appointing(before.issuer.as_ref().unwrap_or(&issuer)));
             *self.register.extras.ca_replacements.get_mut(side) =
                 Some(CaReplacement { issuer, retiring, since: now });
         }
+
         // An earlier request for a rotation would replace the user's CA with a managed one.
         self.register.rotate = None;
         self.register.cluster.generation += 1;
@@ -228,10 +266,8 @@ impl Replica {
     }
 
     fn add_own_cas(&mut self, side: Side, files: CaFiles) {
-        self.register
-            .extras
-            .own_cas
-            .extend(Authorities::of(&files).observed().trusted());
+        let ids = Authorities::of(&files).observed().trusted();
+        self.register.extras.own_cas.extend(ids);
         self.change_authorities(side, files.into_iter().map(|(name, text)| (name, Some(text))).collect());
     }
 }

@@ -36,6 +36,7 @@ impl StoredState {
             .any(|host| host.leaving || self.host_of(&host.agent).is_none());
         // An earlier release removed the host, and did not record the CA.
         let is_unknown = self.extras.passwords.leaked_agent_ca.is_none() && !self.extras.removed.is_empty();
+
         if leaves || is_unknown {
             self.extras.passwords.leaked_agent_ca = Some(agent_ca);
         }
@@ -49,14 +50,18 @@ impl StoredState {
                 host.spec.name
             ));
         }
-        let reason = match &self.cluster {
-            cluster if cluster.record.cluster_id.is_none() => "the cluster has not formed yet",
-            cluster if cluster.spec.paused => "the cluster is paused; remove spec.paused first",
-            cluster if cluster.record.open_join().is_some() => "a migration is in progress; finish it first",
-            _ if self.extras.passwords.leaked_agent_ca.as_ref() == Some(agent_ca) => {
-                "a removed host could fetch it from the agents; run `quorate host rekey` first"
-            }
-            _ => return None,
+
+        let cluster = &self.cluster;
+        let reason = if cluster.record.cluster_id.is_none() {
+            "the cluster has not formed yet"
+        } else if cluster.spec.paused {
+            "the cluster is paused; remove spec.paused first"
+        } else if cluster.record.open_join().is_some() {
+            "a migration is in progress; finish it first"
+        } else if self.extras.passwords.leaked_agent_ca.as_ref() == Some(agent_ca) {
+            "a removed host could fetch it from the agents; run `quorate host rekey` first"
+        } else {
+            return None;
         };
         Some(reason.to_owned())
     }
@@ -78,9 +83,11 @@ impl Replica {
         if let Some(reason) = state.rotation_obstacle(agent_ca) {
             return Err(HostsError::Refused(format!("cannot rotate the admin password: {reason}")));
         }
+
         state.extras.logins.reseal(&old, &new);
         state.user_files.logins.reseal(&old, &new);
         state.cluster.generation += 1;
+
         let PasswordHistory { fingerprints, is_pending, .. } = &mut state.extras.passwords;
         if fingerprints.is_empty() {
             fingerprints.push(old.fingerprint());
@@ -90,6 +97,7 @@ impl Replica {
             fingerprints.remove(MAX_PASSWORDS - 1);
         }
         *is_pending = true;
+
         self.password = Some(new);
         self.other_passwords.push(old);
         self.other_passwords = self.listed_passwords().skip(1).cloned().collect();
@@ -99,24 +107,26 @@ impl Replica {
     /// Returns this state with the secrets of `next` added, so that hosts can store them before they are used.
     pub(super) fn with_secrets_of(&self, next: &Self) -> Self {
         let mut replica = Self { keys: next.keys.clone(), ..self.clone() };
-        replica
-            .other_passwords
-            .extend(next.password.clone().filter(|_| next.password != self.password));
+        if next.password != self.password {
+            replica.other_passwords.extend(next.password.clone());
+        }
         replica
     }
 
-    /// Adds the passwords of another copy: those that this state lists, or all if it has the `same` stamp.
-    pub(super) fn merge_passwords(&mut self, other: &Self, same: bool) {
+    /// Adds the passwords of another copy: those that this state lists, or all if it has the same stamp.
+    pub(super) fn merge_passwords(&mut self, other: &Self, has_same_stamp: bool) {
         let listed = &self.register.extras.passwords.fingerprints;
         let desired = other
             .passwords()
-            .filter(|password| same || listed.contains(&password.fingerprint()));
+            .filter(|password| has_same_stamp || listed.contains(&password.fingerprint()));
+
         let mut known: Vec<Password> = Vec::new();
         for password in self.passwords().chain(desired) {
             if !known.contains(password) {
                 known.push(password.clone());
             }
         }
+
         let current = known.iter().find(|password| listed.first() == Some(&password.fingerprint()));
         self.password = current.or(self.password.as_ref()).or(other.password.as_ref()).cloned();
         known.retain(|password| Some(password) != self.password.as_ref());
@@ -125,8 +135,12 @@ impl Replica {
 
     /// Returns whether this copy has the password that its cluster state names as the current one.
     pub(super) fn has_current_password(&self) -> bool {
-        let current = self.register.extras.passwords.fingerprints.first();
-        current.is_none() || current == self.password.as_ref().map(Password::fingerprint).as_ref()
+        let Some(current) = self.register.extras.passwords.fingerprints.first() else {
+            return true;
+        };
+        self.password
+            .as_ref()
+            .is_some_and(|password| password.fingerprint() == *current)
     }
 
     /// Returns the password that the cluster was created with.
@@ -141,7 +155,9 @@ impl Replica {
 
     /// Sets the current password in etcd, through the first member that responds.
     pub(super) async fn apply_password(&self, credentials: Credentials) -> Result<()> {
-        let (state, http) = (&self.register, Http::with(credentials));
+        let state = &self.register;
+        let http = Http::with(credentials);
+
         let mut result = Err(HostsError::Failed("no member has been started yet".into()));
         for (member, host) in state.placed().filter(|(member, _)| member.started) {
             let endpoint = state.site(&host.spec).endpoint(&member.recipe.transport);

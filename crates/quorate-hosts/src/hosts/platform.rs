@@ -34,7 +34,7 @@ use tokio::{sync::Notify, time::Instant};
 
 use super::{
     change_request::ChangeRequest,
-    client::{Agents, CallError},
+    client::{Agents, CallError, ReportResult},
     election::{Election, Lease},
     error::{HostsError, Result},
     extras::Amendment,
@@ -64,8 +64,10 @@ pub(super) struct HostsPlatform {
     /// Serializes changes to the cluster state.
     writing: tokio::sync::Mutex<()>,
     credentials: OperatorCredentials,
-    /// The hosts and members from the last observation.
-    seen: RefCell<(Vec<Host>, Vec<Incarnation>)>,
+    /// The hosts from the last observation.
+    observed_hosts: RefCell<Vec<Host>>,
+    /// The members from the last observation.
+    observed_members: RefCell<Vec<Incarnation>>,
     /// The failures of optional parts that the hosts reported in the last observation.
     failures: RefCell<Vec<(OptionalPart, String)>>,
     user_files: RefCell<Option<UserFiles>>,
@@ -98,7 +100,8 @@ impl HostsPlatform {
             replica: RefCell::new(Rc::new(replica)),
             writing: tokio::sync::Mutex::default(),
             credentials: OperatorCredentials::default(),
-            seen: RefCell::default(),
+            observed_hosts: RefCell::default(),
+            observed_members: RefCell::default(),
             failures: RefCell::default(),
             user_files: RefCell::default(),
             fenced: Cell::default(),
@@ -119,10 +122,12 @@ impl HostsPlatform {
 
     /// Returns the published status, as unobserved if it is too old.
     pub fn status(&self) -> Option<Status> {
-        let (status, age) = (self.status.borrow().clone()?, self.passed_at.get().elapsed());
+        let status = self.status.borrow().clone()?;
+        let age = self.passed_at.get().elapsed();
         if age <= MAX_AGE {
             return Some(status);
         }
+
         let reason = with_age("the leading agent is waiting for a step to finish; check its log", age);
         Some(Status {
             released: unobserved(Some(&status), &reason, Timestamp::now()),
@@ -163,15 +168,20 @@ impl HostsPlatform {
     async fn apply_password(&self) -> Result<()> {
         let replica = self.replica();
         let passwords = &replica.register.extras.passwords;
-        if !passwords.is_pending && (self.checked_password.get() || !passwords.was_rotated()) {
+        let needs_check = passwords.was_rotated() && !self.checked_password.get();
+        if !passwords.is_pending && !needs_check {
             return Ok(());
         }
-        replica
-            .apply_password(observe::credentials(&replica, &self.credentials)?)
-            .await?;
+
+        let credentials = observe::credentials(&replica, &self.credentials)?;
+        replica.apply_password(credentials).await?;
         self.checked_password.set(true);
-        self.change(|now| {
-            now.register.extras.passwords.is_pending &= now.password != replica.password;
+
+        self.change(|current| {
+            // The password may have been rotated again in the meantime.
+            if current.password == replica.password {
+                current.register.extras.passwords.is_pending = false;
+            }
             Ok(())
         })
         .await
@@ -184,18 +194,19 @@ impl HostsPlatform {
     /// Reserves a member on the best spare host of `hosts`.
     async fn reserve_among(
         &self,
-        hosts: Vec<Host>,
+        mut hosts: Vec<Host>,
         name: &MemberName,
         serial: u64,
         template: &MemberTemplate,
     ) -> Result<()> {
         self.change(|Replica { register: state, .. }| {
             // All initial members are reserved from one observation, so recompute which hosts are occupied.
-            let mut hosts = hosts;
             for host in hosts.iter_mut().filter(|host| !host.leaving) {
                 host.occupied = state.member_on(state.host(&host.name)?).is_some();
             }
-            let host = state.host(&hosts::choose(&hosts).map_err(HostsError::Failed)?.name)?.clone();
+
+            let spare = hosts::choose(&hosts).map_err(HostsError::Failed)?;
+            let host = state.host(&spare.name)?.clone();
             let member = MemberEntry::new(name.clone(), host.agent, template.clone(), Timestamp::now());
             state.reserve(member, serial, &host.spec);
             Ok(())
@@ -216,12 +227,66 @@ impl HostsPlatform {
         let replica = self.replica();
         let placed = replica.register.placed().find(|(member, _)| member.name == *name);
         let (_, host) = placed.ok_or_else(|| HostsError::NotFound(format!("member {name} has no host")))?;
-        if matches!(order, Order::Try(_))
-            && !self.agents.request_report(host, &Request::Report).await?.0.runs_trials
-        {
+
+        if matches!(order, Order::Try(_)) {
+            let (report, _) = self.agents.request_report(host, &Request::Report).await?;
+            if !report.runs_trials {
+                return Ok(());
+            }
+        }
+
+        self.agents.order(host, &replica, order).await?;
+        Ok(())
+    }
+
+    /// Stores the users' files from the last pass in the cluster state, if they have changed.
+    async fn store_user_files(&self) -> Result<()> {
+        let Some(files) = self.user_files.take() else {
+            return Ok(());
+        };
+        if files == self.replica().register.user_files {
             return Ok(());
         }
-        Ok(self.agents.order(host, &replica, order).await.map(drop)?)
+
+        self.change(|replica| {
+            replica.register.user_files = files;
+            Ok(())
+        })
+        .await
+    }
+
+    async fn repair_state_key(&self, election: &Election, lease: &Lease) -> Result<()> {
+        let _writing = self.writing.lock().await;
+        let signed = self.agents.authority.sign(&self.replica().register)?;
+
+        let has_diverged = matches!(election.read().await, Ok(stored) if stored.as_ref() != Some(&signed));
+        if has_diverged {
+            let written = election.write(lease, &signed).await;
+            self.fenced.set(written == Err(HostsError::NotLeading));
+        }
+        Ok(())
+    }
+
+    fn track_own_reachability(&self, state: &StoredState, reports: &[ReportResult]) {
+        let is_reachable = state
+            .hosts
+            .iter()
+            .zip(reports)
+            .any(|(host, response)| host.agent == self.own_id && response.is_ok());
+
+        if is_reachable {
+            self.unreachable_count.set(0);
+        } else {
+            self.unreachable_count.set(self.unreachable_count.get() + 1);
+        }
+    }
+
+    fn is_manual(&self, name: &MemberName) -> bool {
+        self.replica()
+            .register
+            .members
+            .iter()
+            .any(|member| member.name == *name && member.by_hand.is_some())
     }
 }
 
@@ -234,29 +299,19 @@ impl Platform for &HostsPlatform {
         let Some((election, lease)) = &self.elected else {
             return Ok(Vec::new());
         };
-        if let Some(files) = self
-            .user_files
-            .take()
-            .filter(|files| *files != self.replica().register.user_files)
-        {
-            self.change(|replica| {
-                replica.register.user_files = files;
-                Ok(())
-            })
-            .await?;
-        }
+
+        self.store_user_files().await?;
+
         // The lease is renewed with these credentials, so they must have a new password before etcd does.
         let replica = self.replica();
         election.follow(&replica.register, &self.own_id, observe::credentials(&replica, &self.credentials)?);
-        let unapplied = Box::pin(self.apply_password()).await.err();
-        let _writing = self.writing.lock().await;
-        let replica = self.replica();
-        let signed = self.agents.authority.sign(&replica.register)?;
-        if matches!(election.read().await, Ok(stored) if stored.as_ref() != Some(&signed)) {
-            let written = election.write(lease, &signed).await;
-            self.fenced.set(written == Err(HostsError::NotLeading));
+        let mut warnings = Vec::new();
+        if let Err(error) = Box::pin(self.apply_password()).await {
+            warnings.push(format!("the admin password is not set in etcd: {error}"));
         }
-        Ok(Vec::from_iter(unapplied.map(|error| format!("the admin password is not set in etcd: {error}"))))
+
+        self.repair_state_key(election, lease).await?;
+        Ok(warnings)
     }
 
     /// The request for each host's report also delivers the cluster state, so a pass waits only once for a
@@ -268,30 +323,27 @@ impl Platform for &HostsPlatform {
         } else {
             self.agents.order_all(&replica, Order::Follow).await
         };
-        if reports
+
+        let is_fenced = reports
             .iter()
-            .any(|response| matches!(response, Err(CallError::Failed(HostsError::NotLeading))))
-        {
+            .any(|response| matches!(response, Err(CallError::Failed(HostsError::NotLeading))));
+        if is_fenced {
             self.fenced.set(true);
             return Err(HostsError::NotLeading);
         }
-        Box::pin(self.commit_edits(&replica.register, &reports)).await?;
 
-        let reached = replica
-            .register
-            .hosts
-            .iter()
-            .zip(&reports)
-            .any(|(host, response)| host.agent == self.own_id && response.is_ok());
-        self.unreachable_count
-            .set(if reached { 0 } else { self.unreachable_count.get() + 1 });
+        Box::pin(self.commit_edits(&replica.register, &reports)).await?;
+        self.track_own_reachability(&replica.register, &reports);
+
         let credentials = observe::credentials(&replica, &self.credentials)?;
         let mut observed = observe::observed(&replica, &reports, credentials, Timestamp::now())?;
         let mut backups = observed.backups.take().unwrap_or_default();
         backups.recording.clone_from(&self.recording.lock());
         observed.backups = Some(backups.checked(observed.record.cluster_id, self.check.lock().as_ref()));
+
         self.failures.replace(observe::optional_failures(&replica.register, &reports));
-        self.seen.replace((observed.hosts.clone(), observed.incarnations.clone()));
+        self.observed_hosts.replace(observed.hosts.clone());
+        self.observed_members.replace(observed.incarnations.clone());
         Ok(observed)
     }
 
@@ -311,9 +363,11 @@ impl Platform for &HostsPlatform {
     /// sending an order and recording it.
     async fn record_starts(&self, members: &[MemberName]) -> Result<()> {
         self.change(|replica| {
-            for seen in self.seen.borrow().1.iter().filter(|seen| members.contains(&seen.name)) {
-                let member = replica.register.member_mut(&seen.name)?;
-                (member.started, member.recipe) = (true, seen.template());
+            let observed_members = self.observed_members.borrow();
+            for observed in observed_members.iter().filter(|observed| members.contains(&observed.name)) {
+                let member = replica.register.member_mut(&observed.name)?;
+                member.started = true;
+                member.recipe = observed.template();
             }
             Ok(())
         })
@@ -327,7 +381,7 @@ impl Platform for &HostsPlatform {
         template: &MemberConfig,
         _: Option<&Admission>,
     ) -> Result<()> {
-        let hosts = self.seen.borrow().0.clone();
+        let hosts = self.observed_hosts.borrow().clone();
         self.reserve_among(hosts, name, serial, template).await
     }
 
@@ -338,7 +392,7 @@ impl Platform for &HostsPlatform {
         template: &MemberConfig,
         predecessor: &Incarnation,
     ) -> Result<()> {
-        let hosts = hosts::vacating(&self.seen.borrow().0, &predecessor.node);
+        let hosts = hosts::vacating(&self.observed_hosts.borrow(), &predecessor.node);
         self.reserve_among(hosts, name, serial, template).await
     }
 
@@ -350,9 +404,10 @@ impl Platform for &HostsPlatform {
     async fn admit(&self, name: &MemberName, admission: &Admission) -> Result<()> {
         self.change_member(name, |member| {
             // A learner's timeout starts at admission, however long it waited for its ports.
-            if member.admission.replace(admission.clone()).is_none() {
+            if member.admission.is_none() {
                 member.created = Timestamp::now();
             }
+            member.admission = Some(admission.clone());
         })
         .await
     }
@@ -362,21 +417,20 @@ impl Platform for &HostsPlatform {
     }
 
     async fn prepare(&self, member: &Incarnation, change: &Change) -> std::result::Result<(), TrialError> {
-        let is_manual = |entry: &MemberEntry| entry.name == member.name && entry.by_hand.is_some();
         let (Change::Restart(config) | Change::Replace(config)) = change;
         let template = MemberTemplate::clone(config);
         let trial = match change {
-            Change::Restart(_) if self.replica().register.members.iter().any(is_manual) => {
-                Trial::Successor(template, 0)
-            }
+            Change::Restart(_) if self.is_manual(&member.name) => Trial::Successor(template, 0),
             Change::Restart(_) => Trial::Restart(member.name.clone(), template),
-            Change::Replace(_) => Trial::Successor(
-                template,
-                member.report.as_ref().map_or(0, |report| report.db_size.unsigned_abs()),
-            ),
+            Change::Replace(_) => {
+                let db_size = member.report.as_ref().map_or(0, |report| report.db_size.unsigned_abs());
+                Trial::Successor(template, db_size)
+            }
         };
-        let tried = self.order(&member.name, Order::Try(Box::new(trial))).await;
-        tried.map_err(|error| error.of_trial_on(&member.node))
+
+        self.order(&member.name, Order::Try(Box::new(trial)))
+            .await
+            .map_err(|error| error.of_trial_on(&member.node))
     }
 
     async fn stop(&self, name: &MemberName) -> Result<()> {
@@ -393,8 +447,12 @@ impl Platform for &HostsPlatform {
             .await?;
         self.order(name, Order::Recreate(name.clone(), Box::new(template.clone())))
             .await?;
-        self.change_member(name, |member| (member.recipe, member.restart) = (template.clone(), false))
-            .await
+
+        self.change_member(name, |member| {
+            member.recipe = template.clone();
+            member.restart = false;
+        })
+        .await
     }
 
     async fn snapshot(&self, name: &MemberName, to: Minor) -> Result<()> {
@@ -407,9 +465,10 @@ impl Platform for &HostsPlatform {
 
     async fn use_authority(&self, side: Side, id: &AuthorityId) -> Result<()> {
         for member in self.replica().register.members.iter().filter(|member| member.started) {
-            self.order(&member.name, Order::Try(Box::new(Trial::Authority(side, id.clone()))))
-                .await?;
+            let trial = Trial::Authority(side, id.clone());
+            self.order(&member.name, Order::Try(Box::new(trial))).await?;
         }
+
         self.change_authorities(side, Authorities::appointing(id)).await
     }
 
@@ -424,8 +483,12 @@ impl Platform for &HostsPlatform {
     async fn drain(&self, name: &MemberName, draining: bool) -> Result<()> {
         let now = Timestamp::now();
         self.change_member(name, |member| {
-            member.draining = draining.then_some(now);
-            member.returned = if draining { member.returned } else { Some(now) };
+            if draining {
+                member.draining = Some(now);
+            } else {
+                member.draining = None;
+                member.returned = Some(now);
+            }
         })
         .await
     }
@@ -443,7 +506,9 @@ impl Platform for &HostsPlatform {
     async fn record_formed(&self, cluster_id: ClusterId) -> Result<()> {
         self.change(|Replica { register: state, .. }| {
             state.cluster.record.cluster_id = Some(cluster_id);
-            state.members.iter_mut().for_each(|member| member.started = true);
+            for member in &mut state.members {
+                member.started = true;
+            }
             Ok(())
         })
         .await
@@ -469,6 +534,7 @@ impl Platform for &HostsPlatform {
         let Some((election, lease)) = &self.elected else {
             return Ok(());
         };
+
         if lease.stands_in() {
             Box::pin(self.replicate(&self.replica())).await?;
         }

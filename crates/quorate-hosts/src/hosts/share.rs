@@ -25,8 +25,10 @@ pub(super) fn is_directory(state: &StoredState, store: &BackupStore) -> bool {
 }
 
 fn path_of(store: &BackupStore) -> Option<String> {
-    let url = store.url.as_ref().map(|_| store.address(""))?;
-    Some(url.strip_prefix("file://").unwrap_or(&url).to_owned()).filter(|path| path.starts_with('/'))
+    let url = store.address("");
+    let path = url.strip_prefix("file://").unwrap_or(&url);
+    let is_directory = store.url.is_some() && path.starts_with('/');
+    is_directory.then(|| path.to_owned())
 }
 
 /// What the hosts see at the path of the store.
@@ -52,16 +54,18 @@ impl Share {
 
     /// Describes a store that is not the same directory on all hosts.
     pub(crate) fn problem(&self) -> Option<String> {
+        if self.hosts.len() <= 1 {
+            return None;
+        }
+
         let mut groups: Vec<_> = self.hosts.values().map(|names| names.join(" and ")).collect();
         groups.sort();
-        (groups.len() > 1).then(|| {
-            format!(
-                "the hosts do not share the backup store {} (one directory on {}), so a restore finds only a part of the \
-                 backups; mount the same network share on all hosts, or use an object store",
-                self.path,
-                groups.join(", another on ")
-            )
-        })
+        Some(format!(
+            "the hosts do not share the backup store {} (one directory on {}), so a restore finds only a part of the \
+             backups; mount the same network share on all hosts, or use an object store",
+            self.path,
+            groups.join(", another on ")
+        ))
     }
 
     /// Refuses if this machine does not have the hosts' directory. If no host reports an ID, any directory counts.
@@ -72,6 +76,7 @@ impl Share {
             Ok(_) => "that path is another directory here".to_owned(),
             Err(error) => error.to_string(),
         };
+
         let host = self.hosts.values().flatten().min().map_or("one of the hosts", String::as_str);
         Err(HostsError::Refused(format!(
             "this machine cannot use the hosts' backup store {} ({reason}); run the command as root on {host}, or name \

@@ -41,7 +41,8 @@ pub(super) const FORMAT: u32 = 1;
 /// Returns etcd's ports on a host with this [`HostSpec::port`].
 pub(super) fn ports(first: Option<u16>) -> Ports {
     let client = first.unwrap_or(DEFAULT_PORT);
-    let [peer, metrics] = [1, 2].map(|offset| client.saturating_add(offset));
+    let peer = client.saturating_add(1);
+    let metrics = client.saturating_add(2);
     Ports { address: None, client, peer, metrics, secured: Sides::default() }
 }
 
@@ -68,8 +69,8 @@ pub struct Stamp {
     /// The revision at which the writer acquired the leader key, or 0 before the cluster has formed. If etcd's
     /// revision has gone back, it counts on from the previous term instead.
     pub term: i64,
-    /// The Raft term if the writer is a stand-in leader (etcd is out of space), and 0 otherwise. For a
-    /// stand-in, `term` is the revision at which it took over.
+    /// The Raft term if the writer is a fallback leader (etcd is out of space), and 0 otherwise. For a
+    /// fallback leader, `term` is the revision at which it took over.
     pub raft_term: u64,
     /// A counter that increases with every write.
     pub number: u64,
@@ -84,8 +85,9 @@ impl Stamp {
     /// Returns the stamp of a new leader that has confirmed its leadership after it learned of `known`. The
     /// term never goes back, although the revision does when data directories are replaced with older copies.
     pub(super) fn after(self, known: Self) -> Self {
-        // Stand-ins share a term, and their Raft terms order them.
-        let next = known.term + i64::from(self.raft_term == 0);
+        // Fallback leaders share a term, and their Raft terms order them.
+        let is_fallback = self.raft_term != 0;
+        let next = if is_fallback { known.term } else { known.term + 1 };
         Self { term: self.term.max(next), ..self }
     }
 }
@@ -326,12 +328,16 @@ impl StoredState {
     /// Returns the names for the certificates that an agent issues.
     pub(super) fn names(&self, agent: &AgentId) -> Names {
         let mut names = Names { admin: self.admin_name(), ..Names::of(&self.cluster.spec) };
-        let client = &mut names.for_clients;
-        client.extend(self.extras.server_names.iter().cloned());
+        names.for_clients.extend(self.extras.server_names.iter().cloned());
+
         if let Some(HostEntry { spec, .. }) = self.host_of(agent) {
             names.address = spec.host();
-            client.extend(Some(spec.name.to_ascii_lowercase()).filter(|name| is_dns_name(name)));
+            let host_name = spec.name.to_ascii_lowercase();
+            if is_dns_name(&host_name) {
+                names.for_clients.push(host_name);
+            }
         }
+
         names
     }
 
@@ -345,6 +351,7 @@ impl StoredState {
         if self.members.is_empty() && self.cluster.record.cluster_id.is_none() {
             self.secured = Sides::each(|side| member.recipe.transport.get(side).listen == Listen::Tls);
         }
+
         self.cluster.record.serial = serial;
         self.cluster.record.newest = self.site(host).urls(Side::Peer, Listen::Both);
         self.members.push(member);
@@ -352,10 +359,11 @@ impl StoredState {
 
     /// Drops the hosts that are being removed and no longer have a member.
     pub(super) fn drop_removed_hosts(&mut self) {
-        let has_left = |host: &mut HostEntry| {
+        let removed = self.hosts.extract_if(.., |host| {
             host.leaving && self.members.iter().all(|member| member.agent != host.agent)
-        };
-        for HostEntry { spec, .. } in self.hosts.extract_if(.., has_left) {
+        });
+
+        for HostEntry { spec, .. } in removed {
             self.extras.drained.remove(&spec.name);
             self.extras.added.hosts.remove(&spec.name);
             self.extras.removed.insert(spec.name);
@@ -406,13 +414,17 @@ impl From<StoredState> for Replica {
 impl Replica {
     /// Returns whether a user that etcd can accept is not recorded as created yet.
     pub fn has_pending_users(&self) -> bool {
-        let (logins, states) = (self.register.logins(), &self.register.user_files.users);
-        self.register.cluster.users.keys().any(|user| {
-            let refused = logins
-                .password(user, self.password.as_ref())
-                .is_some_and(|current| current.is_too_long());
-            !refused && states.get(user).is_none_or(|state| *state == UserState::Pending)
-        })
+        self.register.cluster.users.keys().any(|user| self.is_user_pending(user))
+    }
+
+    fn is_user_pending(&self, user: &str) -> bool {
+        let password = self.register.logins().password(user, self.password.as_ref());
+        if password.is_some_and(|password| password.is_too_long()) {
+            return false;
+        }
+
+        let state = self.register.user_files.users.get(user);
+        state.is_none_or(|state| *state == UserState::Pending)
     }
 
     /// Returns the newer of two copies, completed with any keys and uncommitted changes that only the older copy has.
@@ -421,45 +433,41 @@ impl Replica {
         if other.register.cluster.uid != self.register.cluster.uid {
             return self;
         }
-        // The key of a new CA is distributed before the state that lists the CA.
-        let same = other.register.stamp == self.register.stamp;
+
+        let has_same_stamp = other.register.stamp == self.register.stamp;
         let (mut newer, older) = if other.register.stamp > self.register.stamp {
             (other, self)
         } else {
             (self, other)
         };
+
         for side in Side::ALL {
-            let desired = older
-                .keys
-                .get(side)
-                .iter()
-                .filter(|(name, _)| same || newer.register.lists(side, name));
-            newer
-                .keys
-                .get_mut(side)
-                .extend(desired.map(|(name, key)| (name.clone(), key.clone())));
+            for (name, key) in older.keys.get(side) {
+                // The key of a new CA is distributed before the state that lists the CA.
+                if has_same_stamp || newer.register.lists(side, name) {
+                    newer.keys.get_mut(side).insert(name.clone(), key.clone());
+                }
+            }
         }
-        newer.merge_passwords(&older, same);
+
+        newer.merge_passwords(&older, has_same_stamp);
         newer.register.merge_uncommitted(&older.register);
         newer
     }
 
     /// Returns all entries of the peer or client CAs, including the private keys.
     pub(super) fn entries(&self, side: Side) -> BTreeMap<String, String> {
-        self.register
-            .authorities
-            .get(side)
-            .clone()
-            .into_iter()
-            .chain(self.keys.get(side).clone())
-            .collect()
+        let mut entries = self.register.authorities.get(side).clone();
+        entries.extend(self.keys.get(side).clone());
+        entries
     }
 
     /// Returns the peer or client CAs.
     pub fn authorities(&self, side: Side) -> Authorities {
-        match self.register.authorities.get(side).is_empty() {
-            true => Authorities::default(),
-            false => Authorities::of(&self.entries(side)),
+        if self.register.authorities.get(side).is_empty() {
+            Authorities::default()
+        } else {
+            Authorities::of(&self.entries(side))
         }
     }
 
@@ -476,6 +484,7 @@ impl Replica {
                 None => stored.get_mut(side).remove(&name),
             };
         }
+
         self.keys.get_mut(side).retain(|name, _| self.register.lists(side, name));
     }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use quorate_backup::{Origin, announce, layout::Owner, store::Store};
+use quorate_plan::ClusterId;
 use tokio::time::timeout;
 
 use crate::{
@@ -38,28 +39,37 @@ impl Announcement {
 
     /// Writes to the stores. Returns a note for the user if that fails, because the restore itself has succeeded.
     pub async fn send(self) -> Option<(String, String)> {
-        let Self { record, source } = self;
-        let (owner, provenance) = (&Owner::named(&record.name), record.provenance());
-        let cluster_id = record.record.cluster_id.filter(|_| provenance.is_successor())?;
-        let sent = async {
-            let own = async {
-                let Some(policy) = &record.spec.backup else {
-                    return Ok(());
-                };
-                Ok::<_, HostsError>(
-                    announce(&open(&policy.store).await?, owner, cluster_id, provenance).await?,
-                )
-            };
-            let own = own.await;
-            if let Some(store) = &source {
-                announce(store, owner, cluster_id, provenance).await?;
-            }
-            own
-        };
-        let reason = match timeout(TIMEOUT, Box::pin(sent)).await {
-            Ok(result) => result.err()?.to_string(),
+        let cluster_id = self.record.record.cluster_id?;
+        if !self.record.provenance().is_successor() {
+            return None;
+        }
+
+        let reason = match timeout(TIMEOUT, Box::pin(self.send_to_stores(cluster_id))).await {
+            Ok(Ok(())) => return None,
+            Ok(Err(error)) => error.to_string(),
             Err(_) => format!("no response within {} s", TIMEOUT.as_secs()),
         };
         Some(("warning".into(), quorate_backup::unannounced(&reason)))
+    }
+
+    /// Writes to the source even if the cluster's own store fails.
+    async fn send_to_stores(&self, cluster_id: ClusterId) -> Result<(), HostsError> {
+        let own_result = self.send_to_own_store(cluster_id).await;
+        if let Some(store) = &self.source {
+            self.send_to(store, cluster_id).await?;
+        }
+        own_result
+    }
+
+    async fn send_to_own_store(&self, cluster_id: ClusterId) -> Result<(), HostsError> {
+        let Some(policy) = &self.record.spec.backup else {
+            return Ok(());
+        };
+        self.send_to(&open(&policy.store).await?, cluster_id).await
+    }
+
+    async fn send_to(&self, store: &Store, cluster_id: ClusterId) -> Result<(), HostsError> {
+        let owner = Owner::named(&self.record.name);
+        Ok(announce(store, &owner, cluster_id, self.record.provenance()).await?)
     }
 }

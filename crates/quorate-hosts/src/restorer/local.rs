@@ -87,33 +87,45 @@ impl Cluster<'_> {
         on_progress("inspecting", 0, 0);
         let world = Box::pin(inspect(self.dir)).await?;
         let losses = narrow(losses(&world)?, named)?;
+
         let mut candidates = Vec::new();
         for name in losses.survivors {
-            // A killed `quorate up` leaves its members running.
-            let (revision, data) =
-                match world.incarnations.iter().find(|member| member.name == name && member.running()) {
-                    Some(member) => {
-                        (member.report.as_ref().map(|report| report.revision), Data::Running(name.clone()))
-                    }
-                    None => match self.snapshot(&name, work, on_progress).await {
-                        Ok(Salvaged { file, revision }) => {
-                            (Some(revision), Data::Ready(Origin::Survivor(name.clone(), file)))
-                        }
-                        // The data may be intact, and the most recent.
-                        Err(RestorerError::Salvage(error)) if named.is_none() && is_external(&error) => {
-                            return Err(RestorerError::Unread(name, error));
-                        }
-                        Err(error @ RestorerError::Salvage(_)) => {
-                            on_unusable(&name, &error);
-                            continue;
-                        }
-                        Err(error) => return Err(error),
-                    },
-                };
-            candidates.push(Candidate { name, revision, raft_index: None, data });
+            match self.candidate(&world, &name, work, on_progress).await {
+                Ok(candidate) => candidates.push(candidate),
+                // The data may be intact, and the most recent.
+                Err(RestorerError::Salvage(error)) if named.is_none() && is_external(&error) => {
+                    return Err(RestorerError::Unread(name, error));
+                }
+                Err(error @ RestorerError::Salvage(_)) => on_unusable(&name, &error),
+                Err(error) => return Err(error),
+            }
         }
+
         let backup = newest_backup(self.dir, world).await;
         Ok(Survivors { candidates, lost: losses.lost, revision: last_revision(self.dir), backup })
+    }
+
+    async fn candidate(
+        &self,
+        world: &World,
+        name: &MemberName,
+        work: &WorkDir,
+        on_progress: OnProgress<'_>,
+    ) -> Result<Candidate<Data>> {
+        // A killed `quorate up` leaves its members running.
+        if let Some(member) = world
+            .incarnations
+            .iter()
+            .find(|member| member.name == *name && member.running())
+        {
+            let revision = member.report.as_ref().map(|report| report.revision);
+            let data = Data::Running(name.clone());
+            return Ok(Candidate { name: name.clone(), revision, raft_index: None, data });
+        }
+
+        let Salvaged { file, revision } = self.snapshot(name, work, on_progress).await?;
+        let data = Data::Ready(Origin::Survivor(name.clone(), file));
+        Ok(Candidate { name: name.clone(), revision: Some(revision), raft_index: None, data })
     }
 
     /// Stops all members, and creates a snapshot of the member `name` in `work`.
@@ -140,7 +152,9 @@ impl Cluster<'_> {
 
     /// Checks that [`Self::load`] can create a member. Returns a note if the spec is not used.
     pub async fn check_member(&self) -> Result<Option<(String, String)>> {
-        Ok(self.choose(&self.binaries().await?).await?.0.note)
+        let binaries = self.binaries().await?;
+        let (choice, _) = self.choose(&binaries).await?;
+        Ok(choice.note)
     }
 
     async fn choose(&self, binaries: &Binaries) -> Result<(Choice, EtcdBinaries)> {
@@ -153,13 +167,13 @@ impl Cluster<'_> {
     /// Returns the binaries from `--etcd`, or else those of the members and from `PATH`.
     #[expect(clippy::disallowed_methods, reason = "the binaries of the members are enough")]
     async fn binaries(&self) -> Result<Binaries> {
-        let (found, used) = (Binaries::find(self.etcd).await, restore::binaries_of_members(self.dir));
-        let is_known = self.etcd.is_empty() && used.versions().next().is_some();
-        Ok(if is_known {
-            used.or(found.unwrap_or_default())
-        } else {
-            found?
-        })
+        let found = Binaries::find(self.etcd).await;
+        let in_use = restore::binaries_of_members(self.dir);
+
+        if self.etcd.is_empty() && in_use.versions().next().is_some() {
+            return Ok(in_use.or(found.unwrap_or_default()));
+        }
+        Ok(found?)
     }
 
     async fn snapshot(
@@ -189,32 +203,41 @@ impl Cluster<'_> {
         purpose: Purpose,
         on_progress: OnProgress<'_>,
     ) -> Result<Loaded> {
-        let recovered = async || match origin {
+        let observe_recovery = async || match origin {
             Origin::Survivor(..) => Ok(Some(observe_again(self.dir).await?)),
             _ => Ok(None),
         };
-        let load = async || {
-            let binaries = self.binaries().await?;
-            let (choice, programs) = self.choose(&binaries).await?;
-            let request = restore::Request {
-                origin,
-                programs,
-                binaries,
-                first_port: self.first_port(),
-                seen: last_revision(self.dir),
-            };
-            let (work, restored) =
-                Box::pin(restore::load_with(self.dir, self.record, &choice, request, on_progress)).await?;
-            let path = ClusterDir::new(work.path()).record();
-            let mut record = files::read_yaml(&path)?
-                .ok_or_else(|| ProcessError::RecordMissing(path.display().to_string()))?;
-            let previous =
-                files::read_yaml::<StoredRecord>(&self.dir.record())?.and_then(|old| old.provenance().intent);
-            let announcement = purpose.declare(&mut record, previous, Some(origin));
-            files::write_yaml(&path, &record)?;
-            Ok(Loaded { work, restored, announcement })
+        load_until_switch(observe_recovery, async || self.create_member(origin, purpose, on_progress).await)
+            .await
+    }
+
+    async fn create_member(
+        &self,
+        origin: &Origin,
+        purpose: Purpose,
+        on_progress: OnProgress<'_>,
+    ) -> Result<Loaded> {
+        let binaries = self.binaries().await?;
+        let (choice, programs) = self.choose(&binaries).await?;
+        let request = restore::Request {
+            origin,
+            programs,
+            binaries,
+            first_port: self.first_port(),
+            seen: last_revision(self.dir),
         };
-        load_until_switch(recovered, load).await
+        let (work, restored) =
+            Box::pin(restore::load_with(self.dir, self.record, &choice, request, on_progress)).await?;
+
+        let path = ClusterDir::new(work.path()).record();
+        let mut record = files::read_yaml(&path)?
+            .ok_or_else(|| ProcessError::RecordMissing(path.display().to_string()))?;
+        let previous =
+            files::read_yaml::<StoredRecord>(&self.dir.record())?.and_then(|old| old.provenance().intent);
+        let announcement = purpose.declare(&mut record, previous, Some(origin));
+        files::write_yaml(&path, &record)?;
+
+        Ok(Loaded { work, restored, announcement })
     }
 }
 
@@ -297,9 +320,8 @@ pub fn last_revision(dir: &ClusterDir) -> Option<i64> {
 fn is_external(error: &SalvageError) -> bool {
     match error {
         SalvageError::File(FileError::Io { source, .. }) => source.raw_os_error().is_some(),
-        error => {
-            matches!(error, SalvageError::Runs(_) | SalvageError::Snapshot(SnapshotError::NoRoom { .. }))
-        }
+        SalvageError::Runs(_) | SalvageError::Snapshot(SnapshotError::NoRoom { .. }) => true,
+        _ => false,
     }
 }
 

@@ -7,7 +7,6 @@ mod announcement;
 pub mod local;
 pub mod on_hosts;
 
-use futures::future::OptionFuture;
 use quorate_api::validate;
 use quorate_backup::{
     EtcdBinaries, Origin, RestoreError, SalvageError, ToolError, store::StoreError,
@@ -51,18 +50,19 @@ impl Purpose {
         previous: Option<Intent>,
         origin: Option<&Origin>,
     ) -> Announcement {
-        let in_place = record.provenance().lineage.replaces.map(|_| Intent::in_place_after(previous));
-        let (intent, source) = match self {
-            Self::Command(intent) => (intent.or(in_place), origin),
-            Self::Bootstrap => (
-                Some(Intent::of_bootstrap(
-                    record.added.spec.bootstrap.from.drill,
-                    record.spec.backs_up_to_source(),
-                )),
-                None,
-            ),
+        let (intent, requested, source) = match self {
+            Self::Command(requested) => {
+                let is_in_place = record.provenance().lineage.replaces.is_some();
+                let default = is_in_place.then(|| Intent::in_place_after(previous));
+                (requested.or(default), requested, origin)
+            }
+            Self::Bootstrap => {
+                let drill = record.added.spec.bootstrap.from.drill;
+                let intent = Intent::of_bootstrap(drill, record.spec.backs_up_to_source());
+                (Some(intent), None, None)
+            }
         };
-        let requested = if let Self::Command(intent) = self { intent } else { None };
+
         record.lineage = Some(record.provenance().declaring(intent).requested(requested));
         Announcement::new(record.clone(), source)
     }
@@ -125,9 +125,8 @@ pub enum RestorerError {
 /// # Errors
 /// Returns an error if the spec is invalid.
 pub fn desired_version(cluster: &RecordFile) -> Result<EtcdVersion> {
-    Ok(validate::check(&cluster.name, &cluster.spec)
-        .map_err(RestorerError::InvalidSpec)?
-        .version)
+    let desired = validate::check(&cluster.name, &cluster.spec).map_err(RestorerError::InvalidSpec)?;
+    Ok(desired.version)
 }
 
 /// Returns the etcd and etcdutl binaries of the cluster's desired version.
@@ -153,27 +152,26 @@ fn expected_version(world: &World, binaries: &Binaries) -> Option<EtcdVersion> {
 
 /// Returns the newest backup of a cluster in local mode or on hosts, with what its store can restore now.
 async fn newest_backup(cluster: &impl ClusterAccess, world: World) -> Option<VerifiedBackup> {
-    let store = cluster
-        .read_record()
-        .await
-        .ok()
-        .and_then(|record| record.spec.backup)
-        .map(|policy| policy.store);
-    let checked = OptionFuture::from(store.as_ref().map(|store| check(cluster, store)))
-        .await
-        .and_then(|checked| checked.ok());
-    world.backups?.checked(world.record.cluster_id, checked.as_ref()).newest
+    let policy = cluster.read_record().await.ok().and_then(|record| record.spec.backup);
+    let store_check = match policy {
+        Some(policy) => check(cluster, &policy.store).await.ok(),
+        None => None,
+    };
+
+    world.backups?.checked(world.record.cluster_id, store_check.as_ref()).newest
 }
 
 /// Runs `load` when the planner asks for it, and returns the loaded data once the planner allows the switch.
-/// `recovered` observes the cluster for a recovery, and returns `None` for a restore.
+/// `observe_recovery` observes the cluster for a recovery, and returns `None` for a restore.
 async fn load_until_switch<T>(
-    recovered: impl AsyncFn() -> Result<Option<World>>,
+    observe_recovery: impl AsyncFn() -> Result<Option<World>>,
     mut load: impl AsyncFnMut() -> Result<T>,
 ) -> Result<T> {
     let mut loaded = None;
     loop {
-        match (restore::next(recovered().await?.as_ref(), loaded.is_some())?, loaded) {
+        let world = observe_recovery().await?;
+        let next = restore::next(world.as_ref(), loaded.is_some())?;
+        match (next, loaded) {
             (Next::Switch, Some(data)) => return Ok(data),
             _ => loaded = Some(load().await?),
         }

@@ -63,11 +63,8 @@ impl<'a> Cluster<'a> {
     /// Refuses a store that only the hosts have. Returns a warning if they do not share it.
     pub async fn check_store(&self, store: &BackupStore) -> Result<Option<String>> {
         self.admin.check_share(&self.replica.register, store).await?;
-        Ok(self
-            .admin
-            .share(&self.replica.register, store)
-            .await
-            .and_then(|share| share.problem()))
+        let share = self.admin.share(&self.replica.register, store).await;
+        Ok(share.and_then(|share| share.problem()))
     }
 
     /// Returns the highest revision that a member reports.
@@ -95,18 +92,25 @@ impl<'a> Cluster<'a> {
     ) -> Result<Survivors<Data>> {
         let world = admin::observe(self.admin, &self.replica).await?;
         let losses = narrow(losses(&world)?, named)?;
+
         let placed = losses
             .survivors
             .iter()
             .filter_map(|name| self.replica.register.placed().find(|(member, _)| member.name == *name));
         let salvaged = join_all(placed.map(async |(member, host)| {
             let name = member.name.clone();
-            let revision = self.admin.salvage(host, &name).await;
-            let revision = revision.map_err(|error| on_unusable(&name, &error.into())).ok()?;
+            let revision = match self.admin.salvage(host, &name).await {
+                Ok(revision) => revision,
+                Err(error) => {
+                    on_unusable(&name, &error.into());
+                    return None;
+                }
+            };
             let data = Data::Survivor(name.clone(), host.clone());
             Some(Candidate { name, revision: Some(revision), raft_index: None, data })
         }));
         let candidates = salvaged.await.into_iter().flatten().collect();
+
         let backup = newest_backup(self.admin, world).await;
         Ok(Survivors { candidates, lost: losses.lost, revision: None, backup })
     }
@@ -137,16 +141,19 @@ impl<'a> Cluster<'a> {
     /// Loads the data into a new member. The cluster is not affected. If this fails or is canceled, call
     /// [`Self::discard_upload`].
     pub async fn load(&self, data: &Data, purpose: Purpose, on_progress: OnProgress<'_>) -> Result<Loaded> {
-        let recovered = async || match data {
+        let observe_recovery = async || match data {
             // The planner knows only lost members as a reason to recover, and not a change of addresses.
             Data::Survivor(..) => {
                 let world = admin::observe(self.admin, &self.replica).await?;
                 losses(&world)?;
-                Ok(Some(world).filter(|world| restore::losses(world).is_ok()))
+                let has_lost_members = restore::losses(&world).is_ok();
+                Ok(has_lost_members.then_some(world))
             }
             Data::Backup(_) => Ok(None),
         };
-        load_until_switch(recovered, async || self.create_member(data, purpose, on_progress).await).await
+
+        load_until_switch(observe_recovery, async || self.create_member(data, purpose, on_progress).await)
+            .await
     }
 
     async fn create_member(
@@ -158,49 +165,61 @@ impl<'a> Cluster<'a> {
         let admin = self.admin;
         let mut replica = self.replica.clone();
         admin.renew_agents(&mut replica).await;
+
         let (host, choice, history) = match data {
             Data::Survivor(name, host) => {
                 let choice = admin.choose(&replica, host, None).await??;
                 let notes = vec![("restored".into(), format!("the data of member {name}"))];
                 (host.clone(), choice, History { notes, ..History::default() })
             }
-            Data::Backup(origin) => {
-                let (host, choice, binaries) = self.choose(&replica).await?;
-                let work = WorkDir::begin(admin.folder.scratch())?;
-                let (Fetched { file, mut notes, newest }, parent, raft_index) =
-                    origin.fetch_with_parent(&binaries, work.path(), on_progress).await?;
-                if replica.register.cluster.record.cluster_id.is_none()
-                    && let Some(credentials) = origin.credentials(&replica.register.cluster.name).await?
-                {
-                    notes.push(admin.import(&mut replica, credentials)?.note());
-                }
-                self.has_uploaded.set(true);
-                admin.upload(&host, &file, on_progress).await?;
-
-                let seen = highest_revision(&admin::observe(admin, &replica).await?).max(newest);
-                (host, choice, History { seen, notes, parent, raft_index })
-            }
+            Data::Backup(origin) => self.upload_backup(&mut replica, origin, on_progress).await?,
         };
+
         on_progress("restoring", 0, 0);
         let (mut replica, restored) = admin.create_seed(replica, &host, &choice, history).await?;
+
         let mut record = replica.register.stored_record();
         let previous = self.replica.register.extras.lineage.and_then(|old| old.intent);
-        let mut announcement = purpose.declare(
-            &mut record,
-            previous,
-            if let Data::Backup(origin) = data {
-                Some(origin)
-            } else {
-                None
-            },
-        );
+        let origin = match data {
+            Data::Backup(origin) => Some(origin),
+            Data::Survivor(..) => None,
+        };
+        let mut announcement = purpose.declare(&mut record, previous, origin);
         if let Some(policy) = &record.spec.backup
             && admin.check_share(&self.replica.register, &policy.store).await.is_err()
         {
             announcement.skip_own_store();
         }
         replica.register.extras.lineage = record.lineage;
+
         Ok(Loaded { host, replica, restored, announcement })
+    }
+
+    /// Fetches a backup and sends it to a host. A cluster that has never formed gets the credentials in the backup.
+    async fn upload_backup(
+        &self,
+        replica: &mut Replica,
+        origin: &Origin,
+        on_progress: OnProgress<'_>,
+    ) -> Result<(HostEntry, Choice, History)> {
+        let admin = self.admin;
+        let (host, choice, binaries) = self.choose(replica).await?;
+
+        let work = WorkDir::begin(admin.folder.scratch())?;
+        let (Fetched { file, mut notes, newest }, parent, raft_index) =
+            origin.fetch_with_parent(&binaries, work.path(), on_progress).await?;
+
+        if replica.register.cluster.record.cluster_id.is_none()
+            && let Some(credentials) = origin.credentials(&replica.register.cluster.name).await?
+        {
+            notes.push(admin.import(replica, credentials)?.note());
+        }
+
+        self.has_uploaded.set(true);
+        admin.upload(&host, &file, on_progress).await?;
+
+        let seen = highest_revision(&admin::observe(admin, replica).await?).max(newest);
+        Ok((host, choice, History { seen, notes, parent, raft_index }))
     }
 
     /// Deletes what an unfinished [`Self::load`] has uploaded.
@@ -218,6 +237,7 @@ impl<'a> Cluster<'a> {
         self.admin.found(&replica, &host).await?;
         // Clear an earlier `quorate down`. Hosts that are offline miss this request, so errors are ignored.
         let _ = self.admin.down(&replica.register, false).await;
+
         restored.notes.extend(announcement.send().await);
         Ok(restored)
     }
@@ -236,10 +256,12 @@ fn highest_revision(world: &World) -> Option<i64> {
 /// # Errors
 /// Returns an error if a named binary cannot be run.
 pub async fn binaries(admin: &Admin, named: &[PathBuf]) -> Result<Binaries> {
-    let (found, known) = (Binaries::find(named).await, admin.folder.binaries());
-    Ok(if named.is_empty() {
-        known.or(found.unwrap_or_default())
+    let found = Binaries::find(named).await;
+    let known = admin.folder.binaries();
+
+    if named.is_empty() {
+        Ok(known.or(found.unwrap_or_default()))
     } else {
-        found?.or(known)
-    })
+        Ok(found?.or(known))
+    }
 }

@@ -11,7 +11,6 @@ use super::{Admin, POLL_INTERVAL, all, install::Installation};
 use crate::{
     hosts::{
         changes::added_fields,
-        client::ReportResult,
         error::{HostsError, Result},
         protocol::{HostReport, Request},
         stored_state::{HostEntry, StoredState, agent_port, ports},
@@ -29,12 +28,30 @@ pub(super) const LOGINS: &str = "spec.password or spec.secret in an EtcdUser";
 
 /// Returns a feature of the spec that an agent of the first release would ignore, if there is one.
 pub(super) fn newer_feature(spec: &EtcdClusterSpec) -> Option<&'static str> {
-    let encodes = spec
+    let encodes_backups = spec
         .backup
         .as_ref()
         .is_some_and(|policy| policy.encryption.is_some() || policy.compresses());
-    let server_only = Tls::server_only(spec.tls.as_ref()).then_some("spec.tls.client.serverOnly");
-    encodes.then_some("compressed or encrypted backups").or(server_only)
+
+    if encodes_backups {
+        Some("compressed or encrypted backups")
+    } else if Tls::server_only(spec.tls.as_ref()) {
+        Some("spec.tls.client.serverOnly")
+    } else {
+        None
+    }
+}
+
+/// Like [`newer_feature`], but also considers the settings of `hosts` and the users.
+fn newer_cluster_feature(state: &StoredState, hosts: &[&HostEntry]) -> Option<&'static str> {
+    let has_network_settings = hosts.iter().any(|host| state.site(&host.spec).network != Network::default());
+    if has_network_settings || !state.extras.own_cas.is_empty() {
+        return Some("listen addresses, DNS names or your own CA");
+    }
+    if let Some(feature) = newer_feature(&state.cluster.spec) {
+        return Some(feature);
+    }
+    (!state.logins().is_empty()).then_some(LOGINS)
 }
 
 impl Installation {
@@ -44,24 +61,31 @@ impl Installation {
     /// # Errors
     /// Returns an error if an agent does not respond, or if two hosts have the same agent ID.
     pub async fn entries(&self, state: Option<&StoredState>) -> Result<Vec<HostEntry>> {
-        let entry = async |host: &HostSpec| {
-            let known = state.and_then(|all| all.hosts.iter().find(|other| other.spec.host() == host.host()));
-            match known.filter(|_| !self.has_reached(host)) {
-                Some(known) => Ok(HostEntry { spec: host.clone(), ..known.clone() }),
-                None => self.admin.await_agent(host).await,
-            }
-        };
-        let entries = all(join_all(self.named().map(entry)).await)?;
+        let entries = all(join_all(self.named().map(|host| self.entry(state, host))).await)?;
+
         for (index, host) in entries.iter().enumerate() {
             if let Some(duplicate) = entries.iter().take(index).find(|other| other.agent == host.agent) {
-                let (first, second) = (&duplicate.spec.name, &host.spec.name);
+                let first = &duplicate.spec.name;
+                let second = &host.spec.name;
                 return Err(HostsError::Refused(format!(
                     "{first} and {second} have the same agent ID: they are the same host, or their disks \
                      are clones"
                 )));
             }
         }
+
         Ok(entries)
+    }
+
+    async fn entry(&self, state: Option<&StoredState>, host: &HostSpec) -> Result<HostEntry> {
+        let known = state.and_then(|state| state.hosts.iter().find(|other| other.spec.host() == host.host()));
+        if let Some(known) = known
+            && !self.has_reached(host)
+        {
+            return Ok(HostEntry { spec: host.clone(), ..known.clone() });
+        }
+
+        self.admin.await_agent(host).await
     }
 }
 
@@ -93,12 +117,14 @@ impl Admin {
     pub(super) async fn check_upgraded(&self, hosts: &[&HostEntry], feature: &str) -> Result<()> {
         let reports =
             join_all(hosts.iter().map(|host| self.agents.request_report(host, &Request::Report))).await;
-        let is_old =
-            |response: &ReportResult| response.as_ref().is_ok_and(|(report, _)| report.network.is_none());
-        let Some((host, _)) = hosts.iter().zip(&reports).find(|(_, response)| is_old(response)) else {
-            return Ok(());
-        };
-        Err(too_old(host, feature))
+
+        for (host, response) in hosts.iter().zip(&reports) {
+            let is_first_release = response.as_ref().is_ok_and(|(report, _)| report.network.is_none());
+            if is_first_release {
+                return Err(too_old(host, feature));
+            }
+        }
+        Ok(())
     }
 
     /// Checks that every agent that responds knows the added fields that are set. As the leader, an agent would drop
@@ -111,21 +137,24 @@ impl Admin {
         if added::is_default(added) {
             return Ok(());
         }
+
+        let checks = hosts.iter().map(|host| self.check_knows_fields(host, added));
+        join_all(checks).await.into_iter().collect()
+    }
+
+    async fn check_knows_fields(&self, host: &HostEntry, added: &added::Manifest) -> Result<()> {
+        if self.agents.request_report(host, &Request::Report).await.is_err() {
+            return Ok(());
+        }
+
         let request = Request::EchoFields(Box::new(added.clone()));
-        let check = async |host: &&HostEntry| {
-            if self.agents.request_report(host, &Request::Report).await.is_err() {
-                return Ok(());
+        let known = added_fields(&self.agents.request(&host.spec, &request).await.unwrap_or_default());
+        for (path, value) in added_fields(added) {
+            if known.get(&path) != Some(&value) {
+                return Err(too_old(host, &path));
             }
-            let known = added_fields(&self.agents.request(&host.spec, &request).await.unwrap_or_default());
-            match added_fields(added)
-                .into_iter()
-                .find(|(path, value)| known.get(path) != Some(value))
-            {
-                Some((path, _)) => Err(too_old(host, &path)),
-                None => Ok(()),
-            }
-        };
-        join_all(hosts.iter().map(check)).await.into_iter().collect()
+        }
+        Ok(())
     }
 
     /// Tests every port in both directions between the `new` hosts and all hosts that respond.
@@ -139,17 +168,15 @@ impl Admin {
             .iter()
             .filter(|host| new.iter().all(|other| other.spec.name != host.spec.name));
         let hosts: Vec<_> = new.iter().chain(others).collect();
-        let has_settings = |host: &&HostEntry| state.site(&host.spec).network != Network::default();
-        let network = (hosts.iter().any(has_settings) || !state.extras.own_cas.is_empty())
-            .then_some("listen addresses, DNS names or your own CA");
-        let logins = (!state.logins().is_empty()).then_some(LOGINS);
-        if let Some(feature) = network.or(newer_feature(&state.cluster.spec)).or(logins) {
+
+        if let Some(feature) = newer_cluster_feature(state, &hosts) {
             self.check_upgraded(&hosts, feature).await?;
         }
         self.check_added_fields(&hosts, state.added_fields()).await?;
         for host in new {
             self.check_not_cloned(state, host).await?;
         }
+
         for delay in PORT_RETRY_DELAYS {
             if self.test_ports(state, &hosts, new).await.is_ok() {
                 return Ok(());
@@ -164,6 +191,7 @@ impl Admin {
         let Some(old) = state.host_of(&new.agent).filter(|old| old.spec.host() != new.spec.host()) else {
             return Ok(());
         };
+
         let report = |host| self.agents.request_report(host, &Request::Report);
         match tokio::join!(report(old), report(new)) {
             (Ok((original, _)), Ok((other, _))) if original.instance != other.instance => {
@@ -183,8 +211,10 @@ impl Admin {
     async fn dial_manual_members(&self, state: &StoredState, from: &HostEntry) -> Result<()> {
         let others = state.members.iter().filter(|member| member.agent != from.agent);
         for url in others.filter_map(|member| member.by_hand.as_ref()) {
-            let request = Request::Dial(Vec::from_iter(url.split('/').nth(2).map(str::to_owned)));
-            if !self.agents.request::<Vec<String>>(&from.spec, &request).await?.is_empty() {
+            let socket = url.split('/').nth(2).map(str::to_owned);
+            let request = Request::Dial(Vec::from_iter(socket));
+            let closed: Vec<String> = self.agents.request(&from.spec, &request).await?;
+            if !closed.is_empty() {
                 return Err(HostsError::Failed(format!(
                     "{} cannot connect to the peer URL {url}: check the member's --listen-peer-urls and the firewall",
                     from.spec.name
@@ -199,33 +229,44 @@ impl Admin {
             let request = Request::Listen(on);
             join_all(hosts.iter().map(|host| self.agents.request::<Vec<u16>>(&host.spec, &request))).await
         };
-        let (mut listening, mut found) = (Vec::new(), Vec::new());
+
+        let mut listening = Vec::new();
+        let mut results = Vec::new();
         for (host, taken) in hosts.iter().zip(listen(true).await) {
-            listening.extend(taken.is_ok().then_some(*host));
+            if taken.is_ok() {
+                listening.push(*host);
+            }
+
             // A wiped host may still run the etcd process that its previous agent started.
             let has_member = state.host(&host.spec.name).is_ok_and(|known| state.member_on(known).is_some());
             if new.contains(host) && !has_member {
-                found.push(taken.and_then(|taken| reject_used_ports(&host.spec.name, &taken)));
+                results.push(taken.and_then(|taken| reject_used_ports(&host.spec.name, &taken)));
             }
         }
-        let pairs = listening.iter().flat_map(|from| listening.iter().map(move |to| (*from, *to)));
-        let pairs = pairs.filter(|(from, to)| from != to && (new.contains(from) || new.contains(to)));
-        found.extend(join_all(pairs.map(|(from, to)| self.dial(&from.spec, &to.spec))).await);
+
+        let pairs = listening
+            .iter()
+            .flat_map(|from| listening.iter().map(move |to| (*from, *to)))
+            .filter(|(from, to)| from != to && (new.contains(from) || new.contains(to)));
+        results.extend(join_all(pairs.map(|(from, to)| self.dial(&from.spec, &to.spec))).await);
         listen(false).await;
+
         // Once the adoption has begun, a new host may be needed to replace a member that is down.
         if state.stamp.term == 0 {
-            found.extend(join_all(new.iter().map(|from| self.dial_manual_members(state, from))).await);
+            results.extend(join_all(new.iter().map(|from| self.dial_manual_members(state, from))).await);
         }
-        all(found).map(drop)
+
+        all(results).map(drop)
     }
 
     async fn dial(&self, from: &HostSpec, to: &HostSpec) -> Result<()> {
-        let all = ports(to.port).all().into_iter().chain([agent_port(to.port)]);
-        let sockets = all.map(|port| to.socket(port)).collect();
+        let all_ports = ports(to.port).all().into_iter().chain([agent_port(to.port)]);
+        let sockets = all_ports.map(|port| to.socket(port)).collect();
         let closed: Vec<String> = self.agents.request(from, &Request::Dial(sockets)).await?;
         if closed.is_empty() {
             return Ok(());
         }
+
         let closed: Vec<_> = closed.iter().filter_map(|socket| socket.rsplit(':').next()).collect();
         Err(HostsError::Failed(format!(
             "{} cannot connect to port {} on {} ({}): allow the connection in the firewall{}",

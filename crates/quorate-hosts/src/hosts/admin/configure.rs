@@ -2,7 +2,7 @@
 
 mod directories;
 
-use std::{collections::BTreeMap, net::IpAddr};
+use std::collections::BTreeMap;
 
 use futures::future::join_all;
 use quorate_api::manifest::hosts::HostSpec;
@@ -47,20 +47,14 @@ impl Installation {
     /// # Errors
     /// Returns an error if no host has a cluster state.
     pub async fn cluster_state(&self) -> Result<(StoredState, bool)> {
-        let silence = match self.admin.survey().await {
+        let survey_error = match self.admin.survey().await {
             Ok(survey) => return Ok((survey.replica.register, survey.engine.is_ok())),
             Err(error) => error,
         };
-        let read = async |host: &HostSpec| {
-            let text = shell(host, r#"echo; cat "$1""#, &[&format!("{AGENT}/register.json")])
-                .await
-                .ok()?;
-            // The login shell may have printed something first.
-            serde_json::from_str::<Replica>(text.get(text.rfind("\n{")?..)?).ok()
-        };
-        let stored = join_all(self.named().filter(|host| self.has_reached(host)).map(read)).await;
-        let newest = stored.into_iter().flatten().reduce(Replica::merged);
-        newest.map(|replica| (replica.register, false)).ok_or(silence)
+
+        let replicas = join_all(self.named().filter(|host| self.has_reached(host)).map(read_replica)).await;
+        let newest = replicas.into_iter().flatten().reduce(Replica::merged);
+        newest.map(|replica| (replica.register, false)).ok_or(survey_error)
     }
 
     /// Returns the names under which the cluster knows these hosts. They are identified by their agent IDs,
@@ -69,8 +63,13 @@ impl Installation {
         let path = format!("{AGENT}/agent.yaml");
         let read = async |host: &HostSpec| shell(host, r#"cat "$1""#, &[&path]).await.ok();
         let files: String = join_all(self.named().map(read)).await.into_iter().flatten().collect();
-        let found = state.hosts.iter().filter(|host| files.contains(&host.agent.0));
-        found.map(|host| host.spec.name.clone()).collect()
+
+        state
+            .hosts
+            .iter()
+            .filter(|host| files.contains(&host.agent.0))
+            .map(|host| host.spec.name.clone())
+            .collect()
     }
 
     /// Checks that the hosts have the addresses that they are to listen on. A wrong address would make an agent
@@ -79,33 +78,12 @@ impl Installation {
     /// # Errors
     /// Returns an error that lists the hosts with a wrong address.
     pub async fn check_listen(&self, hosts: &[HostSpec]) -> Result<()> {
-        let check = async |host: &HostSpec| {
-            let (v4, v6) = kernel_tables(host, ["fib_trie", "if_inet6"]).await?;
-            let (name, present) = (&host.name, addresses::listed(&v4, &v6));
-            let is_missing = |address: &&IpAddr| !present.contains(*address) && !address.is_loopback();
-            for (side, field) in [(Side::Client, "listen"), (Side::Peer, "listenPeer")] {
-                let listen = host.listens_on(side);
-                if let Some(address) = listen.iter().find(is_missing) {
-                    return Ok(Some(format!("{name} has no address {address}: correct its {field} field")));
-                }
-                // An address that is not local is translated to one of the listen addresses.
-                if !listen.is_empty() && present.contains(&host.address) && !listen.contains(&host.address) {
-                    let address = host.address;
-                    return Ok(Some(format!(
-                        "{name} would not listen on {address}: add it to its {field} field"
-                    )));
-                }
-            }
-            Ok(None)
-        };
-        let restricted =
-            |host: &&HostSpec| Side::ALL.into_iter().any(|side| !host.listens_on(side).is_empty());
-        let checked = hosts
+        let checks = hosts
             .iter()
-            .filter(restricted)
-            .filter(|host| self.reaches(&host.name))
-            .map(check);
-        let problems: Vec<_> = all(join_all(checked).await)?.into_iter().flatten().collect();
+            .filter(|host| has_listen_addresses(host) && self.reaches(&host.name))
+            .map(listen_problem);
+        let problems: Vec<_> = all(join_all(checks).await)?.into_iter().flatten().collect();
+
         if problems.is_empty() {
             Ok(())
         } else {
@@ -123,29 +101,9 @@ impl Installation {
         groups: &BTreeMap<String, String>,
         report: &dyn Fn(&str),
     ) -> Result<()> {
-        let pairs: Vec<_> = groups.iter().map(|(user, group)| format!("{user}:{group}")).collect();
-        let on = async |host: &HostSpec| {
-            let file = Some(ListenFile::of(host)).filter(|file| *file != ListenFile::default());
-            let listen = file.as_ref().map(serde_json::to_string).transpose()?.unwrap_or_default();
-            let arguments: Vec<_> = [&listen].into_iter().chain(&pairs).map(String::as_str).collect();
-            let output = shell(host, SCRIPT, &arguments).await?;
-            for group in output.lines().filter_map(|line| line.strip_prefix("no-group ")) {
-                report(&format!(
-                    "warning: {} has no group {group}; if a service there needs the credentials, create the \
-                     group and run `quorate up`",
-                    host.name
-                ));
-            }
-            for unit in output.lines().filter_map(|line| line.strip_prefix("edited ")) {
-                report(&format!(
-                    "warning: {unit} on {} was edited, so it is not updated; move your changes to a drop-in with \
-                     `systemctl edit`, delete the file and run `quorate up`",
-                    host.name
-                ));
-            }
-            Ok(())
-        };
-        all(join_all(hosts.iter().filter(|host| self.reaches(&host.name)).map(on)).await).map(drop)
+        let user_groups: Vec<_> = groups.iter().map(|(user, group)| format!("{user}:{group}")).collect();
+        let reachable = hosts.iter().filter(|host| self.reaches(&host.name));
+        all(join_all(reachable.map(|host| configure_host(host, &user_groups, report))).await).map(drop)
     }
 
     /// Deletes what [`Self::configure`] has created, and then uninstalls the agents.
@@ -156,4 +114,69 @@ impl Installation {
         all(join_all(self.named().map(|host| shell(host, SCRIPT, &[""]))).await)?;
         self.uninstall(report).await
     }
+}
+
+async fn read_replica(host: &HostSpec) -> Option<Replica> {
+    let path = format!("{AGENT}/register.json");
+    let output = shell(host, r#"echo; cat "$1""#, &[&path]).await.ok()?;
+
+    // The login shell may have printed something first.
+    let start = output.rfind("\n{")?;
+    serde_json::from_str(output.get(start..)?).ok()
+}
+
+fn has_listen_addresses(host: &HostSpec) -> bool {
+    Side::ALL.into_iter().any(|side| !host.listens_on(side).is_empty())
+}
+
+/// Returns what is wrong with the listen addresses of a host, if anything.
+async fn listen_problem(host: &HostSpec) -> Result<Option<String>> {
+    let (v4, v6) = kernel_tables(host, ["fib_trie", "if_inet6"]).await?;
+    let present = addresses::listed(&v4, &v6);
+    let name = &host.name;
+
+    for (side, field) in [(Side::Client, "listen"), (Side::Peer, "listenPeer")] {
+        let listen = host.listens_on(side);
+        let missing = listen
+            .iter()
+            .find(|address| !present.contains(*address) && !address.is_loopback());
+        if let Some(address) = missing {
+            return Ok(Some(format!("{name} has no address {address}: correct its {field} field")));
+        }
+
+        // An address that is not local is translated to one of the listen addresses.
+        let address = host.address;
+        if !listen.is_empty() && present.contains(&address) && !listen.contains(&address) {
+            return Ok(Some(format!("{name} would not listen on {address}: add it to its {field} field")));
+        }
+    }
+
+    Ok(None)
+}
+
+async fn configure_host(host: &HostSpec, user_groups: &[String], report: &dyn Fn(&str)) -> Result<()> {
+    let file = ListenFile::of(host);
+    let listen = if file == ListenFile::default() {
+        String::new()
+    } else {
+        serde_json::to_string(&file)?
+    };
+    let arguments: Vec<_> = [&listen].into_iter().chain(user_groups).map(String::as_str).collect();
+    let output = shell(host, SCRIPT, &arguments).await?;
+
+    for group in output.lines().filter_map(|line| line.strip_prefix("no-group ")) {
+        report(&format!(
+            "warning: {} has no group {group}; if a service there needs the credentials, create the \
+             group and run `quorate up`",
+            host.name
+        ));
+    }
+    for unit in output.lines().filter_map(|line| line.strip_prefix("edited ")) {
+        report(&format!(
+            "warning: {unit} on {} was edited, so it is not updated; move your changes to a drop-in with \
+             `systemctl edit`, delete the file and run `quorate up`",
+            host.name
+        ));
+    }
+    Ok(())
 }

@@ -15,23 +15,22 @@ pub async fn write_on_hosts(admin: &Admin, mut replica: Replica, status: &Cluste
     if replica.register.cluster.users.is_empty() {
         return Vec::new();
     }
+
     // The cluster state lags one reconcile pass behind the status.
-    let expected = status.holds(ConditionType::AuthReady) && !status.holds(ConditionType::Paused);
+    let expects_users = status.holds(ConditionType::AuthReady) && !status.holds(ConditionType::Paused);
     let deadline = Instant::now() + LEADER_TIMEOUT;
-    while expected && replica.has_pending_users() && Instant::now() < deadline {
+    while expects_users && replica.has_pending_users() && Instant::now() < deadline {
         sleep(POLL_INTERVAL).await;
         if let Ok(survey) = admin.survey().await {
             replica = survey.replica;
         }
     }
+
     let write = async |host: &HostEntry| {
         let order = Request::Order(host.agent.clone(), Box::new(replica.clone()), Order::WriteCredentials);
         let error = admin.agents.request::<Report>(&host.spec, &order).await.err()?;
         Some(format!("{} may not have the users' credentials yet: {error}", host.spec.name))
     };
-    join_all(replica.register.hosts.iter().map(write))
-        .await
-        .into_iter()
-        .flatten()
-        .collect()
+    let warnings = join_all(replica.register.hosts.iter().map(write)).await;
+    warnings.into_iter().flatten().collect()
 }

@@ -40,6 +40,7 @@ impl Admin {
             Ok(text) => return Ok(text),
             Err(error) => error,
         };
+
         let read = self.read_log(host, MEMBER_LOG, &[AGENT, log.file_name()]).await;
         read.map_err(|second| HostsError::Failed(format!("{first}; {second}")))
     }
@@ -61,21 +62,25 @@ impl Admin {
     async fn read_log(&self, host: &HostEntry, script: &str, arguments: &[&str]) -> Result<String> {
         let limit = LIMIT.to_string();
         let arguments = [&["-ec", script, "sh", &limit], arguments].concat();
+
         let identity = files::read_yaml::<Identity>(&self.folder.agent()).ok().flatten();
-        if identity.is_none_or(|identity| identity.id != host.agent) {
+        let is_this_machine = identity.is_some_and(|identity| identity.id == host.agent);
+        if !is_this_machine {
             return ssh::run(&host.spec, &[&["sh"], &arguments[..]].concat(), tokio::io::empty()).await;
         }
+
         let failed = |reason: String| HostsError::Failed(format!("{}: {}", host.spec.name, reason.trim()));
         let output = Command::new("sh")
             .args(arguments)
             .stdin(Stdio::null())
             .kill_on_drop(true)
             .output()
-            .await;
-        let output = output.map_err(|error| failed(format!("cannot run sh: {error}")))?;
-        match output.status.success() {
-            true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-            false => Err(failed(String::from_utf8_lossy(&output.stderr).into_owned())),
+            .await
+            .map_err(|error| failed(format!("cannot run sh: {error}")))?;
+        if !output.status.success() {
+            return Err(failed(String::from_utf8_lossy(&output.stderr).into_owned()));
         }
+
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 }

@@ -19,7 +19,7 @@ mod unmanaged;
 pub mod update;
 mod urls;
 
-use std::{fs, os::unix::fs::DirBuilderExt, time::Duration};
+use std::{fs, io, os::unix::fs::DirBuilderExt, path::Path, time::Duration};
 
 use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
 use jiff::Timestamp;
@@ -99,6 +99,7 @@ impl Admin {
             .map(|host| host.spec);
         let others = known.filter(|host| !named.iter().any(|other| is_same_agent(other, host)));
         let hosts = others.chain(named.iter().cloned()).collect();
+
         Ok(Self { agents: Agents::new(&pem)?, folder: dir, pem, hosts })
     }
 
@@ -112,17 +113,25 @@ impl Admin {
         };
         let mut hosts = self.hosts.clone();
         let mut requests: FuturesUnordered<_> = hosts.iter().cloned().map(ask).collect();
-        let (mut newest, mut engine, mut unelected, mut silent) =
-            (None::<Replica>, None, None::<String>, Vec::new());
-        while engine.is_none()
+
+        let mut newest: Option<Replica> = None;
+        let mut leader = None;
+        let mut election_error = None;
+        let mut errors = Vec::new();
+        while leader.is_none()
             && let Some((response, host)) = requests.next().await
         {
-            let Ok(known) = response.map_err(|error| silent.push(error.to_string())) else {
+            let view = match response {
+                Ok(view) => view,
+                Err(error) => {
+                    errors.push(error.to_string());
+                    continue;
+                }
+            };
+            let Some(replica) = view.replica else {
                 continue;
             };
-            let Some(replica) = known.replica else {
-                continue;
-            };
+
             // The local list of hosts may be out of date.
             for HostEntry { spec, .. } in &replica.register.hosts {
                 if !hosts.iter().any(|other| is_same_agent(other, spec)) {
@@ -130,31 +139,26 @@ impl Admin {
                     requests.push(ask(spec.clone()));
                 }
             }
-            newest = newest.into_iter().chain([replica]).reduce(Replica::merged);
-            (engine, unelected) =
-                (known.status.map(|status| (host, status.released)), unelected.or(known.unelected));
+
+            newest = match newest {
+                Some(known) => Some(known.merged(replica)),
+                None => Some(replica),
+            };
+            leader = view.status.map(|status| (host, status.released));
+            election_error = election_error.or(view.unelected);
         }
-        let replica = newest.ok_or_else(|| match silent.is_empty() {
-            true => {
-                HostsError::NotFound("no host has a cluster yet: create one with `quorate up -f FILE`".into())
+
+        let Some(replica) = newest else {
+            if !errors.is_empty() {
+                return Err(HostsError::Failed(errors.join("\n")));
             }
-            false => HostsError::Failed(silent.join("\n")),
-        })?;
+            return Err(HostsError::NotFound(
+                "no host has a cluster yet: create one with `quorate up -f FILE`".into(),
+            ));
+        };
+
         self.remember(&replica)?;
-        // A silent agent may be leading.
-        let scope = if silent.is_empty() {
-            ""
-        } else {
-            " among those that respond"
-        };
-        silent.sort();
-        let details = Vec::from_iter(silent.into_iter().chain(unelected)).join("; ");
-        let details = if details.is_empty() {
-            details
-        } else {
-            format!(" ({details})")
-        };
-        Ok(Survey { replica, engine: engine.ok_or(format!("there is no leading agent{scope}{details}")) })
+        Ok(Survey { replica, engine: leader.ok_or_else(|| no_leader_message(errors, election_error)) })
     }
 
     /// Like [`Self::survey`], but retries, for commands that wait anyway. All hosts may be briefly too busy
@@ -194,31 +198,24 @@ impl Admin {
         if self.folder.is_of_agent() {
             return Ok(());
         }
-        let root = self.folder.root();
-        let locked = fs::DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(root)
-            .and_then(|()| fs::File::open(root));
+
         // Several commands may run at once.
-        let _locked = locked
-            .and_then(|root| root.lock().map(|()| root))
-            .map_err(|error| FileError::io("opening", root, error))?;
-        if self
-            .folder
-            .read_replica()?
-            .is_none_or(|known| known.register.hosts != replica.register.hosts)
-        {
+        let root = self.folder.root();
+        let _lock = create_and_lock(root).map_err(|error| FileError::io("opening", root, error))?;
+
+        let known = self.folder.read_replica()?;
+        if known.is_none_or(|known| known.register.hosts != replica.register.hosts) {
             self.folder.write_replica(&replica.register.clone().into())?;
         }
         if !files::exists(&self.folder.authority())? {
             files::write_private(&self.folder.authority(), self.pem.reveal())?;
         }
-        replica
-            .password
-            .iter()
-            .try_for_each(|password| import_password(&self.folder, password))?;
-        let (authorities, name) = (replica.authorities(Side::Client), replica.register.admin_name());
+        if let Some(password) = &replica.password {
+            import_password(&self.folder, password)?;
+        }
+
+        let authorities = replica.authorities(Side::Client);
+        let name = replica.register.admin_name();
         Ok(renew_client_leaf(&self.folder, &authorities, name, Policy::default().leaf_life)?)
     }
 
@@ -231,28 +228,19 @@ impl Admin {
         if self.folder.is_of_agent() {
             return Ok(());
         }
-        // The cluster state lags one reconcile pass behind the status.
-        let state = |name| match status.holds(ConditionType::AuthReady) {
-            true => UserState::Ready,
-            false => replica
-                .register
-                .user_files
-                .users
-                .get(name)
-                .copied()
-                .unwrap_or(UserState::Pending),
-        };
-        let users = replica
-            .register
+
+        let state = &replica.register;
+        let users = state
             .cluster
             .users
             .keys()
-            .map(|name| (name.clone(), state(name)))
+            .map(|name| (name.clone(), user_state(state, status, name)))
             .collect();
+
         let files = UserFiles {
             users,
-            logins: replica.register.logins().clone(),
-            passwords: !observe::desired(&replica.register, &[])?.knows_clients(),
+            logins: state.logins().clone(),
+            passwords: !observe::desired(state, &[])?.knows_clients(),
             endpoints: status.members.iter().map(|member| member.client_url.clone()).collect(),
         };
         Ok(files.keep(&self.folder, &replica.authorities(Side::Client), Policy::default().leaf_life)?)
@@ -264,19 +252,20 @@ impl Admin {
     /// # Errors
     /// Returns an error if the cluster state is invalid.
     pub async fn status(&self, survey: &Survey) -> Result<ClusterStatus> {
-        match &survey.engine {
-            Ok((_, status)) => Ok(status.clone()),
-            Err(error) => {
-                let decision = Decision::Wait {
-                    on: WaitingOn::Evidence,
-                    operation: None,
-                    reason: error.clone(),
-                    again: POLL_INTERVAL,
-                };
-                let world = observe(self, &survey.replica).await?;
-                Ok(unmanaged(plan::status::describe(&world, &decision, None, None, Timestamp::now()), error))
-            }
-        }
+        let reason = match &survey.engine {
+            Ok((_, status)) => return Ok(status.clone()),
+            Err(reason) => reason,
+        };
+
+        let decision = Decision::Wait {
+            on: WaitingOn::Evidence,
+            operation: None,
+            reason: reason.clone(),
+            again: POLL_INTERVAL,
+        };
+        let world = observe(self, &survey.replica).await?;
+        let status = plan::status::describe(&world, &decision, None, None, Timestamp::now());
+        Ok(unmanaged(status, reason))
     }
 
     /// Sends the initial state of a new or restored cluster to the `first` host. The agents then continue on
@@ -288,6 +277,7 @@ impl Admin {
         self.remember(replica)?;
         let replica = &Replica { password: Some(ensure_password(&self.folder)?), ..replica.clone() };
         self.agents.order(first, replica, Order::Keep).await?;
+
         // Members from before a restore must not accept any more writes.
         self.agents.order_all(replica, Order::Follow).await;
         Ok(())
@@ -295,7 +285,7 @@ impl Admin {
 
     /// Returns whether the host's agent responds with the expected agent ID.
     pub async fn responds(&self, host: &HostEntry) -> bool {
-        self.entry(&host.spec).await.is_ok_and(|found| found.agent == host.agent)
+        self.entry(&host.spec).await.is_ok_and(|entry| entry.agent == host.agent)
     }
 
     /// Returns the etcd flags of a member, or `None` if its agent does not report them.
@@ -326,14 +316,14 @@ impl Admin {
     /// Returns an error if a file cannot be deleted.
     pub fn forget_cluster(&self) -> Result<()> {
         files::remove_dir(&self.folder.tls())?;
-        Ok([self.folder.authority(), self.folder.state_file()]
-            .iter()
-            .try_for_each(|path| files::remove(path))?)
+        files::remove(&self.folder.authority())?;
+        files::remove(&self.folder.state_file())?;
+        Ok(())
     }
 
     async fn request_all(&self, state: &StoredState, request: &Request) -> Result<()> {
-        all(join_all(state.hosts.iter().map(|host| self.agents.request::<()>(&host.spec, request))).await)
-            .map(drop)
+        let requests = state.hosts.iter().map(|host| self.agents.request::<()>(&host.spec, request));
+        all(join_all(requests).await).map(drop)
     }
 }
 
@@ -364,41 +354,84 @@ pub async fn published_status(admin: &Admin, survey: &Survey) -> Result<Option<S
     Ok(admin.agents.request::<AgentView>(host, &Request::Known).await?.status)
 }
 
-fn is_same_agent(one: &HostSpec, other: &HostSpec) -> bool {
-    (one.host(), one.port) == (other.host(), other.port)
+fn is_same_agent(left: &HostSpec, right: &HostSpec) -> bool {
+    left.host() == right.host() && left.port == right.port
+}
+
+fn no_leader_message(mut errors: Vec<String>, election_error: Option<String>) -> String {
+    // A silent agent may be leading.
+    let scope = if errors.is_empty() {
+        ""
+    } else {
+        " among those that respond"
+    };
+
+    errors.sort();
+    errors.extend(election_error);
+    let details = errors.join("; ");
+
+    if details.is_empty() {
+        format!("there is no leading agent{scope}")
+    } else {
+        format!("there is no leading agent{scope} ({details})")
+    }
+}
+
+/// Creates a private directory, and waits for its lock. The returned file holds the lock.
+fn create_and_lock(dir: &Path) -> io::Result<fs::File> {
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+
+    let file = fs::File::open(dir)?;
+    file.lock()?;
+    Ok(file)
+}
+
+fn user_state(state: &StoredState, status: &ClusterStatus, user: &str) -> UserState {
+    // The cluster state lags one reconcile pass behind the status.
+    if status.holds(ConditionType::AuthReady) {
+        return UserState::Ready;
+    }
+    state.user_files.users.get(user).copied().unwrap_or(UserState::Pending)
 }
 
 /// Marks a status as that of a cluster without a leading agent. However well its members are, nothing repairs
 /// them or takes backups.
 pub(super) fn unmanaged(mut status: ClusterStatus, reason: &str) -> ClusterStatus {
     let message = format!("{reason}, so repairs and backups may have stopped; check the agents' logs");
-    for condition in status
-        .conditions
-        .iter_mut()
-        .filter(|condition| !matches!(condition.reason(), Some(Reason::Abandoned | Reason::Asleep)))
-    {
-        let value = match (condition.kind(), condition.is_true()) {
-            (Some(ConditionType::Ready), true) => "False",
-            (Some(ConditionType::Degraded), false) => "True",
+
+    for condition in &mut status.conditions {
+        if matches!(condition.reason(), Some(Reason::Abandoned | Reason::Asleep)) {
+            continue;
+        }
+        let value = match condition.kind() {
+            Some(ConditionType::Ready) if condition.is_true() => "False",
+            Some(ConditionType::Degraded) if !condition.is_true() => "True",
             _ => continue,
         };
-        (condition.status, condition.reason) = (value.into(), Reason::NotObserved.name().into());
+
+        condition.status = value.into();
+        condition.reason = Reason::NotObserved.name().into();
         condition.message.clone_from(&message);
     }
+
     status
 }
 
 /// Collects the results of all hosts. The error lists every failure, so that the user can fix them all at
 /// once.
 fn all<T>(responses: impl IntoIterator<Item = Result<T>>) -> Result<Vec<T>> {
-    let mut failed = Vec::new();
-    let done = responses
-        .into_iter()
-        .filter_map(|response| response.map_err(|error| failed.push(error.to_string())).ok())
-        .collect();
-    if failed.is_empty() {
-        Ok(done)
+    let mut values = Vec::new();
+    let mut errors = Vec::new();
+    for response in responses {
+        match response {
+            Ok(value) => values.push(value),
+            Err(error) => errors.push(error.to_string()),
+        }
+    }
+
+    if errors.is_empty() {
+        Ok(values)
     } else {
-        Err(HostsError::Failed(failed.join("\n")))
+        Err(HostsError::Failed(errors.join("\n")))
     }
 }

@@ -17,10 +17,11 @@ impl Admin {
     /// before the timeout.
     pub async fn rotate_password(&self) -> Result<StoredState> {
         let replica = self.survey_with_retries().await?.replica;
+
         // As the leader, an older agent would forget the former passwords.
-        for (host, reports) in replica.register.hosts.iter().zip(self.agents.reports(&replica.register).await)
-        {
-            if reports.is_ok_and(|(report, _)| !report.rotates_password) {
+        let responses = self.agents.reports(&replica.register).await;
+        for (host, response) in replica.register.hosts.iter().zip(responses) {
+            if response.is_ok_and(|(report, _)| !report.rotates_password) {
                 return Err(HostsError::Refused(format!(
                     "the agent on {} is too old to rotate the admin password: upgrade it with `quorate up`, or \
                      upgrade its container",
@@ -28,6 +29,7 @@ impl Admin {
                 )));
             }
         }
+
         // The copy of an agent that does not lead may be outdated.
         let current = self.await_leader(super::LEADER_TIMEOUT).await?.replica.password;
         let replaced = current.as_ref().map(Password::fingerprint).unwrap_or_default();

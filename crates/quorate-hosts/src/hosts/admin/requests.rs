@@ -69,11 +69,10 @@ impl Admin {
         if added == *state.added_fields() {
             return self.request_change(ChangeRequest::Apply(Some(Box::new(spec)), hosts)).await;
         }
-        let all = Vec::from_iter(state.hosts.iter().chain(&hosts));
-        self.check_added_fields(&all, &added).await?;
-        if let Some(feature) = newer_feature(&spec) {
-            self.check_upgraded(&all, feature).await?;
-        }
+
+        let all_hosts = Vec::from_iter(state.hosts.iter().chain(&hosts));
+        self.check_spec_supported(&all_hosts, &spec, &added).await?;
+
         let amendment = Amendment::Apply { spec: Box::new(spec), hosts, added: Box::new(added) };
         self.submit(Request::Amend(amendment), None).await
     }
@@ -85,13 +84,21 @@ impl Admin {
         spec: EtcdClusterSpec,
         added: added::Manifest,
     ) -> Result<()> {
-        let hosts = Vec::from_iter(&state.hosts);
-        self.check_added_fields(&hosts, &added).await?;
-        if let Some(feature) = newer_feature(&spec) {
-            self.check_upgraded(&hosts, feature).await?;
-        }
-
+        self.check_spec_supported(&Vec::from_iter(&state.hosts), &spec, &added).await?;
         apply_manifest(state, Some((spec, added)), Vec::new())
+    }
+
+    async fn check_spec_supported(
+        &self,
+        hosts: &[&HostEntry],
+        spec: &EtcdClusterSpec,
+        added: &added::Manifest,
+    ) -> Result<()> {
+        self.check_added_fields(hosts, added).await?;
+        if let Some(feature) = newer_feature(spec) {
+            self.check_upgraded(hosts, feature).await?;
+        }
+        Ok(())
     }
 
     /// Stores a spec on the agents that respond. The next leader commits it.
@@ -111,13 +118,9 @@ impl Admin {
         state.cluster.generation = base + 1;
         state.extras.uncommitted.edited_from.get_or_insert(base);
 
+        let responses = self.agents.order_all(&replica, Order::Keep).await;
         let mut result = Ok(());
-        for (host, response) in replica
-            .register
-            .hosts
-            .iter()
-            .zip(self.agents.order_all(&replica, Order::Keep).await)
-        {
+        for (host, response) in replica.register.hosts.iter().zip(responses) {
             match response {
                 Ok((report, _)) if report.tracks_configurations => return Ok(()),
                 Ok(_) => result = Err(too_old(host, "an edit without a leading agent")),
@@ -152,21 +155,20 @@ impl Admin {
     pub async fn drain(&self, state: &StoredState, host: &HostEntry) -> Result<StoredState> {
         self.agents.request_report(host, &Request::Report).await?;
         self.check_upgraded(&Vec::from_iter(&state.hosts), "drains").await?;
+
         self.submit(Request::Amend(Amendment::Drain(host.spec.name.clone())), None)
             .await
     }
 
     /// Returns whether the agent of a host reports that its member is not running.
     pub async fn has_stopped(&self, host: &HostEntry) -> bool {
-        self.agents
-            .request_report(host, &Request::Report)
-            .await
-            .is_ok_and(|(report, _)| {
-                report
-                    .member
-                    .as_ref()
-                    .is_none_or(|member| !matches!(member.process, Process::Running { .. }))
-            })
+        let Ok((report, _)) = self.agents.request_report(host, &Request::Report).await else {
+            return false;
+        };
+        report
+            .member
+            .as_ref()
+            .is_none_or(|member| !matches!(member.process, Process::Running { .. }))
     }
 
     /// Ends the drain of a host, even if another member has failed in the meantime.
@@ -190,6 +192,7 @@ impl Admin {
         if desired == *state {
             return Ok(());
         }
+
         self.submit(Request::Amend(Amendment::of(settings)), None).await.map(drop)
     }
 
@@ -201,13 +204,16 @@ impl Admin {
         if cas.is_empty() {
             return Ok(());
         }
+
         if cas.forbids_loopback() {
             for host in &self.survey_with_retries().await?.replica.register.hosts {
-                if !self.agents.request_report(host, &Request::Report).await?.0.runs_trials {
+                let (report, _) = self.agents.request_report(host, &Request::Report).await?;
+                if !report.runs_trials {
                     return Err(too_old(host, "a CA with name constraints"));
                 }
             }
         }
+
         self.submit(Request::ReplaceCas(cas), None).await.map(drop)
     }
 
@@ -216,11 +222,12 @@ impl Admin {
     /// # Errors
     /// Returns an error if users have passwords and no agent responds.
     pub async fn seal(&self, logins: &Logins<Password>) -> Result<Logins> {
-        let admin = match logins.has_passwords() {
-            true => self.survey_with_retries().await?.replica.password,
-            false => None,
-        };
-        Ok(logins.sealed(admin.as_ref()))
+        if !logins.has_passwords() {
+            return Ok(logins.sealed(None));
+        }
+
+        let admin_password = self.survey_with_retries().await?.replica.password;
+        Ok(logins.sealed(admin_password.as_ref()))
     }
 
     /// Applies the passwords and file names of the users. Sends nothing if they are unchanged, because an older agent
@@ -232,6 +239,7 @@ impl Admin {
         if logins == *state.logins() {
             return Ok(());
         }
+
         self.check_upgraded(&Vec::from_iter(&state.hosts), LOGINS).await?;
         self.submit(Request::Amend(Amendment::Logins(logins)), None).await.map(drop)
     }
@@ -273,9 +281,10 @@ impl Admin {
                     "{error}, so the cluster cannot be changed: check `quorate status`"
                 ))),
             };
+
             match response {
                 Err(HostsError::NotLeading | HostsError::Failed(_)) if start.elapsed() < LEADER_TIMEOUT => {
-                    sleep(POLL_INTERVAL).await
+                    sleep(POLL_INTERVAL).await;
                 }
                 response => return response,
             }
@@ -285,16 +294,17 @@ impl Admin {
     /// Sends a changed cluster state to all agents under the term of the last leader, so that any later leader
     /// supersedes it. An agent that misses the change fetches it from the others.
     async fn distribute(&self, mut replica: Replica, edit: Edit<'_>) -> Result<StoredState> {
-        replica
-            .register
-            .extras
-            .uncommitted
-            .edited_from
-            .get_or_insert(replica.register.cluster.generation);
-        edit(&mut replica.register)?;
-        replica.register.stamp.number += 1;
+        let state = &mut replica.register;
+        state.extras.uncommitted.edited_from.get_or_insert(state.cluster.generation);
+        edit(state)?;
+        state.stamp.number += 1;
+
         let responses = self.agents.order_all(&replica, Order::Keep).await;
-        responses.into_iter().reduce(std::result::Result::or).transpose()?;
+        let is_stored = responses.iter().any(|response| response.is_ok());
+        if !is_stored && let Some(Err(error)) = responses.into_iter().next_back() {
+            return Err(error.into());
+        }
+
         self.remember(&replica)?;
         Ok(replica.register)
     }

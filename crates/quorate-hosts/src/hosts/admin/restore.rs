@@ -7,13 +7,15 @@
 
 use std::{path::Path, time::Duration};
 
+use futures::future::join_all;
 use jiff::Timestamp;
 use quorate_backup::{
     ClientAccess, ClusterCredentials, OnProgress, Restored,
     timeline::{Branch, Lineage, Provenance},
 };
 use quorate_plan::{
-    Admission, ClusterState, DriftCause, Incarnation, MemberName, Peer, Side, Transport, World, quorum,
+    Admission, ClusterState, DriftCause, Incarnation, MemberName, MemberTemplate, Peer, Side, Transport,
+    World, quorum,
     restore::{self, Losses, Refusal},
     server_only,
 };
@@ -26,7 +28,7 @@ use crate::{
         error::{HostsError, Result},
         observe::desired,
         protocol::{BODY_LIMIT, Request, SeedOrder},
-        stored_state::{HostEntry, MemberEntry, Replica, Stamp, Uncommitted},
+        stored_state::{HostEntry, MemberEntry, Replica, Stamp, StoredState, Uncommitted},
     },
     process::{
         first_member::{Choice, listeners},
@@ -62,16 +64,10 @@ pub(crate) struct History {
 /// Returns the reason why the cluster must not or cannot be recovered.
 pub fn losses(world: &World) -> std::result::Result<Losses, Refusal> {
     let members = &world.incarnations;
-    let has_moved = |member: &Incarnation| {
-        member
-            .drift
-            .as_ref()
-            .is_some_and(|drift| matches!(drift.cause, DriftCause::Address(_)))
-    };
+    let staying = members.iter().filter(|member| !has_moved(member)).count();
+
     match restore::losses(world) {
-        Err(Refusal::QuorumHasData { .. })
-            if members.iter().filter(|member| !has_moved(member)).count() < quorum(members.len()) =>
-        {
+        Err(Refusal::QuorumHasData { .. }) if staying < quorum(members.len()) => {
             let (intact, lost): (Vec<_>, Vec<_>) = members
                 .iter()
                 .partition(|member| member.supervisor_responded && member.data.is_present());
@@ -84,20 +80,26 @@ pub fn losses(world: &World) -> std::result::Result<Losses, Refusal> {
     }
 }
 
+fn has_moved(member: &Incarnation) -> bool {
+    member
+        .drift
+        .as_ref()
+        .is_some_and(|drift| matches!(drift.cause, DriftCause::Address(_)))
+}
+
 impl Admin {
     /// Updates the agent IDs of hosts that were wiped and reinstalled.
     pub async fn renew_agents(&self, replica: &mut Replica) {
         let hosts = &mut replica.register.hosts;
-        for found in futures::future::join_all(hosts.iter().map(|host| self.entry(&host.spec)))
-            .await
-            .into_iter()
-            .flatten()
-        {
-            if hosts.iter().all(|host| host.agent != found.agent) {
-                hosts
-                    .iter_mut()
-                    .filter(|host| host.spec == found.spec)
-                    .for_each(|host| host.agent = found.agent.clone());
+        let entries = join_all(hosts.iter().map(|host| self.entry(&host.spec))).await;
+
+        for entry in entries.into_iter().flatten() {
+            let is_known_agent = hosts.iter().any(|host| host.agent == entry.agent);
+            if is_known_agent {
+                continue;
+            }
+            for host in hosts.iter_mut().filter(|host| host.spec == entry.spec) {
+                host.agent = entry.agent.clone();
             }
         }
     }
@@ -115,28 +117,27 @@ impl Admin {
         for side in Side::ALL.into_iter().filter(|side| replica.register.trusts_own_ca(*side)) {
             credentials.authorities.get_mut(side).clear();
         }
+
         for (side, entries) in credentials.sides() {
-            replica.change_authorities(
-                side,
-                entries.into_iter().map(|(name, text)| (name, Some(text))).collect(),
-            );
+            let changes = entries.into_iter().map(|(name, text)| (name, Some(text))).collect();
+            replica.change_authorities(side, changes);
         }
-        credentials
-            .password
-            .iter()
-            .try_for_each(|password| import_password(&self.folder, password))?;
+        if let Some(password) = &credentials.password {
+            import_password(&self.folder, password)?;
+        }
+
         Ok(credentials)
     }
 
     /// Deletes what an unfinished restore has uploaded to the hosts that respond.
     pub async fn discard_upload(&self, replica: &Replica) {
         // The first part of an upload replaces everything before it.
-        let emptied = replica
+        let requests = replica
             .register
             .hosts
             .iter()
             .map(|host| self.agents.send(&host.spec, 0, Vec::new()));
-        let _ = tokio::time::timeout(DISCARD_TIMEOUT, futures::future::join_all(emptied)).await;
+        let _ = tokio::time::timeout(DISCARD_TIMEOUT, join_all(requests)).await;
     }
 
     /// Uploads a snapshot to one of the hosts, and returns that host.
@@ -163,6 +164,7 @@ impl Admin {
         let failed = |error| FileError::io("reading", path, error);
         let mut file = tokio::fs::File::open(path).await.map_err(failed)?;
         let size = file.metadata().await.map_err(failed)?.len();
+
         for offset in (0..size).step_by(BODY_LIMIT) {
             on_progress("sending", offset, size);
             let mut part = Vec::with_capacity(BODY_LIMIT);
@@ -180,12 +182,14 @@ impl Admin {
     pub(crate) async fn receiver<'r>(&self, replica: &'r Replica) -> Result<&'r HostEntry> {
         let mut hosts = super::probe(self, replica).await?.hosts;
         hosts.sort_by_key(|host| host.trouble.is_some());
-        for seen in hosts.iter().filter(|host| !host.leaving) {
-            let host = replica.register.host(&seen.name)?;
+
+        for candidate in hosts.iter().filter(|host| !host.leaving) {
+            let host = replica.register.host(&candidate.name)?;
             if self.responds(host).await {
                 return Ok(host);
             }
         }
+
         Err(HostsError::Failed(
             "no host is available to receive the snapshot: check `quorate host list`".into(),
         ))
@@ -203,8 +207,12 @@ impl Admin {
     async fn client_access(&self, replica: &Replica) -> Result<ClientAccess> {
         let world = super::observe(self, replica).await?;
         let reports = world.incarnations.iter().filter_map(|member| member.report.as_ref());
-        let admin = replica.password.clone().map_or_else(|| ensure_password(&self.folder), Ok)?;
-        Ok(ClientAccess::of(&world.desired, Some(admin)).with_reports(reports))
+        let admin_password = match &replica.password {
+            Some(password) => password.clone(),
+            None => ensure_password(&self.folder)?,
+        };
+
+        Ok(ClientAccess::of(&world.desired, Some(admin_password)).with_reports(reports))
     }
 
     /// Tells a host to create a seed member from its snapshot, and returns the cluster state to pass to
@@ -241,71 +249,95 @@ impl Admin {
                        run `quorate down --wipe`, and restore with -f";
             return Err(HostsError::Refused(reason.into()));
         }
+
         let clients = self.client_access(&replica).await?.with_index(raft_index);
         let template = choice.with_transport(first_transport(&mut replica)?);
+
         let state = &mut replica.register;
         state.extras.configurations.clone_from(&choice.configurations);
         state.extras.uncommitted = Uncommitted::default();
-        let serial = state.cluster.record.serial + SKIPPED_SERIALS;
-        let name = MemberName::nth(&state.cluster.name, &state.cluster.uid, serial);
-        let is_exposed = |MemberEntry { recipe: template, .. }: &MemberEntry| {
-            server_only::is_exposed(template.version, template.options.is_server_only())
-        };
-        state.extras.replaced_exposed_members =
-            !state.members.is_empty() && state.members.iter().all(is_exposed);
-        state.members.clear();
-        state.reserve(
-            MemberEntry::new(name.clone(), host.agent.clone(), template.clone(), Timestamp::now()),
-            serial,
-            &host.spec,
-        );
-        // A host that was drained or being removed may hold the only data, and its agent then has to lead.
-        state.extras.drained.remove(&host.spec.name);
-        state
-            .hosts
-            .iter_mut()
-            .for_each(|other| other.leaving &= other.agent != host.agent);
-        state.drop_removed_hosts();
+        let name = replace_members_with_seed(state, host, &template);
+
+        let last_restored = state.cluster.restored.as_ref().map(|restore| restore.revision);
         let order = SeedOrder {
             version: template.version,
             peer_url: state.site(&host.spec).endpoint(&template.transport).peer_url,
             token: format!("{}-{name}", state.cluster.uid),
             // The term is an etcd revision too.
-            seen: seen
-                .max(state.cluster.restored.as_ref().map(|restore| restore.revision))
-                .max(Some(state.stamp.term)),
+            seen: seen.max(last_restored).max(Some(state.stamp.term)),
             name,
             clients,
         };
         let mut restored: Restored = self.agents.request(&host.spec, &Request::Seed(order.clone())).await?;
+
         restored.notes.splice(..0, notes);
         restored.notes.extend(choice.note.clone());
         restored.notes.extend(Lineage::replacing(state.cluster.record.cluster_id));
+
         state.extras.lineage = Some(Provenance::of_restore(parent, state.cluster.record.cluster_id));
-        let member = state.member_mut(&order.name)?;
-        member.started = true;
-        member.admission = Some(Admission {
-            state: ClusterState::New,
-            initial_cluster: vec![Peer { name: order.name.0, url: order.peer_url }],
-            token: order.token,
-            id: Some(restored.member_id),
-        });
-        state.stamp = Stamp { life: state.stamp.life + 1, ..Stamp::default() };
-        state.cluster.record.cluster_id = Some(restored.cluster_id);
-        state.cluster.restored = Some(Restore { revision: restored.revision, message: restored.message() });
+        record_seed(state, order, &restored)?;
         Ok((replica, restored))
     }
+}
+
+/// Makes a new member on `host` the only member, and returns its name.
+fn replace_members_with_seed(
+    state: &mut StoredState,
+    host: &HostEntry,
+    template: &MemberTemplate,
+) -> MemberName {
+    state.extras.replaced_exposed_members = !state.members.is_empty() && state.members.iter().all(is_exposed);
+    state.members.clear();
+
+    let serial = state.cluster.record.serial + SKIPPED_SERIALS;
+    let name = MemberName::nth(&state.cluster.name, &state.cluster.uid, serial);
+    let member = MemberEntry::new(name.clone(), host.agent.clone(), template.clone(), Timestamp::now());
+    state.reserve(member, serial, &host.spec);
+
+    // A host that was drained or being removed may hold the only data, and its agent then has to lead.
+    state.extras.drained.remove(&host.spec.name);
+    for entry in state.hosts.iter_mut().filter(|entry| entry.agent == host.agent) {
+        entry.leaving = false;
+    }
+    state.drop_removed_hosts();
+
+    name
+}
+
+fn is_exposed(member: &MemberEntry) -> bool {
+    let template = &member.recipe;
+    server_only::is_exposed(template.version, template.options.is_server_only())
+}
+
+/// Records that the seed member has the restored data, under a stamp that supersedes all earlier states.
+fn record_seed(state: &mut StoredState, order: SeedOrder, restored: &Restored) -> Result<()> {
+    let member = state.member_mut(&order.name)?;
+    member.started = true;
+    member.admission = Some(Admission {
+        state: ClusterState::New,
+        initial_cluster: vec![Peer { name: order.name.0, url: order.peer_url }],
+        token: order.token,
+        id: Some(restored.member_id),
+    });
+
+    state.stamp = Stamp { life: state.stamp.life + 1, ..Stamp::default() };
+    state.cluster.record.cluster_id = Some(restored.cluster_id);
+    state.cluster.restored = Some(Restore { revision: restored.revision, message: restored.message() });
+
+    Ok(())
 }
 
 /// Returns the transport of the seed member. The cluster keeps its CAs, so client certificates stay valid.
 fn first_transport(replica: &mut Replica) -> Result<Transport> {
     let desired = desired(&replica.register, &[])?;
     let mut transport = listeners(&desired);
+
     for side in Side::ALL.into_iter().filter(|side| desired.tls.get(*side).under_tls()) {
         if replica.register.authorities.get(side).is_empty() {
             replica.add_authority(side, Timestamp::now())?;
         }
         transport.get_mut(side).trust = replica.authorities(side).observed().trusted();
     }
+
     Ok(transport)
 }

@@ -29,10 +29,9 @@ pub struct Inspected {
 
 /// Checks the hosts without changing them, and reports any warnings.
 pub fn check(installation: &Installation, state: Option<&StoredState>, report: &dyn Fn(&str)) -> Result<()> {
-    installation
-        .check(state)?
-        .iter()
-        .for_each(|warning| report(&format!("warning: {warning}")));
+    for warning in installation.check(state)? {
+        report(&format!("warning: {warning}"));
+    }
     Ok(())
 }
 
@@ -58,6 +57,7 @@ impl Install<'_> {
         let versions = self.versions()?;
         let Self { hosts, cluster, state, credential_groups, from_manifest, .. } = self;
         installation.install(self.binaries, &versions, report).await?;
+
         let groups = credential_groups
             .or(state.map(StoredState::credential_groups))
             .cloned()
@@ -66,6 +66,7 @@ impl Install<'_> {
         installation
             .grant_directories(cluster.spec.backup.as_ref(), from_manifest, report)
             .await?;
+
         let entries = installation.entries(state).await?.into_iter().zip(hosts);
         Ok(entries.map(|(entry, host)| HostEntry { spec: host.clone(), ..entry }).collect())
     }
@@ -77,13 +78,12 @@ impl Install<'_> {
     }
 
     fn versions(&self) -> Result<BTreeSet<EtcdVersion>> {
-        let running = self
-            .state
-            .iter()
-            .flat_map(|state| &state.members)
-            .map(|item| item.recipe.version);
-        Ok(running
-            .chain([effective_spec(self.cluster, &[]).map_err(HostsError::Refused)?.version])
-            .collect())
+        let desired = effective_spec(self.cluster, &[]).map_err(HostsError::Refused)?;
+
+        let mut versions = BTreeSet::from([desired.version]);
+        if let Some(state) = self.state {
+            versions.extend(state.members.iter().map(|member| member.recipe.version));
+        }
+        Ok(versions)
     }
 }

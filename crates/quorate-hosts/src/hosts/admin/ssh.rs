@@ -28,9 +28,11 @@ pub(super) async fn run(
     arguments: &[&str],
     input: impl AsyncRead + Unpin,
 ) -> Result<String> {
-    let (destination, line) = (destination(host), first_line(SCRIPT, arguments));
+    let destination = destination(host);
+    let line = first_line(SCRIPT, arguments);
     let mut input = line.as_bytes().chain(input);
     let failed = |reason: String| HostsError::Failed(format!("{}: {reason}", host.name));
+
     let mut child = Command::new("ssh")
         .args(["-T", "-oBatchMode=yes", "-oConnectTimeout=5", "-oServerAliveInterval=5", "--", &destination])
         .arg(COMMAND)
@@ -40,11 +42,17 @@ pub(super) async fn run(
         .kill_on_drop(true)
         .spawn()
         .map_err(|error| failed(format!("cannot run ssh: {error}")))?;
+
     let stdin = child.stdin.take();
     // A failed write is ignored: the script reports why it stopped reading, and detects truncated input.
-    let sent = async { tokio::io::copy(&mut input, &mut stdin?).await.ok() };
-    let (_, output) = tokio::join!(sent, child.wait_with_output());
+    let write_input = async {
+        if let Some(mut stdin) = stdin {
+            let _ = tokio::io::copy(&mut input, &mut stdin).await;
+        }
+    };
+    let ((), output) = tokio::join!(write_input, child.wait_with_output());
     let output = output.map_err(|error| failed(error.to_string()))?;
+
     let stderr = String::from_utf8_lossy(&output.stderr)
         .split_whitespace()
         .collect::<Vec<_>>()
@@ -72,6 +80,7 @@ fn advice(stderr: &str, destination: &str) -> String {
     } else {
         String::new()
     };
+
     format!("`ssh {destination} true` must succeed without a prompt{remedy}")
 }
 

@@ -123,6 +123,7 @@ impl Admin {
             .request_report(host, &Request::Report)
             .await
             .map_err(|error| on_host(error.into()))?;
+
         if report.tracks_configurations {
             let request = Request::TryFirstMember(Box::new(template.clone()));
             return self.agents.request(&host.spec, &request).await.map_err(on_host);

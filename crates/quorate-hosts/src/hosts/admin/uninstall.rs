@@ -55,11 +55,14 @@ impl<'a> Uninstall<'a> {
             deleted_cluster: None,
             warnings: Vec::new(),
         };
+
         let mut has_data = installation.check_empty().is_err();
         // A machine that has lost its cluster state may still run a member.
-        if installation.has_cluster() || has_data && installation.admin.survey().await.is_ok() {
-            has_data |= !plan.consider_cluster().await?.is_empty();
+        if installation.has_cluster() || (has_data && installation.admin.survey().await.is_ok()) {
+            let lost_members = plan.consider_cluster().await?;
+            has_data |= !lost_members.is_empty();
         }
+
         if has_data && !wipe {
             return Err(HostsError::Refused(format!(
                 "cannot uninstall from {}: a member has its data there; move the member away with \
@@ -67,6 +70,7 @@ impl<'a> Uninstall<'a> {
                 plan.names()
             )));
         }
+
         Ok(plan)
     }
 
@@ -78,10 +82,35 @@ impl<'a> Uninstall<'a> {
     /// Determines the effect on the cluster, and returns the members that it may lose.
     async fn consider_cluster(&mut self) -> Result<Vec<MemberName>> {
         let (state, _) = self.installation.cluster_state().await?;
+
+        let affected = self.identify_hosts(&state).await?;
+        let lost: Vec<_> = affected
+            .iter()
+            .filter_map(|host| state.member_on(host))
+            .map(|member| member.name.clone())
+            .collect();
+
+        let cluster_continues = state.placed().any(|(member, host)| {
+            // The member of a forgotten host stays listed until there is a spare.
+            let is_forgotten = host.leaving && member.replace;
+            !affected.contains(&host) && !is_forgotten
+        });
+        if !cluster_continues && !affected.is_empty() {
+            self.plan_cluster_deletion(&state, &affected);
+        } else if !lost.is_empty() {
+            self.check_quorum(&lost).await?;
+        }
+
+        Ok(lost)
+    }
+
+    /// Returns the hosts whose disks are in the machines, and records which of them leave the cluster.
+    async fn identify_hosts<'s>(&mut self, state: &'s StoredState) -> Result<Vec<&'s HostEntry>> {
+        let identities =
+            try_join_all(self.installation.named().map(|machine| identify(machine, state))).await?;
+
         let mut affected = Vec::new();
-        for identity in
-            try_join_all(self.installation.named().map(|machine| identify(machine, &state))).await?
-        {
+        for identity in identities {
             match identity {
                 Identity::Host(host) => {
                     self.leaving.push(host.spec.name.clone());
@@ -100,40 +129,41 @@ impl<'a> Uninstall<'a> {
                 Identity::Other => {}
             }
         }
-        let lost =
-            Vec::from_iter(affected.iter().filter_map(|host| Some(state.member_on(host)?.name.clone())));
-        // The member of a forgotten host stays listed until there is a spare.
-        let continues = state
-            .placed()
-            .any(|(member, host)| !(affected.contains(&host) || host.leaving && member.replace));
-        if !continues && !affected.is_empty() {
-            self.deleted_cluster = Some(state.cluster.name.clone());
-            self.leaving.clear();
-            self.warnings = state
-                .hosts
-                .iter()
-                .filter(|host| !affected.contains(host))
-                .map(left_behind)
-                .collect();
-            if self.may_be_clone {
-                self.warnings.push(format!(
-                    "{} is kept, because a machine may be the clone of a host that is still running; delete that directory \
-                     once no host is left",
-                    self.installation.admin.folder.root().display()
-                ));
-            }
-        } else if !lost.is_empty() {
-            let admin = &self.installation.admin;
-            let checked = async { gate::check(&admin.agents, &admin.survey().await?.replica, &lost).await };
-            checked.await.map_err(|reason| {
-                HostsError::Refused(format!(
-                    "cannot uninstall from {}: {reason}; remove one host at a time from a healthy cluster, or uninstall \
-                     from all hosts",
-                    self.names()
-                ))
-            })?;
+
+        Ok(affected)
+    }
+
+    fn plan_cluster_deletion(&mut self, state: &StoredState, affected: &[&HostEntry]) {
+        self.deleted_cluster = Some(state.cluster.name.clone());
+        self.leaving.clear();
+
+        self.warnings = state
+            .hosts
+            .iter()
+            .filter(|host| !affected.contains(host))
+            .map(left_behind)
+            .collect();
+        if self.may_be_clone {
+            self.warnings.push(format!(
+                "{} is kept, because a machine may be the clone of a host that is still running; delete that directory \
+                 once no host is left",
+                self.installation.admin.folder.root().display()
+            ));
         }
-        Ok(lost)
+    }
+
+    async fn check_quorum(&self, lost: &[MemberName]) -> Result<()> {
+        let refused = |reason: HostsError| {
+            HostsError::Refused(format!(
+                "cannot uninstall from {}: {reason}; remove one host at a time from a healthy cluster, or uninstall \
+                 from all hosts",
+                self.names()
+            ))
+        };
+
+        let admin = &self.installation.admin;
+        let survey = admin.survey().await.map_err(refused)?;
+        gate::check(&admin.agents, &survey.replica, lost).await.map_err(refused)
     }
 
     /// Repeats the checks, because a prompt may have been open for long, and uninstalls. Returns the hosts that have
@@ -149,7 +179,9 @@ impl<'a> Uninstall<'a> {
                 "the members have moved in the meantime: run the command again".into(),
             ));
         }
+
         installation.remove_all(report).await?;
+
         let admin = &installation.admin;
         if deleted_cluster.is_some() && !may_be_clone {
             admin.forget_cluster()?;
@@ -161,6 +193,7 @@ impl<'a> Uninstall<'a> {
             ));
             return Ok(Vec::new());
         }
+
         for name in &leaving {
             admin.request_change(ChangeRequest::ForgetHost(name.clone())).await?;
         }
@@ -173,22 +206,30 @@ async fn identify<'s>(machine: &HostSpec, state: &'s StoredState) -> Result<Iden
     if let Some(host) = state.hosts.iter().find(|host| host.spec.host() == machine.host()) {
         return Ok(Identity::Host(host));
     }
-    let agent_file =
-        async |host| shell(host, r#"[ ! -e "$1" ] || cat "$1""#, &[&format!("{AGENT}/agent.yaml")]).await;
-    let file = agent_file(machine).await?;
+
+    let file = read_agent_file(machine).await?;
     let Some(host) = state.hosts.iter().find(|host| file.contains(&host.agent.0)) else {
         return Ok(Identity::Other);
     };
-    if !matches!(agent_file(&host.spec).await, Ok(file) if file.contains(&host.agent.0)) {
+
+    let is_at_own_address =
+        matches!(read_agent_file(&host.spec).await, Ok(file) if file.contains(&host.agent.0));
+    if !is_at_own_address {
         return Ok(Identity::HostOrClone(host));
     }
+
     let boot_id = |host| shell(host, "echo; cat /proc/sys/kernel/random/boot_id", &[]);
     let (named, recorded) = futures::future::try_join(boot_id(machine), boot_id(&host.spec)).await?;
-    Ok(if named.lines().last() == recorded.lines().last() {
-        Identity::Host(host)
+    let is_same_machine = named.lines().last() == recorded.lines().last();
+    if is_same_machine {
+        Ok(Identity::Host(host))
     } else {
-        Identity::Other
-    })
+        Ok(Identity::Other)
+    }
+}
+
+async fn read_agent_file(host: &HostSpec) -> Result<String> {
+    shell(host, r#"[ ! -e "$1" ] || cat "$1""#, &[&format!("{AGENT}/agent.yaml")]).await
 }
 
 fn left_behind(HostEntry { spec, .. }: &HostEntry) -> String {

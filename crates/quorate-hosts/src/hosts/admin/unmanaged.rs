@@ -49,10 +49,16 @@ pub struct UnmanagedCluster {
 }
 
 /// The member that responds on a host.
-struct Running<'h> {
+struct RunningMember<'h> {
     host: &'h HostSpec,
     client: MemberClient,
     report: Report,
+}
+
+impl RunningMember<'_> {
+    fn uses_tls(&self) -> bool {
+        Scheme::of(&self.client.endpoint().client_url) == Scheme::Https
+    }
 }
 
 /// Queries etcd on each host and checks that the cluster can be adopted. Changes nothing.
@@ -74,8 +80,12 @@ pub async fn adopt_with(
 ) -> Result<UnmanagedCluster> {
     let credentials = access.credentials()?;
     let running = find_members(hosts, &Http::with(credentials.clone())).await?;
-    let endpoints: Vec<_> = running.iter().map(|item| item.client.endpoint().client_url.clone()).collect();
+    let endpoints: Vec<_> = running
+        .iter()
+        .map(|member| member.client.endpoint().client_url.clone())
+        .collect();
     let old = Inspection::of(&endpoints, access).await.map_err(|error| refused(error.0))?;
+
     let version = running.first().map(|first| first.report.version.clone()).unwrap_or_default();
     let mut cluster = RecordFile::new(manifest, PinnedDefaults { version, compaction: None });
     cluster.record.cluster_id = Some(old.cluster_id);
@@ -83,31 +93,23 @@ pub async fn adopt_with(
         refused(problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
     })?;
     let template = configuration::assumed(&desired, &ConfigurationRecord::default(), Transport::default());
+
     let mut server_names = BTreeSet::new();
-    for Running { host, client, report } in &running {
-        let secured = Scheme::of(&client.endpoint().client_url) == Scheme::Https;
-        let reason = if secured != old.tls.client {
-            Some("does not use client TLS in the same way as the other members".into())
-        } else if client.serves_v2().await? {
-            Some(
-                "serves the v2 API, which the new members do not: move its clients to the v3 API, and restart \
-                 it without --enable-v2"
-                    .into(),
-            )
-        } else {
-            incompatibility(report, &template)
-        };
-        if let Some(reason) = reason {
-            return Err(refused(format!("etcd on {} {reason}", host.name)));
-        }
-        if let Some(config) = credentials.client.clone().filter(|_| secured) {
-            server_names.extend(exposure::server_names(host, config).await?);
+    for member in &running {
+        check_member(member, &old, &template).await?;
+        if member.uses_tls()
+            && let Some(config) = credentials.client.clone()
+        {
+            server_names.extend(exposure::server_names(member.host, config).await?);
         }
     }
+
     let members = place_members(&old, &running)?;
-    if usize::try_from(cluster.spec.size).is_ok_and(|size| hosts.len() > size) {
+    let has_spares = usize::try_from(cluster.spec.size).is_ok_and(|size| hosts.len() > size);
+    if has_spares {
         check_spares(hosts, &members)?;
     }
+
     // Without TLS, the checks above cover everything, and this machine need not resolve the peer URLs.
     if (old.tls.peer || old.tls.client) && !old.obstacles.is_empty() {
         return Err(refused(format!(
@@ -115,31 +117,41 @@ pub async fn adopt_with(
             old.obstacles.join("; ")
         )));
     }
+
     Ok(UnmanagedCluster { cluster, template, members, old, server_names })
 }
 
+/// Checks that a member with this template can replace a running member.
+async fn check_member(member: &RunningMember<'_>, old: &Inspection, template: &MemberTemplate) -> Result<()> {
+    let refuse = |reason: &str| Err(refused(format!("etcd on {} {reason}", member.host.name)));
+
+    if member.uses_tls() != old.tls.client {
+        return refuse("does not use client TLS in the same way as the other members");
+    }
+    if member.client.serves_v2().await? {
+        return refuse(
+            "serves the v2 API, which the new members do not: move its clients to the v3 API, and restart \
+             it without --enable-v2",
+        );
+    }
+    if let Some(reason) = incompatibility(&member.report, template) {
+        return refuse(&reason);
+    }
+
+    Ok(())
+}
+
 /// Returns the members that respond on the hosts' client ports, with TLS or without.
-async fn find_members<'h>(hosts: &'h [HostSpec], http: &Http) -> Result<Vec<Running<'h>>> {
-    let ask = async |host: &'h HostSpec| {
-        let mut failures = Vec::new();
-        let with_tls = http.credentials().client.as_ref().map(|_| Scheme::Https);
-        for scheme in with_tls.into_iter().chain([Scheme::Http]) {
-            let url = format!("{}://{}", scheme.name(), host.socket(host.client_port()));
-            let client = patient(MemberClient::new(Endpoint::at(&url), http.clone(), None));
-            match client.report().await {
-                Ok(report) => return Ok(Running { host, client, report }),
-                Err(failure) => failures.push(format!("{url}: {}", failure.message)),
-            }
-        }
-        Err(failures.join("; "))
-    };
-    let (mut running, mut first_failure) = (Vec::new(), None);
-    for response in join_all(hosts.iter().map(ask)).await {
+async fn find_members<'h>(hosts: &'h [HostSpec], http: &Http) -> Result<Vec<RunningMember<'h>>> {
+    let mut running = Vec::new();
+    let mut first_failure = None;
+    for response in join_all(hosts.iter().map(|host| find_member(host, http))).await {
         match response {
             Ok(member) => running.push(member),
             Err(failure) => _ = first_failure.get_or_insert(failure),
         }
     }
+
     if running.is_empty() {
         return Err(refused(format!(
             "no host has an etcd member that responds ({}): in the EtcdHosts document, set tls.folder if the \
@@ -150,30 +162,49 @@ async fn find_members<'h>(hosts: &'h [HostSpec], http: &Http) -> Result<Vec<Runn
     Ok(running)
 }
 
+async fn find_member<'h>(host: &'h HostSpec, http: &Http) -> std::result::Result<RunningMember<'h>, String> {
+    let schemes: &[Scheme] = if http.credentials().client.is_some() {
+        &[Scheme::Https, Scheme::Http]
+    } else {
+        &[Scheme::Http]
+    };
+
+    let mut failures = Vec::new();
+    for scheme in schemes {
+        let url = format!("{}://{}", scheme.name(), host.socket(host.client_port()));
+        let client = patient(MemberClient::new(Endpoint::at(&url), http.clone(), None));
+        match client.report().await {
+            Ok(report) => return Ok(RunningMember { host, client, report }),
+            Err(failure) => failures.push(format!("{url}: {}", failure.message)),
+        }
+    }
+
+    Err(failures.join("; "))
+}
+
 /// Returns each member in etcd's member list with the name of its host.
-fn place_members(old: &Inspection, running: &[Running<'_>]) -> Result<Vec<(Listed, String)>> {
+fn place_members(old: &Inspection, running: &[RunningMember<'_>]) -> Result<Vec<(Listed, String)>> {
     let mut members: Vec<(Listed, String)> = Vec::new();
     for listed in old.members.iter().map(|member| &member.listed) {
         let member = format!("member {} ({} at {})", listed.id, listed.name, listed.peer_urls.join(", "));
-        let Some(Running { host, .. }) = running.iter().find(|candidate| candidate.report.id == listed.id)
+        let Some(RunningMember { host, .. }) =
+            running.iter().find(|candidate| candidate.report.id == listed.id)
         else {
             return Err(refused(format!(
                 "{member} does not respond on any of the hosts: list its host, start the member, or remove it"
             )));
         };
+
         if listed.peer_urls.len() != 1 {
             return Err(refused(format!("{member} must have exactly one peer URL")));
         }
         if listed.peer_urls.iter().any(|url| is_local(url)) && !host.address.is_loopback() {
+            let scheme = if old.tls.peer { "https" } else { "http" };
+            let url = format!("{scheme}://{}", host.socket(host.client_port().saturating_add(1)));
             return Err(refused(format!(
                 "{member} has a peer URL that other hosts cannot reach: restart it with --listen-peer-urls={url}, and run \
                  `etcdctl member update {} --peer-urls={url}`",
-                listed.id,
-                url = format_args!(
-                    "{}://{}",
-                    if old.tls.peer { "https" } else { "http" },
-                    host.socket(host.client_port().saturating_add(1))
-                )
+                listed.id
             )));
         }
         if members.iter().any(|(other, _)| other.name == listed.name) {
@@ -181,22 +212,27 @@ fn place_members(old: &Inspection, running: &[Running<'_>]) -> Result<Vec<(Liste
                 "{member} has the same name as another member: restart it with a unique --name"
             )));
         }
+
         members.push((listed.clone(), host.name.clone()));
     }
+
     Ok(members)
 }
 
 /// Checks that no spare is preferred to the host that a member vacates, whose clients would lose their endpoint.
 fn check_spares(hosts: &[HostSpec], members: &[(Listed, String)]) -> Result<()> {
     for (_, vacated) in members {
-        let after_removal = |host: &HostSpec| Host {
-            name: host.name.clone(),
-            zone: host.zone.clone().unwrap_or_default(),
-            occupied: host.name != *vacated && members.iter().any(|(_, name)| *name == host.name),
-            ..Host::default()
-        };
-        let after: Vec<_> = hosts.iter().map(after_removal).collect();
-        if let Ok(Host { name: spare, .. }) = choose(&after)
+        let after_removal: Vec<_> = hosts
+            .iter()
+            .map(|host| Host {
+                name: host.name.clone(),
+                zone: host.zone.clone().unwrap_or_default(),
+                occupied: host.name != *vacated && members.iter().any(|(_, name)| *name == host.name),
+                ..Host::default()
+            })
+            .collect();
+
+        if let Ok(Host { name: spare, .. }) = choose(&after_removal)
             && spare != vacated
         {
             return Err(refused(format!(
@@ -215,6 +251,7 @@ fn is_local(url: &str) -> bool {
         .nth(2)
         .and_then(|socket| socket.rsplit_once(':'))
         .map_or("", |(host, _)| host);
+
     match host.trim_matches(['[', ']']).parse::<IpAddr>() {
         Ok(address) => address.is_loopback() || address.is_unspecified(),
         Err(_) => host.eq_ignore_ascii_case("localhost"),
@@ -232,27 +269,35 @@ pub async fn check_successors(running: &UnmanagedCluster, hosts: &[HostSpec], ac
     replica.import_cas(access, Timestamp::now())?;
     check_issuers(&replica, &NewCas::default(), hosts, &running.cluster.spec)?;
 
-    let size = running.old.reports().map(|report| report.db_size).max().unwrap_or_default();
-    let (needed, dir) = (room_for(size.unsigned_abs()).cast_signed(), format!("{AGENT}/members"));
-    let check = async |host: &HostSpec| {
-        let script = r#"dir=$1; until [ -e "$dir" ]; do dir=$(dirname "$dir"); done; echo; echo $(($(stat -fc '%a * %S' "$dir")))"#;
-        match shell(host, script, &[&dir]).await?.lines().last().map(str::parse::<i64>) {
-            Some(Ok(free)) if free >= needed => Ok(()),
-            Some(Ok(free)) => Err(refused(format!(
-                "{dir} on {} has {} of free space, but a member with a database of {} needs {}: free some space, or mount \
-                 a larger disk there",
-                host.name,
-                amount(free),
-                amount(size),
-                amount(needed)
-            ))),
-            _ => Err(HostsError::Failed(format!("{}: cannot determine the free space in {dir}", host.name))),
-        }
-    };
+    let db_size = running.old.reports().map(|report| report.db_size).max().unwrap_or_default();
     let occupied = hosts
         .iter()
         .filter(|host| running.members.iter().any(|(_, name)| *name == host.name));
-    try_join_all(occupied.map(check)).await.map(drop)
+    try_join_all(occupied.map(|host| check_disk_space(host, db_size)))
+        .await
+        .map(drop)
+}
+
+async fn check_disk_space(host: &HostSpec, db_size: i64) -> Result<()> {
+    let dir = format!("{AGENT}/members");
+    let script = r#"dir=$1; until [ -e "$dir" ]; do dir=$(dirname "$dir"); done; echo; echo $(($(stat -fc '%a * %S' "$dir")))"#;
+    let output = shell(host, script, &[&dir]).await?;
+    let Some(Ok(available)) = output.lines().last().map(str::parse::<i64>) else {
+        return Err(HostsError::Failed(format!("{}: cannot determine the free space in {dir}", host.name)));
+    };
+
+    let needed = room_for(db_size.unsigned_abs()).cast_signed();
+    if available < needed {
+        return Err(refused(format!(
+            "{dir} on {} has {} of free space, but a member with a database of {} needs {}: free some space, or mount \
+             a larger disk there",
+            host.name,
+            amount(available),
+            amount(db_size),
+            amount(needed)
+        )));
+    }
+    Ok(())
 }
 
 fn refused(reason: String) -> HostsError {
@@ -267,11 +312,12 @@ fn incompatibility(report: &Report, template: &MemberTemplate) -> Option<String>
         .quota_backend_bytes
         .filter(|quota| *quota != 0)
         .unwrap_or(DEFAULT_QUOTA);
-    if !report
+    let has_same_minor = report
         .version
         .parse::<EtcdVersion>()
-        .is_ok_and(|runs| runs.minor() == template.version.minor())
-    {
+        .is_ok_and(|version| version.minor() == template.version.minor());
+
+    if !has_same_minor {
         Some(format!(
             "is version {}, but spec.version is {}: change the minor version before or after the adoption",
             report.version, template.version
@@ -297,10 +343,11 @@ impl UnmanagedCluster {
     pub async fn keep_listen_addresses(&self, hosts: &[HostSpec]) -> Result<Vec<HostSpec>> {
         let occupied = hosts.iter().filter_map(|host| {
             let (listed, _) = self.members.iter().find(|(_, name)| *name == host.name)?;
-            let peer_port = listed.peer_urls.first()?.rsplit_once(':')?.1.parse().unwrap_or_default();
-            Some(exposure::with_listen_addresses(host.clone(), peer_port))
+            let (_, peer_port) = listed.peer_urls.first()?.rsplit_once(':')?;
+            Some(exposure::with_listen_addresses(host.clone(), peer_port.parse().unwrap_or_default()))
         });
         let occupied = try_join_all(occupied).await?;
+
         hosts
             .iter()
             .map(|host| host.clone().completed(&occupied).map_err(refused))
@@ -319,11 +366,13 @@ impl UnmanagedCluster {
         } else {
             Scheme::Http
         };
+
         let mut warnings = Vec::new();
         for (specified, host) in specified.iter().zip(hosts) {
             let Some((listed, name)) = self.members.iter().find(|(_, name)| *name == host.name) else {
                 continue;
             };
+
             let own_url = format!("{}://{}", scheme.name(), host.socket(host.client_port()));
             let settings = urls::read(host).await?;
             if !settings.contains("listen-client-urls=") {
@@ -331,6 +380,7 @@ impl UnmanagedCluster {
                     "cannot read the listen URLs of etcd on {name}; check that clients use only {own_url}"
                 ));
             }
+
             for urls::UnservedUrl { url, serves_clients } in urls::lost(&settings, host, self.old.tls) {
                 if serves_clients && specified.listen.is_empty() {
                     return Err(refused(format!(
@@ -340,11 +390,14 @@ impl UnmanagedCluster {
                 }
                 warnings.push(format!("{name} will no longer listen on {url}"));
             }
-            let others = advertised.iter().filter(|(id, url)| *id == listed.id && *url != own_url);
-            warnings.extend(
-                others.map(|(_, url)| format!("{name} will advertise {own_url}, and no longer {url}")),
-            );
+
+            for (id, url) in &advertised {
+                if *id == listed.id && *url != own_url {
+                    warnings.push(format!("{name} will advertise {own_url}, and no longer {url}"));
+                }
+            }
         }
+
         Ok(warnings)
     }
 
@@ -363,19 +416,23 @@ impl UnmanagedCluster {
     pub fn replica(&self, hosts: Vec<HostEntry>, access: &Access) -> Result<Replica> {
         let mut replica = Replica::from(StoredState::new(self.cluster.clone(), hosts));
         replica.import_cas(access, Timestamp::now())?;
+
         let mut template = self.template.clone();
         for side in Side::ALL.into_iter().filter(|side| *self.old.tls.get(*side)) {
             let trust = replica.authorities(side).observed().trusted();
             *template.transport.get_mut(side) = Channel { listen: Listen::Tls, trust };
         }
+
         let state = &mut replica.register;
         state.secured = self.old.tls;
         state.extras.server_names.clone_from(&self.server_names);
         state.extras.optional_client_certificates = self.has_optional_client_certificates();
         state.extras.made_admin = self.old.auth.enabled;
+
         for (listed, host) in &self.members {
             let admission = Admission { id: Some(listed.id), ..Admission::over_data() };
-            let (name, agent) = (MemberName(listed.name.clone()), state.host(host)?.agent.clone());
+            let name = MemberName(listed.name.clone());
+            let agent = state.host(host)?.agent.clone();
             state.members.push(MemberEntry {
                 admission: Some(admission),
                 started: true,
@@ -383,6 +440,7 @@ impl UnmanagedCluster {
                 ..MemberEntry::new(name, agent, template.clone(), Timestamp::now())
             });
         }
+
         Ok(replica)
     }
 
@@ -400,6 +458,7 @@ impl UnmanagedCluster {
         if !self.old.auth.enabled && !self.has_optional_client_certificates() {
             return Ok(());
         }
+
         let RecordFile { name, spec, .. } = &self.cluster;
         let joiner = Joiner { name, spec, password: ensure_password(&admin.folder)?, local: false };
         joiner.add_admin(&self.old, access).await.map_err(|error| refused(error.0))

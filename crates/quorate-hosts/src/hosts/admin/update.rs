@@ -88,7 +88,8 @@ impl<'a> Update<'a> {
         report: &'a dyn Fn(&str),
     ) -> std::result::Result<Self, UpdateError> {
         let Inspected { installation, settings, .. } = inspected;
-        let (state, leads) = installation.cluster_state().await?;
+        let (state, has_leader) = installation.cluster_state().await?;
+
         let accepted = match documents {
             Some(Documents { manifest, added, logins }) => Some(Accepted {
                 cluster: accept(&state, manifest, &settings.clone().unwrap_or_default())?,
@@ -98,10 +99,12 @@ impl<'a> Update<'a> {
             }),
             None => None,
         };
-        let hosts = checked_hosts(inspected, &state, leads, file, report).await?;
+
+        let hosts = checked_hosts(inspected, &state, has_leader, file, report).await?;
         if let Some(Accepted { cluster, cas, .. }) = &accepted {
             check_issuers(&state.clone().into(), cas, &hosts, &cluster.spec)?;
         }
+
         Ok(Self { inspected, report, state, hosts, changed: Vec::new(), accepted })
     }
 
@@ -110,14 +113,12 @@ impl<'a> Update<'a> {
         let Self { state, hosts, accepted: Some(Accepted { cluster, added, logins, cas }), .. } = self else {
             return Vec::new();
         };
+
         let mut changes = changes::of_spec(&state.cluster, &cluster.spec, &cluster.users);
         changes.extend(changes::of_added(state.added_fields(), added));
-        changes.extend(
-            self.inspected
-                .settings
-                .iter()
-                .flat_map(|settings| changes::of_hosts(state, hosts, settings)),
-        );
+        if let Some(settings) = &self.inspected.settings {
+            changes.extend(changes::of_hosts(state, hosts, settings));
+        }
         changes.extend(changes::of_logins(state.logins(), logins));
         changes.extend(cas.changes());
         changes
@@ -220,10 +221,12 @@ impl<'a> Update<'a> {
         let Some(Accepted { cluster, added, logins, cas }) = self.accepted else {
             return admin.request_change(ChangeRequest::Apply(None, changed)).await.map(drop);
         };
+
         if let Some(settings) = &self.inspected.settings {
             admin.apply_settings(&state, settings).await?;
         }
         admin.replace_cas(cas).await?;
+
         // Apply the logins before the users that they belong to, and the users before the spec, which may enable
         // authentication.
         admin.apply_logins(&state, logins).await?;
@@ -235,22 +238,24 @@ impl<'a> Update<'a> {
 
     /// Returns the new and the changed hosts. Sending an unchanged host would cancel its pending removal.
     async fn install_agents(&self, binaries: &Binaries) -> Result<Vec<HostEntry>> {
-        let (installation, state) = (&self.inspected.installation, &self.state);
-        let withdraw = async |error| {
-            installation.withdraw(self.report).await;
-            Err(error)
-        };
+        let installation = &self.inspected.installation;
+        let state = &self.state;
+
         if let Err(error) = installation.check_kept(state) {
-            return withdraw(error).await;
+            installation.withdraw(self.report).await;
+            return Err(error);
         }
+
         let mut entries = self.install(binaries).run(installation, self.report).await?;
-        entries
-            .retain(|new| !state.hosts.iter().any(|old| (&old.spec, &old.agent) == (&new.spec, &new.agent)));
+        entries.retain(|new| !state.hosts.iter().any(|old| old.spec == new.spec && old.agent == new.agent));
+
         if !entries.is_empty()
             && let Err(error) = installation.admin.check_ports(state, &entries).await
         {
-            return withdraw(error).await;
+            installation.withdraw(self.report).await;
+            return Err(error);
         }
+
         Ok(entries)
     }
 
@@ -284,11 +289,13 @@ fn accept(
             before.name, manifest.name
         ))));
     }
+
     let spec = follow(before, manifest).map_err(UpdateError::Spec)?;
     changes::check_manifest(manifest, settings, Some(&before.spec)).map_err(HostsError::Refused)?;
     if state.has_optional_client_certificates() {
         changes::check_users(manifest, settings).map_err(HostsError::Refused)?;
     }
+
     Ok(RecordFile { spec, users: manifest.users.clone(), ..before.clone() })
 }
 
@@ -308,7 +315,7 @@ fn new_cas(state: &StoredState, mut settings: HostSettings, report: &dyn Fn(&str
 async fn checked_hosts(
     Inspected { installation, hosts, .. }: &Inspected,
     state: &StoredState,
-    leads: bool,
+    has_leader: bool,
     file: &Path,
     report: &dyn Fn(&str),
 ) -> Result<Vec<HostSpec>> {
@@ -322,14 +329,17 @@ async fn checked_hosts(
         }
     }
     setup::check(installation, Some(state), report)?;
+
     let known: Vec<_> = state.hosts.iter().map(|host| host.spec.clone()).collect();
-    let hosts: std::result::Result<Vec<_>, _> =
-        hosts.iter().map(|host| host.clone().completed(&known)).collect();
-    let hosts = hosts.map_err(HostsError::Refused)?;
-    hosts::check(&hosts)
-        .and(changes::check_hosts(state, &hosts, leads))
+    let hosts = hosts
+        .iter()
+        .map(|host| host.clone().completed(&known))
+        .collect::<std::result::Result<Vec<_>, _>>()
         .map_err(HostsError::Refused)?;
+    hosts::check(&hosts).map_err(HostsError::Refused)?;
+    changes::check_hosts(state, &hosts, has_leader).map_err(HostsError::Refused)?;
     installation.check_listen(&hosts).await?;
+
     for HostSpec { name, .. } in &known {
         if hosts.iter().all(|host| host.name != *name) && !state.was_removed(name) {
             report(&format!(
@@ -338,6 +348,7 @@ async fn checked_hosts(
             ));
         }
     }
+
     Ok(hosts)
 }
 
@@ -349,33 +360,37 @@ async fn restore_quorum(
     desired: &RecordFile,
     report: &dyn Fn(&str),
 ) -> Result<StoredState> {
-    let has_moved = |new: &&HostEntry| {
-        state
-            .hosts
-            .iter()
-            .any(|old| old.agent == new.agent && old.spec.host() != new.spec.host())
-    };
-    let moved: Vec<_> = changed.iter().filter(has_moved).cloned().collect();
+    let moved: Vec<_> = changed.iter().filter(|host| has_moved(&state, host)).cloned().collect();
     let staying = state
         .placed()
         .filter(|(_, old)| moved.iter().all(|new| new.agent != old.agent))
         .count();
-    let is_majority = !moved.is_empty() && staying < quorum(state.members.len());
+    let has_majority_moved = !moved.is_empty() && staying < quorum(state.members.len());
+
     if !moved.is_empty() {
         state = admin.move_hosts(moved).await?;
     }
     if state.cluster.spec.paused && !desired.spec.paused {
         state = admin.resume(&state).await?;
     }
-    if let Err(silent) = admin.down(&state, false).await {
-        silent.to_string().lines().for_each(report);
+    if let Err(error) = admin.down(&state, false).await {
+        error.to_string().lines().for_each(report);
     }
-    if is_majority && admin.await_leader(ELECTION_TIMEOUT).await?.engine.is_err() {
+
+    if has_majority_moved && admin.await_leader(ELECTION_TIMEOUT).await?.engine.is_err() {
         return Err(HostsError::Failed(
             "recorded the new addresses, but the members look for each other at the old ones, and etcd needs a \
              quorum to change that: run `quorate recover`, which continues with the newest data of all members, \
              and then run this command again".into(),
         ));
     }
+
     Ok(state)
+}
+
+fn has_moved(state: &StoredState, new: &HostEntry) -> bool {
+    state
+        .hosts
+        .iter()
+        .any(|old| old.agent == new.agent && old.spec.host() != new.spec.host())
 }

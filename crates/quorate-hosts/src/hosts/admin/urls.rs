@@ -29,7 +29,9 @@ pub(super) async fn read(host: &HostSpec) -> Result<String> {
 
 /// Returns the URLs in `settings` that a new member on `host` does not listen on.
 pub(super) fn lost(settings: &str, host: &HostSpec, tls: Sides<bool>) -> Vec<UnservedUrl> {
-    let (client, peer) = (host.listens_on(Side::Client), host.listens_on(Side::Peer));
+    let client = host.listens_on(Side::Client);
+    let peer = host.listens_on(Side::Peer);
+
     let mut lost = Vec::new();
     for (flag, urls) in settings.lines().filter_map(|line| line.split_once('=')) {
         let (is_tls, offset, restrictions) = match flag {
@@ -39,15 +41,19 @@ pub(super) fn lost(settings: &str, host: &HostSpec, tls: Sides<bool>) -> Vec<Uns
             _ => continue,
         };
         let scheme = if is_tls { Scheme::Https } else { Scheme::Http };
-        let is_kept = |url: &&str| {
-            let address = address_in(url, scheme, host.client_port().saturating_add(offset));
-            address.is_some_and(|address| restrictions.iter().all(|addresses| covers(addresses, address)))
-        };
+        let port = host.client_port().saturating_add(offset);
+
         // A configuration file may have a comment after the value.
         let urls = urls.split(" #").next().unwrap_or_default().split(',').map(str::trim);
-        let missing = urls.filter(|url| !url.is_empty() && !is_kept(url));
-        lost.extend(missing.map(|url| UnservedUrl { url: url.to_owned(), serves_clients: offset == 0 }));
+        for url in urls.filter(|url| !url.is_empty()) {
+            let is_kept = address_in(url, scheme, port)
+                .is_some_and(|address| restrictions.iter().all(|addresses| covers(addresses, address)));
+            if !is_kept {
+                lost.push(UnservedUrl { url: url.to_owned(), serves_clients: offset == 0 });
+            }
+        }
     }
+
     lost
 }
 

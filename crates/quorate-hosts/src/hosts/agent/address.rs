@@ -29,10 +29,8 @@ impl Confirmed {
     }
 
     fn includes(&self, host: &HostSpec) -> bool {
-        self.0
-            .borrow()
-            .contains(&host.socket(agent_port(host.port)).to_ascii_lowercase())
-            || addresses::of_this_host().contains(&host.address)
+        let socket = host.socket(agent_port(host.port)).to_ascii_lowercase();
+        self.0.borrow().contains(&socket) || addresses::of_this_host().contains(&host.address)
     }
 }
 
@@ -42,12 +40,15 @@ impl Agent {
         let Some(host) = state.host_of(&self.id()) else {
             return Ok(());
         };
+
         // Without other members, nobody counts a vote, and nobody may be there to confirm the address.
         let is_alone = state.members.iter().all(|member| member.agent == host.agent);
         if is_alone || self.confirmed.includes(&host.spec) {
             return Ok(());
         }
-        let (name, address) = (&host.spec.name, host.spec.host());
+
+        let name = &host.spec.name;
+        let address = host.spec.host();
         Err(HostsError::Failed(format!(
             "this machine has the disk of {name}, but has not been reached at its address {address}, so it starts no \
              member; if the address of {name} has changed, run `quorate host add {name}=ADDRESS`, which also detects a \

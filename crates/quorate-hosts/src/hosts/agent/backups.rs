@@ -68,21 +68,18 @@ impl Agent {
             let Some(platform) = self.leading.borrow().clone() else {
                 return;
             };
-            match Admin::open(self.dir.clone()) {
-                Ok(admin) => {
-                    let cluster = LeaderAccess { platform, admin };
-                    Backups::new(
-                        &cluster,
-                        &self.dir,
-                        recording,
-                        &cluster.platform.check,
-                        cluster.platform.backlog.clone(),
-                    )
-                    .follow(generation)
-                    .await;
+            let admin = match Admin::open(self.dir.clone()) {
+                Ok(admin) => admin,
+                Err(error) => {
+                    error!(%error, "cannot run scheduled backups or record changes");
+                    return;
                 }
-                Err(error) => error!(%error, "cannot run scheduled backups or record changes"),
-            }
+            };
+
+            let cluster = LeaderAccess { platform, admin };
+            let backlog = cluster.platform.backlog.clone();
+            let backups = Backups::new(&cluster, &self.dir, recording, &cluster.platform.check, backlog);
+            backups.follow(generation).await;
         })
         .await
     }
@@ -124,6 +121,7 @@ impl ClusterAccess for LeaderAccess {
     async fn edit_backups(&self, edit: impl FnOnce(&mut BackupsFile)) -> Result<()> {
         let mut backups = self.platform.replica().register.backups.clone();
         edit(&mut backups);
+
         let deadline = Instant::now() + SAVE_TIMEOUT;
         loop {
             match self.platform.request_change(ChangeRequest::Backups(backups.clone())).await {

@@ -20,7 +20,8 @@ use crate::{
 impl Agent {
     pub(super) async fn handle(&self, request: Request) -> Result<Value> {
         let leading = self.leading.borrow().clone().filter(|platform| platform.is_leader());
-        Ok(match request {
+
+        let response = match request {
             Request::Report => to_value(self.report()),
             Request::Known => to_value(AgentView {
                 replica: self.known_state(leading.as_deref()),
@@ -66,13 +67,17 @@ impl Agent {
             Request::TryStore(name, store) => to_value(Box::pin(self.try_store(&name, &store)).await?),
             Request::Salvage(name) => to_value(self.salvage(&name).await?),
             Request::Seed(order) => to_value(self.seed(&order).await?),
-        }?)
+        };
+
+        Ok(response?)
     }
 
     /// A leader's own copy is the newest, but may lack an edit that reached its agent during the election.
     fn known_state(&self, leading: Option<&HostsPlatform>) -> Option<Replica> {
         let own = self.replica();
-        let mut known = Replica::clone(&*leading.map(HostsPlatform::replica).or(own.clone())?);
+        let newest = leading.map(HostsPlatform::replica).or(own.clone())?;
+
+        let mut known = Replica::clone(&newest);
         if let Some(own) = own {
             known.register.merge_uncommitted(&own.register);
         }
@@ -92,12 +97,15 @@ impl Agent {
                 return Err(HostsError::NotLeading);
             }
         }
+
         // An order that does not come from an elected leader must not delay a campaign.
         let state = &replica.register;
         if state.extras.uncommitted == Uncommitted::default() {
-            self.last_order_at.set((state.stamp.term > 0).then(Instant::now));
+            let is_from_elected_leader = state.stamp.term > 0;
+            self.last_order_at.set(is_from_elected_leader.then(Instant::now));
         }
         self.merge_state(replica);
+
         match order {
             Order::Follow => Ok(()),
             Order::Keep => self.save(),
@@ -126,25 +134,22 @@ impl Agent {
             self.wake.notify_one();
             return Ok(files::remove(&self.dir.down_request())?);
         }
+
         requests::write_request(&self.dir.down_request(), Timestamp::now())?;
         self.stop_member().await
     }
 
     async fn wipe(&self) -> Result<()> {
         self.down(true).await?;
+
         let _working = self.working.lock().await;
-        let member = self
-            .file
-            .borrow()
-            .member
-            .as_ref()
-            .map(|name| self.dir.member(name).root().to_owned());
-        for path in member
-            .into_iter()
-            .chain([self.dir.removed(), self.dir.seeds(), self.dir.snapshots()])
-        {
+        if let Some(name) = self.member() {
+            files::remove_dir(self.dir.member(&name).root())?;
+        }
+        for path in [self.dir.removed(), self.dir.seeds(), self.dir.snapshots()] {
             files::remove_dir(&path)?;
         }
+
         self.leave_cluster()
     }
 }

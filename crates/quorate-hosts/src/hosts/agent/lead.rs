@@ -8,7 +8,6 @@ use quorate_engine::{ConnectionLimit, Driver, Engine, Pass, PassError, Turn};
 use quorate_etcd::OperatorCredentials;
 use quorate_plan::{Policy, join::LEADER, status::ClusterStatus};
 use quorate_telemetry::metrics::Metrics;
-use quorate_util::files;
 use tokio::{
     sync::watch,
     time::{Instant, sleep},
@@ -19,7 +18,7 @@ use super::{Agent, BackgroundTask, USUAL_WAIT, reachability};
 use crate::hosts::{
     backups::policy,
     client::Agents,
-    election::{Campaign, Election},
+    election::{Campaign, Election, Lease},
     error::{HostsError, Result},
     observe,
     platform::HostsPlatform,
@@ -29,9 +28,9 @@ use crate::hosts::{
 
 /// How often an agent tries to acquire the leader key while it receives no orders from a leading agent.
 const CAMPAIGN_INTERVAL: Duration = Duration::from_millis(500);
-/// How long an agent must have received no orders before it becomes a stand-in leader. A stand-in has no
+/// How long an agent must have received no orders before it becomes a fallback leader. A fallback leader has no
 /// lease that would show that it is merely busy.
-const STAND_IN_AFTER: Duration = Duration::from_secs(15);
+const FALLBACK_AFTER: Duration = Duration::from_secs(15);
 /// How long a leader key with a foreign lease is left alone. An agent that held it would send orders in that time.
 const EVICT_AFTER: Duration = Duration::from_secs(15);
 /// How long a former leading agent may flush the change log before it campaigns again.
@@ -52,6 +51,7 @@ impl Agent {
     ) -> Infallible {
         let credentials = OperatorCredentials::default();
         let mut warn_at = None;
+
         loop {
             let mut failure = None;
             if !self.has_live_leader() && !self.has_yielded_within(YIELD_DURATION) {
@@ -59,13 +59,15 @@ impl Agent {
                 // removal.
                 let (elected, ()) =
                     tokio::join!(Box::pin(self.campaign(agents, &credentials)), self.catch_up(agents));
-                let led = match elected {
+                let result = match elected {
                     Ok(Some(platform)) => Box::pin(self.lead(platform, agents, background_task)).await,
                     other => other.map(drop),
                 };
-                failure = led.err().map(|error| error.to_string());
+                failure = result.err().map(|error| error.to_string());
             }
-            match (self.election_error.replace(failure.clone()), failure) {
+
+            let previous_failure = self.election_error.replace(failure.clone());
+            match (previous_failure, failure) {
                 (None, Some(reason)) => {
                     info!(%reason, "waiting for a leading agent");
                     warn_at = Some(Instant::now() + USUAL_WAIT);
@@ -76,6 +78,7 @@ impl Agent {
                 }
                 _ => {}
             }
+
             sleep(CAMPAIGN_INTERVAL).await;
         }
     }
@@ -90,19 +93,28 @@ impl Agent {
             reachability::until_unreachable(agents, platform, &self.id()).await;
             if platform.elected.is_some() && !self.has_yielded_within(YIELD_INTERVAL) {
                 warn!("no other agent can reach this agent; check the firewall and the MTU");
-                return self.yielded_at.set(Some(Instant::now()));
+                self.yielded_at.set(Some(Instant::now()));
+                return;
             }
         }
     }
 
     /// Returns whether this agent may lead. The agent of a host that is leaving, drained or down never leads.
     /// Until the cluster has formed, only the agent of the first host leads.
-    fn may_lead(&self, state: &StoredState, elected: bool) -> bool {
-        let stays = |host: &&HostEntry| !host.leaving && !state.is_drained(&host.spec.name);
-        let candidates = state.hosts.iter().take(if elected { usize::MAX } else { 1 });
-        elected == state.cluster.record.cluster_id.is_some()
-            && candidates.filter(stays).any(|host| host.agent == self.id())
-            && !matches!(files::exists(&self.dir.down_request()), Ok(true))
+    fn may_lead(&self, state: &StoredState, is_elected: bool) -> bool {
+        let has_formed = state.cluster.record.cluster_id.is_some();
+        if is_elected != has_formed {
+            return false;
+        }
+
+        let candidate_count = if is_elected { usize::MAX } else { 1 };
+        let is_candidate = state
+            .hosts
+            .iter()
+            .take(candidate_count)
+            .filter(|host| !host.leaving && !state.is_drained(&host.spec.name))
+            .any(|host| host.agent == self.id());
+        is_candidate && !self.is_down()
     }
 
     async fn campaign(
@@ -113,45 +125,71 @@ impl Agent {
         let Some(replica) = self.replica() else {
             return Ok(None);
         };
-        let (state, own_id) = (&replica.register, self.id());
+        let state = &replica.register;
+        let own_id = self.id();
         let cluster = state.cluster.record.cluster_id;
-        let Some(host) = state.host_of(&own_id).filter(|_| self.may_lead(state, cluster.is_some())) else {
+
+        let Some(host) = state.host_of(&own_id) else {
             return Ok(None);
         };
+        if !self.may_lead(state, cluster.is_some()) {
+            return Ok(None);
+        }
+
         // Commands must be able to reach the leading agent at the address in the cluster state.
         agents.request_report(host, &Request::Report).await?;
         self.check_address(state)?;
+
         let mut elected = None;
         if let Some(election) = cluster.map(Election::new) {
             election.follow(state, &own_id, observe::credentials(&replica, credentials)?);
-            let lease = match (election.campaign(&host.spec.name).await, state.member_on(host)) {
-                (Ok(Campaign::Won(lease)), _) => Some(lease),
-                (Ok(Campaign::Lost), _) => None,
-                (Ok(Campaign::Foreign { lease, ttl }), _) => {
-                    return self.evict_when_due(&election, lease, ttl).await.map(|()| None);
-                }
-                (Err(error), Some(member))
-                    if self.last_order_at.get().is_none_or(|at| at.elapsed() > STAND_IN_AFTER) =>
-                {
-                    let own = state.site(&host.spec).endpoint(&member.recipe.transport);
-                    Some(election.stand_in(&own).await.ok_or(error)?)
-                }
-                (Err(error), _) => return Err(error),
-            };
-            let Some(lease) = lease else {
+            let Some(lease) = self.acquire_lease(&election, state, host).await? else {
                 return Ok(None);
             };
             elected = Some((election, lease));
         }
+
         Ok(Some(HostsPlatform::new(own_id, Rc::clone(agents), Replica::clone(&replica), elected)))
+    }
+
+    /// Tries to win the election, or else to become a fallback leader. Returns `None` if the leader key was taken.
+    async fn acquire_lease(
+        &self,
+        election: &Election,
+        state: &StoredState,
+        host: &HostEntry,
+    ) -> Result<Option<Lease>> {
+        let error = match election.campaign(&host.spec.name).await {
+            Ok(Campaign::Won(lease)) => return Ok(Some(lease)),
+            Ok(Campaign::Lost) => return Ok(None),
+            Ok(Campaign::Foreign { lease, ttl }) => {
+                self.evict_when_due(election, lease, ttl).await?;
+                return Ok(None);
+            }
+            Err(error) => error,
+        };
+
+        let Some(member) = state.member_on(host) else {
+            return Err(error);
+        };
+        let has_recent_order = self.last_order_at.get().is_some_and(|at| at.elapsed() <= FALLBACK_AFTER);
+        if has_recent_order {
+            return Err(error);
+        }
+
+        let endpoint = state.site(&host.spec).endpoint(&member.recipe.transport);
+        let lease = election.stand_in(&endpoint).await.ok_or(error)?;
+        Ok(Some(lease))
     }
 
     /// Deletes a leader key whose holder has sent no order for [`EVICT_AFTER`]. Fails with the reason until then.
     async fn evict_when_due(&self, election: &Election, lease: i64, ttl: i64) -> Result<()> {
-        let is_current =
-            |(known, since): &(i64, Instant)| *known == lease && self.last_order_at.get() < Some(*since);
-        let (_, since) = self.foreign_lease.get().filter(is_current).unwrap_or((lease, Instant::now()));
+        let since = match self.foreign_lease.get() {
+            Some((known, since)) if known == lease && self.last_order_at.get() < Some(since) => since,
+            _ => Instant::now(),
+        };
         self.foreign_lease.set(Some((lease, since)));
+
         if since.elapsed() < EVICT_AFTER {
             return Err(HostsError::Failed(format!(
                 "another client has written the key {LEADER} with a lease of {ttl} s, and the agents delete it after \
@@ -159,6 +197,7 @@ impl Agent {
                 EVICT_AFTER.as_secs()
             )));
         }
+
         election.evict(lease).await?;
         warn!(key = LEADER, ttl, "deleted a leader key that no agent holds");
         Ok(())
@@ -173,32 +212,35 @@ impl Agent {
         background_task: &impl BackgroundTask,
     ) -> Result<()> {
         let platform = Rc::new(platform);
-        let (serves, mut generation) = watch::channel(None);
+        let (backup_generation, mut generation) = watch::channel(None);
+
         let work = async {
             platform.take_over().await?;
             info!("became the leading agent");
             self.leading.replace(Some(Rc::clone(&platform)));
-            self.passes(&platform, serves).await;
+            self.run_reconciler(&platform, backup_generation).await;
             Ok(())
         };
-        let held = async {
+        let lease_renewal = async {
             match &platform.elected {
                 Some((election, lease)) => election.hold(lease).await,
                 None => std::future::pending().await,
             }
         };
-        let led = async {
-            let led = tokio::select! {
+
+        let leadership = async {
+            let result = tokio::select! {
                 // On every wakeup, check the lease against the clock before the reconciler continues.
                 biased;
                 () = poll_fn(|_| if platform.is_leader() { Poll::Pending } else { Poll::Ready(()) }) => Ok(()),
-                () = held => Ok(()),
+                () = lease_renewal => Ok(()),
                 () = self.yield_if_unreachable(agents, &platform) => Ok(()),
-                led = work => led,
+                result = work => result,
             };
             self.resign().await;
-            led
+            result
         };
+
         // The backups outlast the leadership for a moment, to flush the change log when the members are stopped.
         let mut stopped = generation.clone();
         let backups = async {
@@ -213,7 +255,9 @@ impl Agent {
                 }
             }
         };
-        tokio::join!(Box::pin(led), backups).0
+
+        let (result, ()) = tokio::join!(Box::pin(leadership), backups);
+        result
     }
 
     /// Gives up leadership if this agent leads. Call this only when no reconcile pass is running.
@@ -221,22 +265,26 @@ impl Agent {
         let Some(platform) = self.leading.take() else {
             return;
         };
+
         info!("stepped down as the leading agent");
         *self.metrics.lock() = Arc::new(Metrics::of_agent(false));
         self.last_order_at.take();
+
         if let Some((election, lease)) = &platform.elected {
             election.resign(lease).await;
         }
     }
 
-    async fn passes(&self, platform: &HostsPlatform, serves: watch::Sender<Option<i64>>) {
+    async fn run_reconciler(&self, platform: &HostsPlatform, backup_generation: watch::Sender<Option<i64>>) {
         let metrics = Metrics::of_agent(true).of_cluster("", &platform.replica().register.cluster.name);
         *self.metrics.lock() = Arc::clone(&metrics);
+
         let connections = ConnectionLimit::new(1);
         connections.settled(true);
         let timers = crate::test_timers::apply(Policy::hosts());
         let mut engine = Engine::new(platform, timers, metrics, None).sharing(connections);
-        engine.run(&mut LeaderDriver { agent: self, serves }).await;
+        engine.run(&mut LeaderDriver { agent: self, backup_generation }).await;
+
         // No pass has delivered to this agent the cluster state that ended its leadership.
         if self.replica().is_some() {
             self.merge_state(Replica::clone(&platform.replica()));
@@ -246,7 +294,7 @@ impl Agent {
 
 struct LeaderDriver<'a> {
     agent: &'a Agent,
-    serves: watch::Sender<Option<i64>>,
+    backup_generation: watch::Sender<Option<i64>>,
 }
 
 impl<'p> Driver<&'p HostsPlatform> for LeaderDriver<'_> {
@@ -267,8 +315,13 @@ impl<'p> Driver<&'p HostsPlatform> for LeaderDriver<'_> {
             self.agent.yielded_at.set(Some(Instant::now()));
             return None;
         }
+
         // A restore or another agent has taken over, which is no failure.
-        (!matches!(error, PassError::Platform(HostsError::NotLeading))).then_some(RETRY_INTERVAL)
+        if let PassError::Platform(HostsError::NotLeading) = error {
+            return None;
+        }
+
+        Some(RETRY_INTERVAL)
     }
 
     fn end(
@@ -278,7 +331,7 @@ impl<'p> Driver<&'p HostsPlatform> for LeaderDriver<'_> {
     ) -> ControlFlow<()> {
         platform.passed_at.set(Instant::now());
         if let Ok(pass) = result {
-            policy::notify(&self.serves, &pass.status);
+            policy::notify(&self.backup_generation, &pass.status);
         }
         ControlFlow::Continue(())
     }

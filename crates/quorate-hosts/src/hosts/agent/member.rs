@@ -18,9 +18,9 @@ use crate::{
     hosts::{
         error::{HostsError, Result},
         extras::drain_notice,
-        stored_state::MemberEntry,
+        stored_state::{MemberEntry, StoredState},
     },
-    process::{InitialCheck, ProcessError, log_tail, network::Site},
+    process::{InitialCheck, ProcessError, cluster_dir::MemberDir, log_tail, network::Site},
 };
 
 /// How often the member is checked when nothing signals a change.
@@ -32,13 +32,16 @@ impl Agent {
     pub(super) async fn manage_member(&self) -> Infallible {
         loop {
             let problem = self.reconcile_member().await.err().map(|error| error.to_string());
-            if self.member_error.replace(problem.clone()) != problem
+            let previous = self.member_error.replace(problem.clone());
+            if problem != previous
                 && let Some(problem) = problem
             {
                 warn!(error = %problem, "cannot manage the member on this host");
             }
+
             self.distribute_credentials().await;
             self.share_credentials();
+
             tokio::select! {
                 () = self.wake.notified() => {}
                 () = self.members.exited.notified() => {}
@@ -51,10 +54,10 @@ impl Agent {
     /// the leader lease.
     pub(super) async fn distribute_credentials(&self) {
         let _working = self.working.lock().await;
-        if let Some(work) = self
+        let work = self
             .replica()
-            .and_then(|replica| self.members.distribute_credentials(&replica.register.user_files))
-        {
+            .and_then(|replica| self.members.distribute_credentials(&replica.register.user_files));
+        if let Some(work) = work {
             let _ = tokio::task::spawn_blocking(work).await;
         }
     }
@@ -66,25 +69,18 @@ impl Agent {
         let Some(replica) = self.replica() else {
             return self.check_disk_space();
         };
+
         // The member keeps running on its own disk even if the agent's disk is full.
         let saved = self.save();
         let state = &replica.register;
         self.members.set_names(state.names(&self.id()));
+
         let host = state.host_of(&self.id());
         let desired = host
             .and_then(|host| state.member_on(host))
             .filter(|member| member.by_hand.is_none());
-        // Check the directories too: a remounted disk may hold a member that has since been removed.
-        let dirs = files::names(&self.dir.members())?.into_iter();
-        let dirs = dirs.filter(|name| MemberName::is_of(&state.cluster.name, name)).map(MemberName);
-        for name in self
-            .member()
-            .into_iter()
-            .chain(dirs)
-            .filter(|name| desired.is_none_or(|member| member.name != *name))
-        {
-            self.move_aside(&name).await?;
-        }
+        self.move_other_members_aside(state, desired).await?;
+
         let Some(host) = host else {
             info!(cluster = %state.cluster.name, "host was removed from the cluster; deleting its keys");
             return self.leave_cluster();
@@ -96,6 +92,7 @@ impl Agent {
                 Err(unconfirmed)
             };
         }
+
         if let Some(member) = desired {
             if self.member().is_none() {
                 self.create_member(member, &state.site(&host.spec))?;
@@ -103,8 +100,29 @@ impl Agent {
             self.members.stop_stalled_joiners().await?;
             self.keep_running(member)?;
         }
+
         self.members.renew_certificates();
         saved.and(self.check_mounted()).and(self.check_disk_space())
+    }
+
+    async fn move_other_members_aside(
+        &self,
+        state: &StoredState,
+        desired: Option<&MemberEntry>,
+    ) -> Result<()> {
+        // Check the directories too: a remounted disk may hold a member that has since been removed.
+        let on_disk = files::names(&self.dir.members())?
+            .into_iter()
+            .filter(|name| MemberName::is_of(&state.cluster.name, name))
+            .map(MemberName);
+
+        for name in self.member().into_iter().chain(on_disk) {
+            let is_desired = desired.is_some_and(|member| member.name == name);
+            if !is_desired {
+                self.move_aside(&name).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Returns the member whose directory this agent has created.
@@ -114,10 +132,10 @@ impl Agent {
 
     /// Returns `name` if it names this host's member, and an error otherwise.
     pub(super) fn check_own_member<'n>(&self, name: &'n MemberName) -> Result<&'n MemberName> {
-        let is_own = self.member().as_ref() == Some(name);
-        is_own
-            .then_some(name)
-            .ok_or_else(|| ProcessError::NoSuchMember(name.clone()).into())
+        if self.member().as_ref() != Some(name) {
+            return Err(ProcessError::NoSuchMember(name.clone()).into());
+        }
+        Ok(name)
     }
 
     fn record_member(&self, member: Option<MemberName>) -> Result<()> {
@@ -130,12 +148,14 @@ impl Agent {
     /// Creates the member's directory. Every step can be repeated after a crash, and etcd does not start
     /// before the last step is complete.
     fn create_member(&self, member: &MemberEntry, site: &Site) -> Result<()> {
-        let (name, dir) = (&member.name, self.dir.member(&member.name));
+        let name = &member.name;
+        let dir = self.dir.member(name);
         if !files::exists(dir.root())? {
             self.members.create_member_dir(name, site.ports, &member.recipe)?;
         }
         site.network.write(&dir)?;
         self.requested_start.set(true);
+
         if member.started {
             let restored = self.dir.seeds().join(&name.0).join("data");
             if files::exists(&restored)? {
@@ -143,6 +163,7 @@ impl Agent {
             }
             self.members.edit_member(name, |file| file.started = true)?;
         }
+
         files::remove_dir(&self.dir.seeds())?;
         files::write(&self.dir.disk_mark(), "")?;
         self.record_member(Some(name.clone()))
@@ -150,7 +171,9 @@ impl Agent {
 
     async fn move_aside(&self, name: &MemberName) -> Result<()> {
         self.members.stop_process(name).await?;
-        let (dir, removed) = (self.dir.member(name), self.dir.removed());
+
+        let dir = self.dir.member(name);
+        let removed = self.dir.removed();
         if files::exists(&dir.data())? {
             // The certificates would give anyone who obtains the disk access to the cluster.
             files::remove_dir(&dir.root().join("tls"))?;
@@ -159,58 +182,61 @@ impl Agent {
             info!(member = %name, path = %removed.display(), "moved the data of a removed member aside");
         }
         files::remove_dir(dir.root())?;
+
         if self.check_own_member(name).is_ok() {
-            self.record_member(None)
-        } else {
-            Ok(())
+            self.record_member(None)?;
         }
+        Ok(())
     }
 
     fn keep_running(&self, member: &MemberEntry) -> Result<()> {
-        let (name, now) = (&member.name, Timestamp::now());
+        let name = &member.name;
+        let now = Timestamp::now();
         // The member report explains what is wrong with the directory.
         let Ok((dir, mut file)) = self.members.member(name) else {
             return Ok(());
         };
+
         if file.admission != member.admission {
             self.members
                 .edit_member(name, |file| file.admission.clone_from(&member.admission))?;
         }
-        let due = match self.members.state(&mut file, now)?.0 {
+
+        let (process, _) = self.members.state(&mut file, now)?;
+        let is_due = match process {
             Process::Running { .. } => {
                 self.requested_start.set(false);
                 false
             }
             Process::NotStarted | Process::Blocked { .. } => true,
             Process::Exited { at, failures, .. } => {
-                // A removed member exits before the cluster state drops it, and would only exit again.
-                let policy = Policy::default();
-                let delay = if log_tail::shows_removal(&dir.log()) {
-                    policy.back_off
-                } else {
-                    policy.restart_after(failures)
-                };
+                let delay = restart_delay(&dir, failures);
                 at > now || elapsed(at, now) >= delay
             }
         };
-        let may_start = file.started || self.to_start.borrow().as_ref() == Some(name);
-        if due && may_start && !self.shutting_down.get() && self.stop_reason().is_none() {
-            self.listeners.close();
 
-            let check = InitialCheck {
-                // If an agent leads, most peers are serving.
-                can_run: self.has_live_leader(),
-                is_required: self
-                    .replica()
-                    .is_some_and(|replica| requires_initial_check(&replica.register.cluster.spec)),
-            };
-            match self.members.start(name, check) {
-                Ok(()) => info!(member = %name, "started etcd"),
-                // The report has the cause. If that is a missing CA file, saving the state again restores the file.
-                Err(_) => self.saved.set(false),
-            }
+        let may_start = file.started || self.to_start.borrow().as_ref() == Some(name);
+        if is_due && may_start && !self.shutting_down.get() && self.stop_reason().is_none() {
+            self.start_member(name);
         }
         Ok(())
+    }
+
+    fn start_member(&self, name: &MemberName) {
+        self.listeners.close();
+
+        let check = InitialCheck {
+            // If an agent leads, most peers are serving.
+            can_run: self.has_live_leader(),
+            is_required: self
+                .replica()
+                .is_some_and(|replica| requires_initial_check(&replica.register.cluster.spec)),
+        };
+        match self.members.start(name, check) {
+            Ok(()) => info!(member = %name, "started etcd"),
+            // The report has the cause. If that is a missing CA file, saving the state again restores the file.
+            Err(_) => self.saved.set(false),
+        }
     }
 
     /// Returns why a stopped member is not started again, and the command that ends this.
@@ -220,13 +246,18 @@ impl Agent {
             Ok(true) => return Some("it was stopped by `quorate down`; run `quorate up` to start it".into()),
             Err(error) => return Some(error.to_string()),
         }
+
         let replica = self.replica()?;
-        let (state, host) = (&replica.register, &replica.register.host_of(&self.id())?.spec.name);
+        let state = &replica.register;
+        let host = &state.host_of(&self.id())?.spec.name;
         if state.is_drained(host) {
             return Some(drain_notice(host));
         }
-        (state.cluster.spec.paused && !self.requested_start.get())
-            .then(|| "the cluster is paused; remove spec.paused and run `quorate up -f FILE`".into())
+        if state.cluster.spec.paused && !self.requested_start.get() {
+            return Some("the cluster is paused; remove spec.paused and run `quorate up -f FILE`".into());
+        }
+
+        None
     }
 
     /// Stops the member so that it is started again. If `template` is given, also applies that template and the
@@ -240,6 +271,7 @@ impl Agent {
             self.members.edit_member(name, |file| file.ports.address = site.ports.address)?;
         }
         drop(working);
+
         self.wake.notify_one();
         Ok(())
     }
@@ -247,7 +279,8 @@ impl Agent {
     /// Returns the address and the network settings that the member gets when it is recreated.
     pub(super) fn desired_site(&self) -> Option<Site> {
         let replica = self.replica()?;
-        Some(replica.register.site(&replica.register.host_of(&self.id())?.spec))
+        let host = replica.register.host_of(&self.id())?;
+        Some(replica.register.site(&host.spec))
     }
 
     /// Stops the member.
@@ -265,18 +298,21 @@ impl Agent {
     /// Disables restarts of the member, and waits until its process has exited.
     pub async fn wait_for_member_exit(&self) {
         self.shutting_down.set(true);
-        while self
-            .member()
-            .is_some_and(|name| self.members.running_since(&name, Timestamp::now()).is_some())
-        {
+        while self.is_member_running() {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
+    }
+
+    fn is_member_running(&self) -> bool {
+        self.member()
+            .is_some_and(|name| self.members.running_since(&name, Timestamp::now()).is_some())
     }
 
     pub(super) fn check_mounted(&self) -> Result<()> {
         if self.member().is_none() || files::exists(&self.dir.disk_mark())? {
             return Ok(());
         }
+
         let members = self.dir.members();
         Err(HostsError::Failed(format!(
             "{} is not on the disk that the member was created on: mount that disk",
@@ -292,6 +328,7 @@ impl Agent {
         } else {
             self.dir.root()
         };
+
         let disk = match rustix::fs::access(dir, Access::WRITE_OK).and_then(|()| rustix::fs::statvfs(dir)) {
             Ok(disk) => disk,
             Err(Errno::ACCESS) => {
@@ -304,12 +341,24 @@ impl Agent {
             }
             Err(error) => return Err(FileError::io("writing", dir, error.into()).into()),
         };
-        if disk.f_bavail.saturating_mul(disk.f_frsize) < MIN_FREE_BYTES {
+
+        let free_bytes = disk.f_bavail.saturating_mul(disk.f_frsize);
+        if free_bytes < MIN_FREE_BYTES {
             return Err(HostsError::Failed(format!(
                 "the disk that holds {} is full: free some space, and the agent resumes automatically",
                 members.display()
             )));
         }
         Ok(())
+    }
+}
+
+fn restart_delay(dir: &MemberDir, failures: u32) -> Duration {
+    let policy = Policy::default();
+    // A removed member exits before the cluster state drops it, and would only exit again.
+    if log_tail::shows_removal(&dir.log()) {
+        policy.back_off
+    } else {
+        policy.restart_after(failures)
     }
 }

@@ -136,27 +136,20 @@ impl Agent {
                 dir.root().display()
             )));
         }
+
         let lock = Lock::take(&dir).map_err(|error| match error {
             LockError::Held { folder: dir, holder } => {
                 HostsError::Failed(format!("another agent is already running in {dir} (PID {holder})"))
             }
             other => other.into(),
         })?;
+
         // The previous agent may have been killed while it verified a backup.
         work_dir::clear_scratch(dir.scratch());
         work_dir::WorkDir::clear_if_abandoned(dir.trying());
-        let (file, replica) = match (files::read_yaml(&dir.agent())?, dir.read_replica()) {
-            (Some(file), Ok(replica)) => (file, replica),
-            // The leading agent sends the cluster state again.
-            (Some(file), Err(error)) => {
-                warn!(%error, "failed to read the saved cluster state");
-                (file, None)
-            }
-            (None, replica) => {
-                let replica = replica?;
-                (recover_identity(&dir, replica.as_ref())?, replica)
-            }
-        };
+
+        let (file, replica) = load_state(&dir)?;
+
         Ok(Self {
             members: Members::new(dir.0.clone(), Binaries::installed(&binaries)),
             dir,
@@ -199,6 +192,7 @@ impl Agent {
     pub async fn run(&self, background_task: impl BackgroundTask) -> Result<Infallible> {
         let sockets = Sockets::default();
         sockets.follow(&self.dir)?;
+
         let member = async {
             // The member may have been removed while the host was down. Unreachable hosts do not block
             // startup.
@@ -207,6 +201,7 @@ impl Agent {
             }
             self.manage_member().await
         };
+
         tokio::select! {
             never = Box::pin(member) => Ok(never),
             never = Box::pin(self.serve_and_campaign(&sockets, background_task)) => Ok(never),
@@ -224,41 +219,58 @@ impl Agent {
         loop {
             let pem = self.authority();
             let work = async {
-                match Self::agents(pem.clone()).and_then(|agents| {
-                    Ok((agents.authority.server()?, Rc::new(agents), Rc::new(Self::agents(pem.clone())?)))
-                }) {
-                    Ok((config, agents, repair_client)) => {
-                        tokio::join!(
-                            self.serve(sockets, config),
-                            self.campaign_loop(&agents, &background_task),
-                            self.repair_loop(&repair_client)
-                        )
-                        .0
-                    }
-                    Err(error) => {
-                        info!(reason = %error, "waiting for a usable agent CA");
-                        std::future::pending().await
-                    }
-                }
+                let Err(error) = self.serve_with_ca(&pem, sockets, &background_task).await;
+                info!(reason = %error, "waiting for a usable agent CA");
+                std::future::pending().await
             };
-            let changed = async {
-                let mut last_error = LastError::default();
-                // The CA stays in use while its file is unreadable, so that the agent can report the fault.
-                while !matches!(self.authority(), current @ Ok(_) if current != pem) {
-                    sleep(AUTHORITY_INTERVAL).await;
-                    let failure = sockets.follow(&self.dir).err().map(|error| error.to_string());
-                    match failure {
-                        Some(error) if last_error.is_new(&error) => warn!(%error, "cannot accept requests"),
-                        Some(_) => {}
-                        None => _ = last_error.settle(),
-                    }
-                }
-            };
+
             tokio::select! {
                 never = work => return never,
-                () = changed => self.resign().await,
+                () = self.follow_until_ca_changes(&pem, sockets) => self.resign().await,
             }
         }
+    }
+
+    /// Serves, campaigns and repairs. Returns only if the agent CA is unusable.
+    async fn serve_with_ca(
+        &self,
+        pem: &Result<Option<SecretKey>>,
+        sockets: &Sockets,
+        background_task: &impl BackgroundTask,
+    ) -> Result<Infallible> {
+        let agents = Rc::new(Self::agents(pem.clone())?);
+        let config = agents.authority.server()?;
+        let repair_client = Rc::new(Self::agents(pem.clone())?);
+
+        Ok(tokio::join!(
+            self.serve(sockets, config),
+            self.campaign_loop(&agents, background_task),
+            self.repair_loop(&repair_client)
+        )
+        .0)
+    }
+
+    /// Keeps the sockets in line with `listen.json` until the agent CA differs from `pem`.
+    async fn follow_until_ca_changes(&self, pem: &Result<Option<SecretKey>>, sockets: &Sockets) {
+        let mut last_error = LastError::default();
+        while !self.has_ca_changed(pem) {
+            sleep(AUTHORITY_INTERVAL).await;
+
+            match sockets.follow(&self.dir) {
+                Ok(()) => _ = last_error.settle(),
+                Err(error) => {
+                    if last_error.is_new(&error.to_string()) {
+                        warn!(%error, "cannot accept requests");
+                    }
+                }
+            }
+        }
+    }
+
+    /// The CA stays in use while its file is unreadable, so that the agent can report the failure.
+    fn has_ca_changed(&self, pem: &Result<Option<SecretKey>>) -> bool {
+        let current = self.authority();
+        current.is_ok() && current != *pem
     }
 
     fn authority(&self) -> Result<Option<SecretKey>> {
@@ -266,8 +278,13 @@ impl Agent {
     }
 
     fn agents(pem: Result<Option<SecretKey>>) -> Result<Agents> {
-        let none = "this host does not belong to a cluster: add it with `quorate up` or `quorate host add`";
-        Agents::new(&pem?.ok_or_else(|| HostsError::NotFound(none.into()))?)
+        let Some(pem) = pem? else {
+            return Err(HostsError::NotFound(
+                "this host does not belong to a cluster: add it with `quorate up` or `quorate host add`"
+                    .into(),
+            ));
+        };
+        Agents::new(&pem)
     }
 
     fn id(&self) -> AgentId {
@@ -276,6 +293,11 @@ impl Agent {
 
     fn replica(&self) -> Option<Rc<Replica>> {
         self.replica.borrow().clone()
+    }
+
+    /// Returns whether `quorate down` keeps the member stopped.
+    fn is_down(&self) -> bool {
+        matches!(files::exists(&self.dir.down_request()), Ok(true))
     }
 
     fn has_live_leader(&self) -> bool {
@@ -289,6 +311,7 @@ impl Agent {
         let Some(replica) = self.replica() else {
             return;
         };
+
         let newest = agents.newest(Replica::clone(&replica)).await;
         // The host may have left the cluster in the meantime.
         if self.replica().is_some() {
@@ -300,7 +323,11 @@ impl Agent {
     /// if it cannot be saved because the disk is full.
     fn merge_state(&self, other: Replica) {
         let known = self.replica();
-        let merged = known.as_deref().cloned().map_or(other.clone(), |known| known.merged(other));
+        let merged = match known.as_deref() {
+            Some(known) => known.clone().merged(other),
+            None => other,
+        };
+
         if let Some(known) = &known
             && known.register.extras.uncommitted.edited_from.is_some()
             && merged.register.extras.uncommitted.edited_from.is_none()
@@ -318,23 +345,29 @@ impl Agent {
 
     /// Writes the cluster state to disk, along with the CA files and the admin credentials.
     fn save(&self) -> Result<()> {
-        let Some(replica) = self.replica().filter(|_| !self.saved.get()) else {
+        let Some(replica) = self.replica() else {
             return Ok(());
         };
-        if !matches!(self.dir.read_replica(), Ok(Some(stored)) if stored == *replica) {
+        if self.saved.get() {
+            return Ok(());
+        }
+
+        let is_on_disk = matches!(self.dir.read_replica(), Ok(Some(stored)) if stored == *replica);
+        if !is_on_disk {
             self.dir.write_replica(&replica)?;
         }
         for side in Side::ALL {
             mirror_authorities(&self.dir, side, replica.entries(side))?;
         }
-        replica
-            .password
-            .iter()
-            .try_for_each(|password| store_password(&self.dir, password))?;
+        if let Some(password) = &replica.password {
+            store_password(&self.dir, password)?;
+        }
+
         self.members.set_names(replica.register.names(&self.id()));
         if self.check_address(&replica.register).is_ok() {
             self.members.renew_certificates();
         }
+
         self.saved.set(true);
         Ok(())
     }
@@ -347,9 +380,26 @@ impl Agent {
         for path in [self.dir.authority(), self.dir.down_request(), self.dir.state_file()] {
             files::remove(&path)?;
         }
+
         self.replica.take();
         self.file.replace(new_identity(&self.dir)?);
         Ok(())
+    }
+}
+
+fn load_state(dir: &HostDir) -> Result<(AgentFile, Option<Replica>)> {
+    let Some(file) = files::read_yaml(&dir.agent())? else {
+        let replica = dir.read_replica()?;
+        return Ok((recover_identity(dir, replica.as_ref())?, replica));
+    };
+
+    match dir.read_replica() {
+        Ok(replica) => Ok((file, replica)),
+        // The leading agent sends the cluster state again.
+        Err(error) => {
+            warn!(%error, "failed to read the saved cluster state");
+            Ok((file, None))
+        }
     }
 }
 
@@ -362,6 +412,7 @@ fn recover_identity(dir: &HostDir, replica: Option<&Replica>) -> Result<AgentFil
             return Ok(file);
         }
     }
+
     new_identity(dir)
 }
 

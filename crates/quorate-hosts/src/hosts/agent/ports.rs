@@ -26,6 +26,7 @@ impl Listeners {
     /// Starts listening on the agent's addresses, and returns the ports that are already in use.
     pub fn open(&self, file: &ListenFile) -> Vec<u16> {
         self.close();
+
         let mut taken = Vec::new();
         for port in ports(file.port).all() {
             for sockets in file.sockets(port) {
@@ -48,9 +49,9 @@ impl Listeners {
 }
 
 pub(super) async fn unreachable(sockets: Vec<String>) -> Vec<String> {
-    let closed = async |socket: String| {
+    let probes = sockets.into_iter().map(async |socket| {
         let is_open = matches!(timeout(DIAL_TIMEOUT, TcpStream::connect(&socket)).await, Ok(Ok(_)));
         (!is_open).then_some(socket)
-    };
-    join_all(sockets.into_iter().map(closed)).await.into_iter().flatten().collect()
+    });
+    join_all(probes).await.into_iter().flatten().collect()
 }

@@ -20,11 +20,11 @@ pub(super) async fn until_unreachable(agents: &Agents, platform: &HostsPlatform,
     let mut failures = 0;
     while failures < CHECKS {
         sleep(CHECK_INTERVAL).await;
-        failures = if is_reached(agents, &platform.replica().register, own_id).await {
-            0
+        if is_reached(agents, &platform.replica().register, own_id).await {
+            failures = 0;
         } else {
-            failures + 1
-        };
+            failures += 1;
+        }
     }
 }
 
@@ -33,15 +33,18 @@ async fn is_reached(agents: &Agents, state: &StoredState, own_id: &AgentId) -> b
     let Some(own) = state.host_of(own_id) else {
         return true;
     };
+
     let dial = Request::Dial(vec![socket(&own.spec)]);
-    for host in state
-        .hosts
-        .iter()
-        .filter(|host| host.agent != *own_id && !agents.is_silent(&host.spec))
-    {
-        if matches!(agents.request::<Vec<String>>(&host.spec, &dial).await, Ok(closed) if closed.is_empty()) {
+    for host in &state.hosts {
+        if host.agent == *own_id || agents.is_silent(&host.spec) {
+            continue;
+        }
+
+        let response = agents.request::<Vec<String>>(&host.spec, &dial).await;
+        if matches!(response, Ok(closed) if closed.is_empty()) {
             return true;
         }
     }
+
     false
 }

@@ -12,20 +12,31 @@ use crate::{
         binaries::Binaries,
         network::{Network, Site},
         ports,
+        state::MemberFile,
     },
 };
 
 impl Agent {
     pub(super) fn report(&self) -> Report {
         let now = Timestamp::now();
+        let mut report = self.host_report(now);
+        if let Some(name) = self.member() {
+            self.add_member_report(&mut report, name, now);
+        }
+        report
+    }
+
+    fn host_report(&self, now: Timestamp) -> Report {
         // Rescanned because `up` installs binaries while the agent runs.
         let binaries = Binaries::installed(&self.binary_dir);
         let versions = binaries.versions().collect();
         *self.members.binaries.lock() = binaries;
+
         let Sides { peer, client } = self.members.observe_certificates().unwrap_or_else(|error| {
             Sides::each(|_| Certificates { shortcoming: Some(error.to_string()), ..Certificates::default() })
         });
-        let mut report = Report {
+
+        Report {
             host: HostReport {
                 agent: self.id(),
                 now,
@@ -52,54 +63,75 @@ impl Agent {
                 .replica()
                 .filter(|replica| replica.register.extras.uncommitted.edited_from.is_some())
                 .map(|replica| replica.register.cluster.generation),
-            is_down: matches!(quorate_util::files::exists(&self.dir.down_request()), Ok(true)),
+            is_down: self.is_down(),
             instance: Some(self.instance.clone()),
             store_id: self.store_id.borrow().clone(),
-        };
-        let Some(name) = self.member() else {
-            return report;
-        };
+        }
+    }
+
+    fn add_member_report(&self, report: &mut Report, name: MemberName, now: Timestamp) {
         let observed = self.members.member(&name).and_then(|(dir, mut file)| {
-            Ok((self.members.state(&mut file, now)?, Site::of(&dir, &file)?, file))
+            let (process, data) = self.members.state(&mut file, now)?;
+            let site = Site::of(&dir, &file)?;
+            Ok((process, data, site, file))
         });
-        let blocked = |why| Process::Blocked { why, at: now };
+
         let (process, data, made) = match observed {
-            Ok(((process, data), site, file)) => {
-                let process = match process {
-                    // A new member is added to etcd only once its ports are free.
-                    Process::NotStarted => ports::check(&site, &file.transport, &[])
-                        .map_or_else(blocked, |()| Process::NotStarted),
-                    exited @ Process::Exited { .. } => self.stop_reason().map_or(exited, blocked),
-                    // The agent retries on its own, so the planner only needs to know how long that has failed.
-                    Process::Blocked { why, at } => {
-                        Process::Blocked { why, at: self.members.blocked_since(&name).unwrap_or(at) }
-                    }
-                    other => other,
-                };
+            Ok((process, data, site, file)) => {
+                let process = self.reported_process(&name, process, &site, &file, now);
                 report.network = Some(site.network);
                 (process, data, Some((file.template(), file.ports.host())))
             }
             Err(error) => {
                 let (reason, contents) = self.explain(&name, &error);
-                let stopped =
-                    blocked(format!("{reason}, or replace the member with `quorate replace {name}`"));
-                let process = self
-                    .members
-                    .running_since(&name, now)
-                    .map_or(stopped, |since| Process::Running { since });
+                let process = match self.members.running_since(&name, now) {
+                    Some(since) => Process::Running { since },
+                    None => Process::Blocked {
+                        why: format!("{reason}, or replace the member with `quorate replace {name}`"),
+                        at: now,
+                    },
+                };
                 (process, Data { started: true, contents }, None)
             }
         };
+
         report.oom_killed = self.members.oom_killed(&name);
         report.stall = self.members.stall(&name);
         report.space = quorate_member::space(&self.dir.member(&name).data());
         if !matches!(process, Process::Running { .. }) {
             report.database_revision = database_revision(&self.dir.member(&name).data());
         }
+
         report.host.member = Some(MemberReport { name, made, process, data: (&data).into() });
         report.integrity = data.integrity();
         report.data_fault = DataFault::of(data.contents);
-        report
+    }
+
+    /// Adds what the agent knows about why a process is not running.
+    fn reported_process(
+        &self,
+        name: &MemberName,
+        process: Process,
+        site: &Site,
+        file: &MemberFile,
+        now: Timestamp,
+    ) -> Process {
+        match process {
+            // A new member is added to etcd only once its ports are free.
+            Process::NotStarted => match ports::check(site, &file.transport, &[]) {
+                Ok(()) => process,
+                Err(why) => Process::Blocked { why, at: now },
+            },
+            Process::Exited { .. } => match self.stop_reason() {
+                Some(why) => Process::Blocked { why, at: now },
+                None => process,
+            },
+            // The agent retries on its own, so the planner only needs to know how long that has failed.
+            Process::Blocked { why, at } => {
+                Process::Blocked { why, at: self.members.blocked_since(name).unwrap_or(at) }
+            }
+            Process::Running { .. } => process,
+        }
     }
 
     /// Returns why the files of a member cannot be read, and what that proves about its data. Missing data counts as
@@ -118,6 +150,7 @@ impl Agent {
             }
             (Ok(()), error) => error.to_string(),
         };
+
         (reason.clone(), Contents::Unreadable(reason))
     }
 }

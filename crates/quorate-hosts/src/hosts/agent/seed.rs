@@ -1,7 +1,10 @@
 //! Prepares restored data next to this host's member. The data takes effect only when the cluster state lists
 //! the seed member.
 
-use std::{io::SeekFrom, path::PathBuf};
+use std::{
+    io::{self, SeekFrom},
+    path::{Path, PathBuf},
+};
 
 use quorate_backup::{self as backup, EtcdBinaries, Restored, Seed};
 use quorate_plan::{EtcdVersion, MemberName};
@@ -27,11 +30,10 @@ impl Agent {
 
     fn etcd_binaries(&self, version: EtcdVersion) -> Result<EtcdBinaries> {
         let binaries = Binaries::installed(&self.binary_dir);
-        Ok(EtcdBinaries::locate(
-            binaries
-                .compatible(version)
-                .ok_or_else(|| HostsError::Failed(binaries.missing(version)))?,
-        )?)
+        let etcd = binaries
+            .compatible(version)
+            .ok_or_else(|| HostsError::Failed(binaries.missing(version)))?;
+        Ok(EtcdBinaries::locate(etcd)?)
     }
 
     /// Stores one part of an uploaded snapshot. Each part is synced immediately, so that the member's own
@@ -40,22 +42,18 @@ impl Agent {
         if offset == 0 {
             WorkDir::begin(self.dir.seeds())?.keep();
         }
+
         let path = self.snapshot();
-        let written = async {
-            let mut file = OpenOptions::new()
-                .write(true)
-                .create(offset == 0)
-                .mode(0o600)
-                .open(&path)
-                .await?;
-            file.seek(SeekFrom::Start(offset)).await?;
-            file.write_all(part).await?;
-            file.flush().await?;
-            file.sync_data().await
-        };
-        let written = written.await.map_err(|error| FileError::io("writing", &path, error).into());
+        let written = write_part(&path, offset, part)
+            .await
+            .map_err(|error| FileError::io("writing", &path, error).into());
+
         // The snapshot must not use up the disk space that the member needs.
-        written.and(self.check_disk_space()).inspect_err(|_| _ = files::remove(&path))
+        let result = written.and(self.check_disk_space());
+        if result.is_err() {
+            let _ = files::remove(&path);
+        }
+        result
     }
 
     /// Creates the snapshot from the member's data directory, and returns its revision. The member is stopped
@@ -63,7 +61,9 @@ impl Agent {
     pub(super) async fn salvage(&self, name: &MemberName) -> Result<i64> {
         let _working = self.working.lock().await;
         let (dir, file) = self.members.member(self.check_own_member(name)?)?;
-        let (binaries, work) = (self.etcd_binaries(file.version)?, WorkDir::begin(self.dir.seeds())?);
+        let binaries = self.etcd_binaries(file.version)?;
+        let work = WorkDir::begin(self.dir.seeds())?;
+
         self.members.stop_process(name).await?;
         let saved = backup::salvage(&binaries, &dir.data(), work.path(), &|_, _, _| {}).await?;
         files::rename(&saved.file, &self.snapshot())?;
@@ -74,17 +74,29 @@ impl Agent {
     pub(super) async fn seed(&self, order: &SeedOrder) -> Result<Restored> {
         let SeedOrder { name, version, peer_url, token, seen, clients } = order;
         backup::check(&self.snapshot()).await?;
+
         let work = WorkDir::begin(self.dir.seeds().join(&name.0))?;
         let seed = Seed { name, peer_url, token, folder: work.path() };
-        let restored = backup::restore_for(
-            clients.clone(),
-            &self.etcd_binaries(*version)?,
-            &self.snapshot(),
-            &seed,
-            *seen,
-        )
-        .await;
+        let binaries = self.etcd_binaries(*version)?;
+        let result = backup::restore_for(clients.clone(), &binaries, &self.snapshot(), &seed, *seen).await;
         files::remove(&self.snapshot())?;
-        Ok(restored.inspect(|_| work.keep())?)
+
+        let restored = result?;
+        work.keep();
+        Ok(restored)
     }
+}
+
+async fn write_part(path: &Path, offset: u64, part: &[u8]) -> io::Result<()> {
+    let mut file = OpenOptions::new()
+        .write(true)
+        .create(offset == 0)
+        .mode(0o600)
+        .open(path)
+        .await?;
+
+    file.seek(SeekFrom::Start(offset)).await?;
+    file.write_all(part).await?;
+    file.flush().await?;
+    file.sync_data().await
 }

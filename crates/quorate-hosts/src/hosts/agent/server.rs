@@ -57,6 +57,7 @@ impl Agent {
         let Ok(Ok(stream)) = timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await else {
             return;
         };
+
         let service = service_fn(async |request| {
             let response = Box::pin(self.route(request, caller)).await;
             serde_json::to_vec(&response).map(|json| Response::new(Full::<Bytes>::from(json)))
@@ -72,27 +73,40 @@ impl Agent {
         let (head, body) = request.into_parts();
         let body = Limited::new(body, BODY_LIMIT).collect().await;
         let body = body.map_err(|error| HostsError::Failed(error.to_string()))?.to_bytes();
+
         if let Some(Ok(offset)) = head.uri.path().strip_prefix(PARTS).map(str::parse) {
             return self.receive(offset, &body).await.map(|()| Value::Null);
         }
-        match serde_json::from_slice(&body) {
-            Ok(request) if head.uri.path() == REQUESTS => {
-                if let Some(Ok(socket)) = head.headers.get(HOST).map(|socket| socket.to_str()) {
-                    // On a clone too, /etc/hosts may map the name of the host to a loopback address.
-                    let may_be_own = caller.ip().to_canonical().is_loopback()
-                        && socket.parse::<SocketAddr>().is_err()
-                        && !matches!(request, Request::Order(..));
-                    if !may_be_own && self.confirmed.add(socket) {
-                        self.wake.notify_one();
-                    }
-                }
-                self.handle(request).await
+
+        let request = match serde_json::from_slice(&body) {
+            Ok(request) if head.uri.path() == REQUESTS => request,
+            _ => {
+                return Err(HostsError::Failed(
+                    "the agent does not support this request: run `quorate up` to install the same version on \
+                     all hosts"
+                        .into(),
+                ));
             }
-            _ => Err(HostsError::Failed(
-                "the agent does not support this request: run `quorate up` to install the same version on \
-                 all hosts"
-                    .into(),
-            )),
+        };
+
+        if let Some(Ok(socket)) = head.headers.get(HOST).map(|socket| socket.to_str()) {
+            self.confirm_socket(socket, caller, &request);
+        }
+        self.handle(request).await
+    }
+
+    /// Records that a request that was sent to `socket` has arrived here.
+    fn confirm_socket(&self, socket: &str, caller: SocketAddr, request: &Request) {
+        // On a clone too, /etc/hosts may map the name of the host to a loopback address.
+        let is_local_caller = caller.ip().to_canonical().is_loopback();
+        let is_dns_name = socket.parse::<SocketAddr>().is_err();
+        if is_local_caller && is_dns_name && !matches!(request, Request::Order(..)) {
+            return;
+        }
+
+        let is_new = self.confirmed.add(socket);
+        if is_new {
+            self.wake.notify_one();
         }
     }
 }

@@ -24,8 +24,10 @@ impl Sockets {
         let file = ListenFile::read(dir)?;
         let port = agent_port(file.port);
         let desired = file.sockets(port);
+
         let mut open = self.0.borrow_mut();
         open.retain(|sockets, _| desired.contains(sockets));
+
         let mut failure = None;
         let missing: Vec<_> = desired.into_iter().filter(|sockets| !open.contains_key(sockets)).collect();
         for sockets in missing {
@@ -34,11 +36,15 @@ impl Sockets {
                 Err(error) => failure = Some(error),
             }
         }
-        failure.filter(|_| open.is_empty()).map_or(Ok(()), |error| {
-            Err(HostsError::Failed(format!(
+
+        if let Some(error) = failure
+            && open.is_empty()
+        {
+            return Err(HostsError::Failed(format!(
                 "cannot listen on port {port}: {error}; check port and listen of this host in the manifest"
-            )))
-        })
+            )));
+        }
+        Ok(())
     }
 
     pub async fn accept(&self) -> io::Result<TcpStream> {

@@ -15,23 +15,24 @@ impl Agent {
         if matches!(trial, Trial::Restart(..)) && self.stays_stopped() {
             return Ok(());
         }
+
         // This also restores CA files that were deleted.
         self.saved.set(false);
         self.save()?;
+
         match trial {
             Trial::Restart(name, template) => {
-                self.members
-                    .try_restart(self.check_own_member(&name)?, &template, self.desired_site())
-                    .await?
+                self.check_own_member(&name)?;
+                self.members.try_restart(&name, &template, self.desired_site()).await?;
             }
             Trial::Successor(template, bytes) => {
                 // A manually started member has no directory here.
                 let member_dir = self.member().map(|name| self.dir.member(&name));
                 let working_dir = member_dir.as_ref().map_or(self.dir.root(), |dir| dir.root());
-                self.members.try_successor(&template, bytes, working_dir).await?
+                self.members.try_successor(&template, bytes, working_dir).await?;
             }
             Trial::Authority(side, id) => {
-                self.members.try_authority(side, &id, self.other_member().as_ref()).await??
+                self.members.try_authority(side, &id, self.other_member().as_ref()).await??;
             }
         }
         Ok(())
@@ -42,13 +43,15 @@ impl Agent {
     }
 
     fn stays_stopped(&self) -> bool {
-        let is_drained = self.replica().is_some_and(|replica| {
-            replica
-                .register
-                .host_of(&self.id())
-                .is_some_and(|host| replica.register.is_drained(&host.spec.name))
-        });
-        is_drained || self.shutting_down.get()
+        self.is_drained() || self.shutting_down.get()
+    }
+
+    fn is_drained(&self) -> bool {
+        let Some(replica) = self.replica() else {
+            return false;
+        };
+        let state = &replica.register;
+        state.host_of(&self.id()).is_some_and(|host| state.is_drained(&host.spec.name))
     }
 
     /// Returns the oldest member on another host, which also checks a certificate against this host's source address.

@@ -28,14 +28,16 @@ impl Attempt {
 
     /// Returns why the backups must wait for [`INTERVAL`] before they start.
     pub fn suspension(&self) -> Option<String> {
-        (self.crashes >= MAX_CRASHES).then(|| {
-            format!(
-                "backups are suspended for {} s, because Quorate crashed {} times in a row soon after starting them; \
-                 check its log, and correct or remove spec.backup",
-                INTERVAL.as_secs(),
-                self.crashes
-            )
-        })
+        if self.crashes < MAX_CRASHES {
+            return None;
+        }
+
+        Some(format!(
+            "backups are suspended for {} s, because Quorate crashed {} times in a row soon after starting them; \
+             check its log, and correct or remove spec.backup",
+            INTERVAL.as_secs(),
+            self.crashes
+        ))
     }
 }
 

@@ -15,7 +15,7 @@ use quorate_backup::{
 };
 use quorate_engine::{Clients, observe_world};
 use quorate_etcd::{MemberClient, http::Http};
-use quorate_plan::{Incarnation, Policy, Report, backups::StoreCheck};
+use quorate_plan::{Incarnation, Policy, backups::StoreCheck};
 use tokio::time::timeout;
 
 pub use self::secrets::BackupAccess;
@@ -66,6 +66,7 @@ async fn back_up_as(
         Caller::Command => (None, false),
         Caller::Reconciler { extra } => (extra, true),
     };
+
     let is_own = !is_elsewhere(cluster, &spec.store).await;
     let scratch = if is_own {
         cluster.backup_scratch()
@@ -77,41 +78,58 @@ async fn back_up_as(
             on_progress("waiting for another backup or command", 0, 0);
             WorkDir::begin_when_unlocked(scratch).await?
         }
-        begun => begun?,
+        result => result?,
     };
-    let outcome = async {
-        let store = &open(&spec.store).await?.protected(cluster.protection().await?);
-        let Voters { first, client, others } = voters(cluster, false).await?;
-        // Read after the member was chosen, so that the record is not that of a cluster which a restore replaced.
-        let record = cluster.read_stored_record().await?;
-        let policy = record.spec.backup.as_ref().filter(|policy| policy.store == spec.store);
-        let periods = Periods { extra, when_full: policy.and_then(|policy| policy.keep.as_deref()) };
-        // Look for the binaries first, so that a backup that cannot be verified fails before anything is
-        // written.
-        let binaries = (!spec.skip_verification).then(|| etcd_binaries(cluster, &first)).transpose()?;
-        let job = Job {
-            store,
-            owner: Owner::named(&spec.cluster),
-            programs: binaries,
-            scratch: work.path(),
-            keep: spec.keep.as_deref(),
-        };
-        let live = LiveCluster { member: &client, others: &others, provenance: record.provenance() };
-        run_job(job, periods, live, on_progress)
-            .await?
-            .proven()
-            .map_err(HostsError::Failed)
-    }
-    .await;
-    if is_own
-        && (saves_failure || outcome.is_ok())
-        && let Err(error) = cluster
+
+    let outcome = take_backup(cluster, spec, extra, &work, on_progress).await;
+
+    if is_own && (saves_failure || outcome.is_ok()) {
+        let saved = cluster
             .edit_backups(|file| file.note(outcome.as_ref().map_err(ToString::to_string)))
-            .await
-    {
-        warn(&format!("cannot save the result of this backup in the cluster status: {error}"));
+            .await;
+        if let Err(error) = saved {
+            warn(&format!("cannot save the result of this backup in the cluster status: {error}"));
+        }
     }
+
     outcome
+}
+
+async fn take_backup(
+    cluster: &impl BackupAccess,
+    spec: &EtcdBackupSpec,
+    extra: Option<Duration>,
+    work: &WorkDir,
+    on_progress: OnProgress<'_>,
+) -> Result<Outcome, HostsError> {
+    let store = &open_protected(cluster, &spec.store).await?;
+    let Voters { first, client, others } = voters(cluster, false).await?;
+
+    // Read after the member was chosen, so that the record is not that of a cluster which a restore replaced.
+    let record = cluster.read_stored_record().await?;
+    let policy = record.spec.backup.as_ref().filter(|policy| policy.store == spec.store);
+    let periods = Periods { extra, when_full: policy.and_then(|policy| policy.keep.as_deref()) };
+
+    // Look for the binaries first, so that a backup that cannot be verified fails before anything is
+    // written.
+    let binaries = if spec.skip_verification {
+        None
+    } else {
+        Some(etcd_binaries(cluster, &first)?)
+    };
+
+    let job = Job {
+        store,
+        owner: Owner::named(&spec.cluster),
+        programs: binaries,
+        scratch: work.path(),
+        keep: spec.keep.as_deref(),
+    };
+    let live = LiveCluster { member: &client, others: &others, provenance: record.provenance() };
+    run_job(job, periods, live, on_progress)
+        .await?
+        .proven()
+        .map_err(HostsError::Failed)
 }
 
 /// Returns whether `spec.backup` names another store. The status describes only that store, which alone is checked.
@@ -120,7 +138,12 @@ async fn is_elsewhere(cluster: &impl ClusterAccess, store: &BackupStore) -> bool
     let Some(policy) = policy.filter(|policy| policy.store != *store) else {
         return false;
     };
-    let is_same = async { Some(open(store).await.ok()?.is_same(&open(&policy.store).await.ok()?)) };
+
+    let is_same = async {
+        let requested = open(store).await.ok()?;
+        let configured = open(&policy.store).await.ok()?;
+        Some(requested.is_same(&configured))
+    };
     timeout(OPEN_TIMEOUT, is_same).await != Ok(Some(true))
 }
 
@@ -140,6 +163,7 @@ async fn check_for_repair(cluster: &impl ClusterAccess, store: &BackupStore) -> 
     let expected = observed.backups.and_then(|backups| backups.newest).map(|newest| newest.place);
     let record = cluster.read_stored_record().await?;
     let version = validate::check(&record.name, &record.spec).ok().map(|desired| desired.version);
+
     let mut checked = match (open(store).await, record.record.cluster_id) {
         (Ok(store), Some(cluster_id)) => {
             let request = CheckRequest { cluster_id, provenance: record.provenance(), version, expected };
@@ -148,9 +172,17 @@ async fn check_for_repair(cluster: &impl ClusterAccess, store: &BackupStore) -> 
         (Ok(_), None) => Checked::default(),
         (Err(error), _) => StoreCheck::failed(expected, &error).into(),
     };
-    let mut members = observed.incarnations.iter();
-    checked.needs_backup &=
-        version.is_none_or(|version| members.all(|member| member.version.minor() <= version.minor()));
+
+    let is_downgrading = version.is_some_and(|version| {
+        observed
+            .incarnations
+            .iter()
+            .any(|member| member.version.minor() > version.minor())
+    });
+    if is_downgrading {
+        checked.needs_backup = false;
+    }
+
     Ok(checked)
 }
 
@@ -185,6 +217,12 @@ pub(crate) async fn open(store: &BackupStore) -> Result<Store, HostsError> {
     Ok(Store::open_async(&store_url(store)?, environment()).await?)
 }
 
+/// Opens a store for writing, with the compression and encryption that the cluster requires.
+async fn open_protected(cluster: &impl BackupAccess, store: &BackupStore) -> Result<Store, HostsError> {
+    let store = open(store).await?;
+    Ok(store.protected(cluster.protection().await?))
+}
+
 /// The healthy voters of a cluster.
 struct Voters {
     first: Incarnation,
@@ -192,30 +230,41 @@ struct Voters {
     others: Vec<MemberClient>,
 }
 
-/// Returns the healthy voters. The first is the member to take a backup from, or if possible the `leader`.
-async fn voters(cluster: &impl ClusterAccess, leader: bool) -> Result<Voters, HostsError> {
+/// Returns the healthy voters. The first is the member to take a backup from, unless `leader_first` is set.
+async fn voters(cluster: &impl ClusterAccess, leader_first: bool) -> Result<Voters, HostsError> {
     let observed = cluster.observed().await?;
-    let (endpoints, credentials) = (observed.endpoints.clone(), observed.credentials.clone());
+    let endpoints = observed.endpoints.clone();
+    let credentials = observed.credentials.clone();
     let world = observe_world(observed, &mut Clients::new(Arc::default()), Policy::default(), None).await;
     check_clock(&world)?;
+
     let reports = world
         .incarnations
         .iter()
         .filter_map(|member| Some((member, member.report.as_ref()?)));
-    let (mut voters, http) = (quorate_backup::sources(reports), Http::with(credentials));
-    let leads = |report: &Report| leader && report.leader == Some(report.id);
-    voters.sort_by_key(|member| !member.report.as_ref().is_some_and(leads));
+    let mut voters = quorate_backup::sources(reports);
+    if leader_first {
+        voters.sort_by_key(|member| !is_leader(member));
+    }
+
+    let http = Http::with(credentials);
     let mut clients = voters.into_iter().filter_map(|member| {
-        Some((member, MemberClient::new(endpoints.get(&member.name)?.clone(), http.clone(), None)))
+        let endpoint = endpoints.get(&member.name)?;
+        Some((member, MemberClient::new(endpoint.clone(), http.clone(), None)))
     });
-    let (first, client) = clients.next().ok_or_else(|| {
-HostsError::NotFound(format!(
+    let Some((first, client)) = clients.next() else {
+        return Err(HostsError::NotFound(format!(
             "cannot back up cluster {}: no member is serving; run `quorate status` to find out why. If quorum is \
              permanently lost, see docs/troubleshooting/disaster-recovery.md",
             world.cluster
-        ))
-    })?;
+        )));
+    };
+
     Ok(Voters { first: first.clone(), client, others: clients.map(|(_, client)| client).collect() })
+}
+
+fn is_leader(member: &Incarnation) -> bool {
+    member.report.as_ref().is_some_and(|report| report.leader == Some(report.id))
 }
 
 /// Returns the etcd and etcdutl binaries of the exact version that `member` runs.

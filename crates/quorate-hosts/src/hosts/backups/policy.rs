@@ -7,7 +7,7 @@ use std::{convert::Infallible, future::pending, path::PathBuf, time::Duration};
 
 use jiff::Timestamp;
 use parking_lot::Mutex;
-use quorate_api::{BackupPolicy, EtcdBackupSpec};
+use quorate_api::{BackupPolicy, EtcdBackupSpec, EtcdClusterSpec};
 use quorate_backup::{
     CheckPace, Flusher, Outcome,
     backlog::BacklogMeter,
@@ -31,7 +31,7 @@ use tracing::{error, info, warn};
 use super::{
     BackupAccess, Caller,
     attempts::{self, Attempt},
-    back_up_as, check_for_repair, open, try_store, voters,
+    back_up_as, check_for_repair, open_protected, try_store, voters,
 };
 use crate::{
     hosts::HostsError,
@@ -66,6 +66,19 @@ struct BackupSettings {
     policy: BackupPolicy,
     extra: Option<ExtraBackups>,
     suspended: Option<SuspendReason>,
+}
+
+impl BackupSettings {
+    /// Returns whether the changes that were buffered under `previous` must not be flushed. With other keys, the next
+    /// recorder reads them again and encrypts them.
+    fn forbids_flush(&self, previous: Option<&Self>) -> bool {
+        let keys = self.policy.recipients();
+        let previous_keys = previous.and_then(|previous| previous.policy.recipients());
+
+        let is_rekeyed = keys.is_some() && keys != previous_keys;
+        let is_unprotected = matches!(self.suspended, Some(SuspendReason::Unprotected(_)));
+        is_rekeyed || is_unprotected
+    }
 }
 
 /// Why nothing is written to the store.
@@ -127,20 +140,13 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
         let mut desired = None;
         loop {
             let next = async {
-                let next = self.next(desired.as_ref(), &mut generation).await;
+                let next = self.next_settings(desired.as_ref(), &mut generation).await;
+
                 let flusher = self.flusher.lock().take();
-                // With other keys, the next recorder reads the buffered changes again and encrypts them.
-                let keys = |desired: &Option<BackupSettings>| {
-                    desired.as_ref()?.policy.recipients().map(<[String]>::to_vec)
-                };
-                let rekeyed = next
-                    .as_ref()
-                    .is_ok_and(|next| keys(next).is_some() && keys(next) != keys(&desired));
-                let is_unprotected = matches!(
-                    next,
-                    Ok(Some(BackupSettings { suspended: Some(SuspendReason::Unprotected(_)), .. }))
-                );
-                if let Some(flusher) = flusher.filter(|_| !rekeyed && !is_unprotected) {
+                let skips_flush = matches!(&next, Ok(Some(next)) if next.forbids_flush(desired.as_ref()));
+                if let Some(flusher) = flusher
+                    && !skips_flush
+                {
                     flusher.flush().await;
                 }
                 next
@@ -149,14 +155,15 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
                 never = Box::pin(self.run(desired.as_ref())) => match never {},
                 next = next => next,
             };
+
             *self.recording.lock() = None;
             let Ok(next) = next else {
                 return;
             };
-            let store = |desired: &Option<BackupSettings>| {
-                desired.as_ref().map(|desired| desired.policy.store.clone())
-            };
-            if store(&desired) != store(&next) {
+
+            let old_store = desired.as_ref().map(|settings| &settings.policy.store);
+            let new_store = next.as_ref().map(|settings| &settings.policy.store);
+            if old_store != new_store {
                 *self.check.lock() = None;
             }
             desired = next;
@@ -167,22 +174,25 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
     /// watch, for the writes that are acknowledged in the meantime.
     pub async fn close(&self) {
         self.closed.send_replace(true);
-        let flusher = self.flusher.lock().clone();
-        if let Some(flusher) = flusher
-            && !flusher.close().await
-        {
+
+        let Some(flusher) = self.flusher.lock().clone() else {
+            return;
+        };
+        let is_flushed = flusher.close().await;
+        if !is_flushed {
             warn!("cannot flush the change log: the latest writes are recorded at the next start");
         }
     }
 
     /// Waits until the backup settings change, and returns the new ones.
-    async fn next(
+    async fn next_settings(
         &self,
         current: Option<&BackupSettings>,
         generation: &mut watch::Receiver<Option<i64>>,
     ) -> Result<Option<BackupSettings>, watch::error::RecvError> {
         loop {
             generation.changed().await?;
+
             // The reconcile pass already reports an unreadable cluster record.
             let Ok(StoredRecord { file: RecordFile { name, uid, spec, .. }, added, .. }) =
                 self.cluster.read_stored_record().await
@@ -192,65 +202,86 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
                 generation.mark_changed();
                 continue;
             };
-            let halted = match (spec.paused, spec.asleep) {
-                _ if spec.backup.is_none() => None,
-                (true, _) => Some(SuspendReason::Paused),
-                (_, true) => Some(SuspendReason::Asleep),
-                _ => match self.cluster.protection().await {
-                    Err(HostsError::Refused(reason)) => Some(SuspendReason::Unprotected(reason)),
-                    _ => None,
-                },
-            };
+
+            let suspended = self.suspend_reason(&spec).await;
             let extra = added.spec.backup.extra_backups.settings();
             let desired = spec.backup.map(|policy| BackupSettings {
                 name,
                 schedule: schedule::spread(&policy.schedule, &uid),
                 policy,
                 extra,
-                suspended: halted,
+                suspended,
             });
+
             if desired.as_ref() != current {
                 return Ok(desired);
             }
         }
     }
 
+    async fn suspend_reason(&self, spec: &EtcdClusterSpec) -> Option<SuspendReason> {
+        if spec.backup.is_none() {
+            None
+        } else if spec.paused {
+            Some(SuspendReason::Paused)
+        } else if spec.asleep {
+            Some(SuspendReason::Asleep)
+        } else if let Err(HostsError::Refused(reason)) = self.cluster.protection().await {
+            Some(SuspendReason::Unprotected(reason))
+        } else {
+            None
+        }
+    }
+
     async fn run(&self, desired: Option<&BackupSettings>) -> Infallible {
-        let Some(BackupSettings { name, schedule, policy, extra, suspended: halted }) = desired else {
+        let Some(BackupSettings { name, schedule, policy, extra, suspended }) = desired else {
             return pending().await;
         };
+
         let attempt = Attempt::begin(self.attempts.clone());
         if let Some(reason) = attempt.suspension() {
             self.suspend(policy, reason).await;
         }
-        let proven = async {
+        let reset_crash_count = async {
             sleep(attempts::INTERVAL).await;
             drop(attempt);
         };
+
         let spec = policy.backup_of(name.clone());
-        let scheduled = async {
+        let extra = if policy.continuous { *extra } else { None };
+        let run_schedule = async {
             let mut closed = self.closed.subscribe();
             tokio::select! {
-                () = self.on_schedule(schedule, extra.filter(|_| policy.continuous), &spec), if halted.is_none() => {}
+                () = self.on_schedule(schedule, extra, &spec), if suspended.is_none() => {}
                 _ = closed.wait_for(|closed| *closed) => {}
             }
         };
-        let recorded = async {
-            match halted {
-                _ if !policy.continuous => {}
+
+        let record_changes = async {
+            if !policy.continuous {
+                return;
+            }
+            match suspended {
                 Some(reason) => *self.recording.lock() = Some(Recording::Fails(reason.to_string())),
                 None => self.record(&spec).await,
             }
         };
 
         // A recorder begins with a backup, which tries the store.
-        let needs_trial = halted.is_none() && !policy.continuous;
-        tokio::join!(self.check_regularly(&spec, needs_trial), scheduled, recorded, proven).0
+        let needs_trial = suspended.is_none() && !policy.continuous;
+        tokio::join!(
+            self.check_regularly(&spec, needs_trial),
+            run_schedule,
+            record_changes,
+            reset_crash_count
+        )
+        .0
     }
 
     /// Reports `reason` in the status, and leaves the store alone for a while.
     async fn suspend(&self, policy: &BackupPolicy, reason: String) {
         warn!("{reason}");
+
         let newest = self.cluster.observed().await.ok().and_then(|observed| observed.backups?.newest);
         *self.recording.lock() = policy.continuous.then(|| Recording::Fails(reason.clone()));
         *self.check.lock() = Some(StoreCheck {
@@ -258,6 +289,7 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
             newest: None,
             problem: Some(reason),
         });
+
         sleep(attempts::INTERVAL).await;
     }
 
@@ -298,18 +330,25 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
     /// Takes each backup when it is due, and tries a failed one again. Backups that were missed while no
     /// reconciler ran result in a single backup.
     async fn on_schedule(&self, schedule: &str, extra: Option<ExtraBackups>, spec: &EtcdBackupSpec) {
-        let (mut last, mut failures) = (Timestamp::now(), 0);
+        let mut last = Timestamp::now();
         let log_error = |error| error!(%error, "failed to save the time of the last scheduled backup");
-        let started = self.cluster.edit_backups(|file| {
-            last = file.scheduled.map_or(last, |before| before.min(last));
-            file.scheduled = Some(last);
-        });
-        started.await.unwrap_or_else(log_error);
+        self.cluster
+            .edit_backups(|file| {
+                last = file.scheduled.map_or(last, |before| before.min(last));
+                file.scheduled = Some(last);
+            })
+            .await
+            .unwrap_or_else(log_error);
+
         let mut retry: Option<Instant> = None;
+        let mut failures = 0;
         loop {
             let now = Timestamp::now();
             // The clock may have been set back.
-            last = if schedule::is_future(last, now) { now } else { last };
+            if schedule::is_future(last, now) {
+                last = now;
+            }
+
             let until_retry = retry.map(|retry| retry.saturating_duration_since(Instant::now()));
             let wait = match schedule::due(schedule, last, now) {
                 Due::Never => return,
@@ -319,16 +358,12 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
                     Duration::ZERO
                 }
             };
+
             if !wait.is_zero() {
-                let mut repair = self.repair.subscribe();
-                let needs_repair = async { repair.wait_for(|repair| repair.is_due()).await.is_ok() };
-                tokio::select! {
-                    () = sleep(wait.min(CLOCK_INTERVAL)) => {}
-                    (extra, backlog) = self.until_long(extra) => self.take_extra(spec, extra, backlog).await,
-                    true = needs_repair => self.take_for_repair(spec).await,
-                }
+                self.wait_or_take_unscheduled(wait.min(CLOCK_INTERVAL), extra, spec).await;
                 continue;
             }
+
             match self.back_up(spec, None).await {
                 Ok(Outcome { place: location, older, .. }) => {
                     info!(location, retention = older, "created and verified a scheduled backup");
@@ -339,6 +374,7 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
                     failures += 1;
                 }
             }
+
             last = now;
             retry = schedule::retry_delay(failures).map(|delay| Instant::now() + delay.unsigned_abs());
             // Saved only now, so that an interrupted backup or retry is taken up again.
@@ -351,18 +387,33 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
         }
     }
 
+    /// Waits, unless an extra backup or a backup that repairs the store becomes due first.
+    async fn wait_or_take_unscheduled(
+        &self,
+        wait: Duration,
+        extra: Option<ExtraBackups>,
+        spec: &EtcdBackupSpec,
+    ) {
+        let mut repair = self.repair.subscribe();
+        let needs_repair = async { repair.wait_for(|repair| repair.is_due()).await.is_ok() };
+
+        tokio::select! {
+            () = sleep(wait) => {}
+            (extra, backlog) = self.until_extra_due(extra) => self.take_extra(spec, extra, backlog).await,
+            true = needs_repair => self.take_for_repair(spec).await,
+        }
+    }
+
     /// Waits until the change log is long enough for an extra backup.
-    async fn until_long(&self, extra: Option<ExtraBackups>) -> (ExtraBackups, Backlog) {
+    async fn until_extra_due(&self, extra: Option<ExtraBackups>) -> (ExtraBackups, Backlog) {
         let Some(extra) = extra else {
             return pending().await;
         };
+
         loop {
-            let backlog = self
-                .meter
-                .backlog()
-                .filter(|_| *self.recording.lock() == Some(Recording::Works));
-            if let Some(backlog) =
-                backlog.filter(|backlog| extra.is_due(backlog, *self.recent.lock(), Timestamp::now()))
+            if let Some(backlog) = self.meter.backlog()
+                && *self.recording.lock() == Some(Recording::Works)
+                && extra.is_due(&backlog, *self.recent.lock(), Timestamp::now())
             {
                 return (extra, backlog);
             }
@@ -371,10 +422,12 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
     }
 
     async fn take_extra(&self, spec: &EtcdBackupSpec, extra: ExtraBackups, backlog: Backlog) {
-        let (revisions, bytes) = (backlog.revisions(), backlog.bytes);
+        let revisions = backlog.revisions();
+        let bytes = backlog.bytes;
+
         match self.back_up(spec, Some(extra.keep)).await {
             Ok(Outcome { place: location, .. }) => {
-                info!(location, revisions, bytes, "created and verified an extra backup")
+                info!(location, revisions, bytes, "created and verified an extra backup");
             }
             Err(error) => error!(%error, "extra backup failed"),
         }
@@ -392,15 +445,13 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
 
     async fn record(&self, spec: &EtcdBackupSpec) {
         let store = loop {
-            let opened = async {
-                Ok::<_, HostsError>(open(&spec.store).await?.protected(self.cluster.protection().await?))
-            };
-            match opened.await {
+            match open_protected(self.cluster, &spec.store).await {
                 Ok(store) => break store,
                 Err(error) => *self.recording.lock() = Some(Recording::Fails(error.to_string())),
             }
             sleep(CLOCK_INTERVAL).await;
         };
+
         let flusher = self.flusher.lock().insert(Flusher::default()).clone();
         let recorder = Recorder::new(&store, Owner::named(&spec.cluster))
             .flushed_by(&flusher)
@@ -415,18 +466,20 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
 
     /// `extra` is the retention period of an extra backup.
     async fn back_up(&self, spec: &EtcdBackupSpec, extra: Option<Duration>) -> Result<Outcome, HostsError> {
+        let caller = Caller::Reconciler { extra };
         let outcome =
-            back_up_as(self.cluster, spec, Caller::Reconciler { extra }, &|_, _, _| {}, &|warning| {
-                warn!("{warning}")
-            })
-            .await;
-        outcome.iter().for_each(|outcome| self.meter.rebase(&outcome.manifest));
+            back_up_as(self.cluster, spec, caller, &|_, _, _| {}, &|warning| warn!("{warning}")).await;
+        if let Ok(outcome) = &outcome {
+            self.meter.rebase(&outcome.manifest);
+        }
+
         let failures = if outcome.is_ok() {
             0
         } else {
             self.recent.lock().failures.saturating_add(1)
         };
         *self.recent.lock() = Attempts { ended: Some(Timestamp::now()), failures };
+
         self.changed.notify_one();
         outcome
     }

@@ -18,6 +18,7 @@ impl BackupAccess for ClusterDir {
     async fn protection(&self) -> Result<Protection, HostsError> {
         let record =
             manifest::for_backups(self, self.read_stored_record().await?).map_err(HostsError::Refused)?;
+
         protection(&record, record.uid.clone(), || {
             let read = |side| ClusterCredentials::read_authorities(&self.authorities(side));
             let authorities = Sides { peer: read(Side::Peer)?, client: read(Side::Client)? };
@@ -34,21 +35,23 @@ impl BackupAccess for Admin {
 
 /// Returns the protection of a cluster on hosts.
 pub(in crate::hosts) fn of_replica(replica: &Replica) -> Result<Protection, HostsError> {
-    let (state, password) = (&replica.register, replica.password.as_ref());
+    let state = &replica.register;
+
     // The UID alone would not do, because it is in etcd and so in every unencrypted backup. With a rotated password,
     // the cluster would no longer recognize its timeline.
     let original = replica.original_password().map_or("", |password| password.reveal());
     let secret = [state.cluster.uid.as_str(), original].concat();
+
     protection(&state.cluster, secret, || {
         // A restored cluster would take the user's own CA for one that issues certificates only to administrators.
-        let entries = |side| {
+        let authorities = Sides::each(|side| {
             if state.trusts_own_ca(side) {
                 Default::default()
             } else {
                 replica.entries(side)
             }
-        };
-        Ok(ClusterCredentials { authorities: Sides::each(entries), password: password.cloned() })
+        });
+        Ok(ClusterCredentials { authorities, password: replica.password.clone() })
     })
 }
 
@@ -60,11 +63,13 @@ fn protection(
     let Some(policy) = &record.spec.backup else {
         return Ok(Protection { secret, ..Protection::default() });
     };
-    let encoding = Encoding::new(policy.compresses(), policy.recipients());
-    let encoding = encoding.map_err(|error| HostsError::Refused(error.to_string()))?;
-    Ok(Protection {
-        encoding,
-        secret,
-        credentials: policy.includes_credentials().then(credentials).transpose()?,
-    })
+
+    let encoding = Encoding::new(policy.compresses(), policy.recipients())
+        .map_err(|error| HostsError::Refused(error.to_string()))?;
+    let credentials = if policy.includes_credentials() {
+        Some(credentials()?)
+    } else {
+        None
+    };
+    Ok(Protection { encoding, secret, credentials })
 }

@@ -21,6 +21,7 @@ impl HostsPlatform {
     pub async fn take_over(&self) -> Result<()> {
         let mut replica = Replica::clone(&self.replica());
         let epoch = replica.register.stamp.life;
+
         if let Some((election, _)) = &self.elected
             && let Some(stored) =
                 election.read().await?.and_then(|value| self.agents.authority.verify(&value))
@@ -30,25 +31,36 @@ impl HostsPlatform {
                 replica = Replica::from(stored).merged(replica);
             }
         }
+
         let mut replica = self.agents.newest(replica).await;
         if !replica.has_current_password() {
             return Err(HostsError::Failed("no reachable agent has the current admin password".into()));
         }
-        let (term, raft_term) =
-            self.elected.as_ref().map_or((0, 0), |(_, lease)| (lease.term, lease.raft_term));
-        let known = replica.register.stamp;
-        let mut stamp = Stamp { life: epoch, term, raft_term, ..known };
-        if let Some((election, lease)) = self.elected.as_ref().filter(|_| term <= known.term) {
+
+        replica.register.stamp = self.takeover_stamp(epoch, replica.register.stamp).await?;
+        self.replica.replace(Rc::new(replica));
+        self.change(|_| Ok(())).await
+    }
+
+    /// Returns the stamp under which this leader writes. Fails if the newest `known` stamp fences it.
+    async fn takeover_stamp(&self, epoch: u64, known: Stamp) -> Result<Stamp> {
+        let mut stamp = match &self.elected {
+            Some((_, lease)) => Stamp { life: epoch, term: lease.term, raft_term: lease.raft_term, ..known },
+            None => Stamp { life: epoch, term: 0, raft_term: 0, ..known },
+        };
+
+        if let Some((election, lease)) = &self.elected
+            && lease.term <= known.term
+        {
             // If this agent still holds the leader key, the known term cannot be that of a later leader.
             election.confirm(lease).await?;
             stamp = stamp.after(known);
         }
+
         if stamp.is_fenced_by(known) {
             return Err(HostsError::NotLeading);
         }
-        replica.register.stamp = stamp;
-        self.replica.replace(Rc::new(replica));
-        self.change(|_| Ok(())).await
+        Ok(stamp)
     }
 
     /// Commits an edit of the spec that a host accepted while it could not reach this leader.
@@ -58,10 +70,17 @@ impl HostsPlatform {
         }
 
         for (host, response) in state.hosts.iter().zip(reports) {
-            if let Ok((report, _)) = response
-                && report.uncommitted_generation > Some(self.replica().register.cluster.generation)
-                && let Ok(AgentView { replica: Some(edited), .. }) =
-                    self.agents.request(&host.spec, &Request::Known).await
+            let Ok((report, _)) = response else {
+                continue;
+            };
+            let has_newer_edit =
+                report.uncommitted_generation > Some(self.replica().register.cluster.generation);
+            if !has_newer_edit {
+                continue;
+            }
+
+            let view = self.agents.request(&host.spec, &Request::Known).await;
+            if let Ok(AgentView { replica: Some(edited), .. }) = view
                 && edited.register.extras.uncommitted.edited_from == Some(state.cluster.generation)
             {
                 self.request(|state| {
@@ -92,8 +111,11 @@ impl HostsPlatform {
         let before = self.replica();
         let mut next = Replica::clone(&before);
         edit(&mut next.register)?;
-        gate::check(&self.agents, &before, &gate::taken_down(&before.register, &next.register)).await?;
+
+        let taken_down = gate::taken_down(&before.register, &next.register);
+        gate::check(&self.agents, &before, &taken_down).await?;
         Box::pin(self.commit(next)).await?;
+
         self.requested.notify_one();
         Ok(self.replica().register.clone())
     }
@@ -113,17 +135,21 @@ impl HostsPlatform {
 
         next.register.extras.uncommitted = Uncommitted::default();
         next.register.record_removed_hosts(&before.register, self.agents.authority.id());
-        next.register.extras.replaced_exposed_members &=
-            Tls::server_only(next.register.cluster.spec.tls.as_ref());
+        if !Tls::server_only(next.register.cluster.spec.tls.as_ref()) {
+            next.register.extras.replaced_exposed_members = false;
+        }
+
         if next.keys != before.keys || next.password != before.password {
             // Distribute the secrets first, so that the state never refers to one that could be lost with one host.
             self.replicate(&before.with_secrets_of(&next)).await?;
         }
+
         // A failed write may still have reached etcd or a host. The unchanged state gets a higher stamp so
         // that it supersedes that write.
         let mut unchanged = Replica::clone(&before);
         next.register.stamp.number += 1;
         unchanged.register.stamp.number += 2;
+
         let written = self.write(&next).await;
         self.replica.replace(Rc::new(if written.is_ok() { next } else { unchanged }));
         written
@@ -131,23 +157,30 @@ impl HostsPlatform {
 
     async fn write(&self, replica: &Replica) -> Result<()> {
         if let Some((election, lease)) = &self.elected {
-            if election.write(lease, &self.agents.authority.sign(&replica.register)?).await? {
+            let signed = self.agents.authority.sign(&replica.register)?;
+            let is_stored = election.write(lease, &signed).await?;
+            if is_stored {
                 return Ok(());
             }
             election.confirm(lease).await?;
         }
+
         self.replicate(replica).await
     }
 
     /// Writes the cluster state to disk on a majority of the hosts that have a member.
     pub(super) async fn replicate(&self, replica: &Replica) -> Result<()> {
         let state = &replica.register;
-        let responses = state.hosts.iter().zip(self.agents.order_all(replica, Order::Keep).await);
-        let counting =
-            responses.filter(|(host, _)| self.elected.is_none() || state.member_on(host).is_some());
-        let (succeeded, mut failed): (Vec<_>, Vec<_>) = counting
+        let responses = self.agents.order_all(replica, Order::Keep).await;
+
+        let (succeeded, mut failed): (Vec<_>, Vec<_>) = state
+            .hosts
+            .iter()
+            .zip(responses)
+            .filter(|(host, _)| self.elected.is_none() || state.member_on(host).is_some())
             .map(|(_, response)| response.map(drop).map_err(HostsError::from))
             .partition(Result::is_ok);
+
         if succeeded.len() >= quorum(succeeded.len() + failed.len()) {
             Ok(())
         } else {

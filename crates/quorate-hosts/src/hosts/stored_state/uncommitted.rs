@@ -21,20 +21,20 @@ impl StoredState {
     /// Adds the uncommitted changes of `other`, except those that a leader has overtaken.
     pub(in crate::hosts) fn merge_uncommitted(&mut self, other: &Self) {
         let own = self.extras.uncommitted;
-        let theirs = other.extras.uncommitted;
+        let incoming = other.extras.uncommitted;
 
         let base = own.edited_from.unwrap_or(self.cluster.generation);
-        let has_same_base = self.stamp.life == other.stamp.life && theirs.edited_from == Some(base);
+        let has_same_base = self.stamp.life == other.stamp.life && incoming.edited_from == Some(base);
         if has_same_base && other.cluster.generation > self.cluster.generation {
             self.cluster.spec.clone_from(&other.cluster.spec);
             self.cluster.generation = other.cluster.generation;
             self.extras.added.clone_from(&other.extras.added);
-            self.extras.uncommitted.edited_from = theirs.edited_from;
+            self.extras.uncommitted.edited_from = incoming.edited_from;
         }
 
-        if self.stamp == other.stamp && theirs.repairs > own.repairs {
+        if self.stamp == other.stamp && incoming.repairs > own.repairs {
             self.extras.configurations.clone_from(&other.extras.configurations);
-            self.extras.uncommitted.repairs = theirs.repairs;
+            self.extras.uncommitted.repairs = incoming.repairs;
             for member in &mut self.members {
                 if let Some(repaired) = other.members.iter().find(|repaired| repaired.name == member.name) {
                     member.recipe.clone_from(&repaired.recipe);

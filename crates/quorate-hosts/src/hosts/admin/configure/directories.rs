@@ -31,23 +31,34 @@ impl Installation {
         report: &dyn Fn(&str),
     ) -> Result<()> {
         let url = backup.map(|policy| policy.store.address("")).unwrap_or_default();
-        let store = Some(url.strip_prefix("file://").unwrap_or(&url)).filter(|path| path.starts_with('/'));
-        let create = if from_manifest { "create" } else { "" };
-        let on = async |host: &HostSpec| {
-            let output = shell(host, SANDBOX, &[store.unwrap_or_default()]).await?;
-            for change in output
-                .lines()
-                .filter(|line| line.starts_with("wrote /") || line.starts_with("deleted /"))
-            {
-                report(&format!("{change} on {}", host.name));
-            }
-            if let Some(store) = store
-                && let Err(error) = shell(host, WITH_TIMEOUT, &[STORE, "store", store, create]).await
-            {
-                report(&format!("warning: backups to {store} will fail on {error}"));
-            }
-            Ok(())
-        };
-        all(join_all(self.named().filter(|host| self.has_reached(host)).map(on)).await).map(drop)
+        let path = url.strip_prefix("file://").unwrap_or(&url);
+        let store = path.starts_with('/').then_some(path);
+
+        let reachable = self.named().filter(|host| self.has_reached(host));
+        all(join_all(reachable.map(|host| grant_on_host(host, store, from_manifest, report))).await).map(drop)
     }
+}
+
+async fn grant_on_host(
+    host: &HostSpec,
+    store: Option<&str>,
+    may_create: bool,
+    report: &dyn Fn(&str),
+) -> Result<()> {
+    let output = shell(host, SANDBOX, &[store.unwrap_or_default()]).await?;
+    let changes = output
+        .lines()
+        .filter(|line| line.starts_with("wrote /") || line.starts_with("deleted /"));
+    for change in changes {
+        report(&format!("{change} on {}", host.name));
+    }
+
+    let Some(store) = store else {
+        return Ok(());
+    };
+    let create = if may_create { "create" } else { "" };
+    if let Err(error) = shell(host, WITH_TIMEOUT, &[STORE, "store", store, create]).await {
+        report(&format!("warning: backups to {store} will fail on {error}"));
+    }
+    Ok(())
 }

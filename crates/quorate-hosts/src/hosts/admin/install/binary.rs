@@ -30,23 +30,25 @@ impl Binary {
     pub async fn read(path: &Path, install_path: String) -> Result<Self> {
         let failed = |error| FileError::io("reading", path, error);
         let file = fs::File::open(path).map_err(failed)?;
+
         let output = Command::new("cksum").stdin(file).output().await;
         let output = output.map_err(|error| HostsError::Failed(format!("cannot run cksum: {error}")))?;
         if !output.status.success() {
             return Err(failed(io::Error::other(String::from_utf8_lossy(&output.stderr))).into());
         }
+
         let sum = String::from_utf8_lossy(&output.stdout).trim().to_owned();
         Ok(Self { path: path.to_owned(), sum, install_path })
     }
 
     /// Returns whether the host has this binary.
-    pub fn is_on(&self, found: &Inspection) -> bool {
-        found.binaries.get(&self.install_path) == Some(&self.sum)
+    pub fn is_on(&self, inspection: &Inspection) -> bool {
+        inspection.binaries.get(&self.install_path) == Some(&self.sum)
     }
 
     /// Returns whether the host lacks this binary and can run it.
-    pub fn is_due(&self, found: &Inspection) -> bool {
-        found.has_same_architecture() && !self.is_on(found)
+    pub fn is_due(&self, inspection: &Inspection) -> bool {
+        inspection.has_same_architecture() && !self.is_on(inspection)
     }
 
     /// Copies an etcd binary or tool to `VERSION/NAME` in `dir`. Later commands need exactly this version to
@@ -55,25 +57,34 @@ impl Binary {
         let Ok(name) = Path::new(&self.install_path).strip_prefix(ETCD_BINARY_DIR) else {
             return Ok(());
         };
-        let (copy, new) = (dir.join(name), dir.join(name).with_extension("new"));
+
+        let copy = dir.join(name);
         let is_file = copy.symlink_metadata().is_ok_and(|meta| meta.is_file());
         if is_file && Self::read(&copy, String::new()).await?.sum == self.sum {
             return Ok(());
         }
-        let write = || {
-            copy.parent().map(fs::create_dir_all).transpose()?;
-            let original = self.path.canonicalize()?;
-            fs::copy(&original, &new)?;
-            if access(&new, Access::EXEC_OK).is_ok() {
-                return fs::File::open(&new)?.sync_all();
-            }
-            // The file system is mounted with noexec.
-            fs::remove_file(&new)?;
-            symlink(original, &new)
-        };
+
+        let new = copy.with_extension("new");
         files::remove(&new)?;
-        write().map_err(|error| FileError::io("creating", &new, error))?;
+        self.copy_or_link(&new)
+            .map_err(|error| FileError::io("creating", &new, error))?;
         Ok(files::rename(&new, &copy)?)
+    }
+
+    fn copy_or_link(&self, target: &Path) -> io::Result<()> {
+        if let Some(parent) = target.parent() {
+            fs::create_dir_all(parent)?;
+        }
+
+        let original = self.path.canonicalize()?;
+        fs::copy(&original, target)?;
+        if access(target, Access::EXEC_OK).is_ok() {
+            return fs::File::open(target)?.sync_all();
+        }
+
+        // The file system is mounted with noexec.
+        fs::remove_file(target)?;
+        symlink(original, target)
     }
 
     /// Uploads the binary.
@@ -82,6 +93,7 @@ impl Binary {
         let file = tokio::fs::File::open(path)
             .await
             .map_err(|error| FileError::io("reading", path, error))?;
+
         ssh::run(host, &["put", install_path, sum], BufReader::with_capacity(1 << 20, file))
             .await
             .map(drop)

@@ -32,6 +32,7 @@ impl Build {
         let failed = |reason: String| HostsError::Failed(format!("cannot run `quorate version`: {reason}"));
         let output = Command::new(CURRENT_EXE).arg("version").output().await;
         let output = output.map_err(|error| failed(error.to_string()))?;
+
         Self::read(String::from_utf8_lossy(&output.stdout).lines())
             .ok_or_else(|| failed("it printed no version".into()))
     }
@@ -45,48 +46,61 @@ impl fmt::Display for Build {
 
 /// Checks that the installation would not replace a newer release, which may have stored state that this one
 /// does not understand. Commits of the same release have no order.
-pub(super) fn check_not_newer(host: &HostSpec, found: &Inspection) -> Result<()> {
-    let is_newer = |build: &&Build| Version::parse(VERSION).is_ok_and(|current| build.version > current);
-    match found.build.as_ref().filter(is_newer) {
-        Some(build) if found.has_same_architecture() => Err(HostsError::Refused(format!(
+pub(super) fn check_not_newer(host: &HostSpec, inspection: &Inspection) -> Result<()> {
+    let Some(build) = &inspection.build else {
+        return Ok(());
+    };
+
+    let is_newer = Version::parse(VERSION).is_ok_and(|current| build.version > current);
+    if is_newer && inspection.has_same_architecture() {
+        return Err(HostsError::Refused(format!(
             "{} has Quorate {}, which is newer than {VERSION} on this machine: upgrade Quorate on this machine; to \
              downgrade the host instead, run `ssh {} sudo rm {BINARY}` and then this command again",
             host.name,
             build.version,
             quoted(ssh::destination(host))
-        ))),
-        _ => Ok(()),
+        )));
     }
+    Ok(())
 }
 
 /// Checks that a host with another architecture has its own builds of `binaries`, because nothing can be
 /// copied to it. Returns a warning unless its Quorate is known to be the same as `current`.
 pub(super) fn check_foreign(
     host: &HostSpec,
-    found: &Inspection,
+    inspection: &Inspection,
     binaries: &[Binary],
     current: &Build,
 ) -> Result<Option<String>> {
     let differs =
-        format!("{} has architecture {}, but this machine has {ARCH}", host.name, found.architecture);
-    let is_usable = |install_path: &&str| {
-        found.binaries.contains_key(*install_path) && (*install_path != BINARY || found.build.is_some())
-    };
-    let needed = binaries
+        format!("{} has architecture {}, but this machine has {ARCH}", host.name, inspection.architecture);
+
+    let missing: Vec<_> = binaries
         .iter()
         .map(|binary| binary.install_path.as_str())
-        .filter(|install_path| !install_path.ends_with("/etcdctl"));
-    let missing: Vec<_> = needed.filter(|install_path| !is_usable(install_path)).collect();
+        .filter(|install_path| !install_path.ends_with("/etcdctl") && !is_usable(inspection, install_path))
+        .collect();
     if !missing.is_empty() {
         return Err(HostsError::Refused(format!(
             "{differs}: install a matching build at {} on the host",
             missing.join(", ")
         )));
     }
-    Ok(found.build.as_ref().filter(|build| *build != current || current.commit.is_none()).map(|build| {
-        format!(
-            "{differs}, so the host keeps Quorate {build}: to run {current} there, install a matching build at \
-             {BINARY} on the host and run this command again"
-        )
-    }))
+
+    let Some(build) = &inspection.build else {
+        return Ok(None);
+    };
+    if build == current && current.commit.is_some() {
+        return Ok(None);
+    }
+
+    Ok(Some(format!(
+        "{differs}, so the host keeps Quorate {build}: to run {current} there, install a matching build at \
+         {BINARY} on the host and run this command again"
+    )))
+}
+
+/// Returns whether a host has a binary at `install_path`. Quorate itself must also have reported its version.
+fn is_usable(inspection: &Inspection, install_path: &str) -> bool {
+    inspection.binaries.contains_key(install_path) && (install_path != BINARY || inspection.build.is_some())
 }

@@ -21,6 +21,16 @@ use crate::{
     process::binaries::Binaries,
 };
 
+/// An etcd version that every host needs.
+struct DesiredEtcd<'a> {
+    version: EtcdVersion,
+    /// All versions that the hosts need, including `version`.
+    versions: &'a BTreeSet<EtcdVersion>,
+    binaries: &'a Binaries,
+    /// This machine's binary of `version`.
+    local: Option<&'a Binary>,
+}
+
 impl Installation {
     /// Returns the local binaries to install for `version`, which is one of `versions`. Returns none if this
     /// machine lacks the version and the hosts do not need it.
@@ -31,46 +41,70 @@ impl Installation {
         versions: &BTreeSet<EtcdVersion>,
         report: &dyn Fn(&str),
     ) -> Result<Vec<Binary>> {
-        let etcd = binaries.get(version);
-        let executables = match etcd {
+        let executables = match binaries.get(version) {
             Some(etcd) => with_tools(etcd, version, report).await?,
             None => Vec::new(),
         };
-        let install_path = install_path(version, "etcd");
-        let on = async |(host, found): (&HostSpec, &Inspection)| {
-            let local = executables.first();
-            if local.is_some_and(|local| local.is_on(found) || !found.binaries.contains_key(&install_path)) {
-                return Ok(());
-            }
-            let installed = installed(host, found, &install_path).await;
-            if installed == Some(version) {
-                return Ok(());
-            }
-            // A change to that version is under way, so the planner decides what the members run.
-            let is_desired = installed.is_some_and(|installed| versions.contains(&installed));
-            let other_minor = installed.filter(|installed| installed.minor() != version.minor());
-            if let Some(installed) = other_minor.filter(|_| !is_desired) {
-                self.check_not_upgraded(version, installed).await?;
-            }
-            let is =
-                installed.map_or("is missing or does not run".into(), |other| format!("is etcd {other}"));
-            let problem = format!("{install_path} on {} {is}", host.name);
-            let remedy = match (local.is_some(), found.has_same_architecture()) {
-                (true, true) => {
-                    report(&format!("warning: {problem}"));
-                    return Ok(());
-                }
-                (false, true) => binaries.missing(version),
-                (_, false) => format!("install a build of etcd {version} for {} there", found.architecture),
-            };
-            if installed.is_none() || other_minor.is_some() && !is_desired {
-                return Err(HostsError::Failed(format!("{problem}: {remedy}")));
-            }
-            report(&format!("warning: {problem}: {remedy}"));
-            Ok(())
-        };
-        all(join_all(self.reached().map(on)).await)?;
+
+        let desired = DesiredEtcd { version, versions, binaries, local: executables.first() };
+        let checks = self
+            .reached()
+            .map(|(host, inspection)| self.check_etcd(host, inspection, &desired, report));
+        all(join_all(checks).await)?;
+
         Ok(executables)
+    }
+
+    /// Checks that a host has a usable etcd binary or will get one. Warns about a binary of the wrong version.
+    async fn check_etcd(
+        &self,
+        host: &HostSpec,
+        inspection: &Inspection,
+        desired: &DesiredEtcd<'_>,
+        report: &dyn Fn(&str),
+    ) -> Result<()> {
+        let DesiredEtcd { version, versions, binaries, local } = *desired;
+        let install_path = install_path(version, "etcd");
+        let is_missing = !inspection.binaries.contains_key(&install_path);
+        if local.is_some_and(|local| is_missing || local.is_on(inspection)) {
+            return Ok(());
+        }
+
+        let installed = installed_version(host, inspection, &install_path).await;
+        if installed == Some(version) {
+            return Ok(());
+        }
+
+        // If the installed version is desired too, a change to it is under way, so the planner decides what the
+        // members run.
+        let wrong_minor = installed
+            .filter(|installed| installed.minor() != version.minor() && !versions.contains(installed));
+        if let Some(installed) = wrong_minor {
+            self.check_not_upgraded(version, installed).await?;
+        }
+
+        let state = match installed {
+            Some(other) => format!("is etcd {other}"),
+            None => "is missing or does not run".into(),
+        };
+        let problem = format!("{install_path} on {} {state}", host.name);
+        let will_be_replaced = local.is_some() && inspection.has_same_architecture();
+        if will_be_replaced {
+            report(&format!("warning: {problem}"));
+            return Ok(());
+        }
+
+        let remedy = if inspection.has_same_architecture() {
+            binaries.missing(version)
+        } else {
+            format!("install a build of etcd {version} for {} there", inspection.architecture)
+        };
+        if installed.is_none() || wrong_minor.is_some() {
+            return Err(HostsError::Failed(format!("{problem}: {remedy}")));
+        }
+
+        report(&format!("warning: {problem}: {remedy}"));
+        Ok(())
     }
 
     /// Checks that a wrong binary has not upgraded the cluster already. etcd converts the data once all members
@@ -79,11 +113,13 @@ impl Installation {
         let Ok(survey) = self.admin.survey().await else {
             return Ok(());
         };
+
         let members = admin::observe(&self.admin, &survey.replica).await?.incarnations;
         let running = members.iter().filter_map(|member| Minor::of(&member.report.as_ref()?.version));
         if running.min().is_none_or(|oldest| oldest <= configured.minor()) {
             return Ok(());
         }
+
         Err(HostsError::Refused(format!(
             "the members already run etcd {installed}, and etcd {configured} cannot read their data: set \
              spec.version to {installed} and run `quorate up -f FILE`"
@@ -94,15 +130,24 @@ impl Installation {
 /// Returns the version for a new cluster whose spec does not set one, among those that every host has or can get
 /// from this machine. The binaries of this machine take precedence, because the administrator has offered them.
 pub fn default_version(installation: &Installation, local: &Binaries) -> Option<EtcdVersion> {
-    let hosts = || installation.reached().map(|(_, found)| found);
-    let is_available = |version: &EtcdVersion| {
-        let (path, is_local) = (install_path(*version, "etcd"), local.get(*version).is_some());
-        hosts().all(|host| host.binaries.contains_key(&path) || is_local && host.has_same_architecture())
-    };
-    let paths = hosts().flat_map(|host| host.binaries.keys());
-    let installed = paths.filter_map(|path| path.rsplit('/').nth(1)?.parse().ok());
+    let is_available = |version: &EtcdVersion| is_available_everywhere(installation, local, *version);
+    let installed = installation
+        .reached()
+        .flat_map(|(_, inspection)| inspection.binaries.keys())
+        .filter_map(|path| path.rsplit('/').nth(1)?.parse().ok());
+
     default_among(local.versions().filter(is_available))
         .or_else(|| default_among(installed.filter(is_available)))
+}
+
+fn is_available_everywhere(installation: &Installation, local: &Binaries, version: EtcdVersion) -> bool {
+    let path = install_path(version, "etcd");
+    let is_local = local.get(version).is_some();
+
+    installation.reached().all(|(_, inspection)| {
+        let can_upload = is_local && inspection.has_same_architecture();
+        inspection.binaries.contains_key(&path) || can_upload
+    })
 }
 
 fn install_path(version: EtcdVersion, name: &str) -> String {
@@ -118,12 +163,15 @@ async fn with_tools(etcd: &Path, version: EtcdVersion, report: &dyn Fn(&str)) ->
         if !quorate_util::files::exists(&path)? {
             continue;
         }
+
         // The line is `etcdutl version: 3.6.16`.
         let line = version_line(&path, "version").unwrap_or_default();
-        if line.split_once(" version: ").and_then(|(_, found)| Minor::of(found)) == Some(version.minor()) {
+        let tool_minor = line.split_once(" version: ").and_then(|(_, version)| Minor::of(version));
+        if tool_minor == Some(version.minor()) {
             binaries.push(Binary::read(&path, install_path(version, name)).await?);
         } else {
-            let (path, minor) = (path.display(), version.minor());
+            let path = path.display();
+            let minor = version.minor();
             report(&format!("warning: not installing {path}, because it is not {name} {minor}"));
         }
     }
@@ -131,8 +179,15 @@ async fn with_tools(etcd: &Path, version: EtcdVersion, report: &dyn Fn(&str)) ->
 }
 
 /// Returns the version that the binary at `install_path` on a host reports.
-async fn installed(host: &HostSpec, found: &Inspection, install_path: &str) -> Option<EtcdVersion> {
-    found.binaries.get(install_path)?;
+async fn installed_version(
+    host: &HostSpec,
+    inspection: &Inspection,
+    install_path: &str,
+) -> Option<EtcdVersion> {
+    if !inspection.binaries.contains_key(install_path) {
+        return None;
+    }
+
     let output = ssh::run(host, &[install_path, "--version"], empty()).await.ok()?;
     // The login shell may have printed something first.
     output.lines().find_map(version_in)?.parse().ok()

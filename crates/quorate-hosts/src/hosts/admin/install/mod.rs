@@ -77,14 +77,21 @@ impl Installation {
     /// Returns an error if the local directory cannot be read.
     pub async fn inspect(dir: HostDir, named: &[HostSpec]) -> Result<Self> {
         let hosts = join_all(named.iter().map(async |host| (host.clone(), inspect(host).await))).await;
-        let of_hosts = || hosts.iter().find_map(|(_, found)| found.as_ref().ok()?.pem.clone());
-        let pem = files::read(&dir.authority())?.map(SecretKey::new).or_else(of_hosts);
-        Ok(Self { admin: Admin::with(dir, pem.map_or_else(AgentAuthority::generate, Ok)?, named)?, hosts })
+
+        let local_pem = files::read(&dir.authority())?.map(SecretKey::new);
+        let existing_pem = local_pem
+            .or_else(|| hosts.iter().find_map(|(_, inspection)| inspection.as_ref().ok()?.pem.clone()));
+        let pem = match existing_pem {
+            Some(pem) => pem,
+            None => AgentAuthority::generate()?,
+        };
+
+        Ok(Self { admin: Admin::with(dir, pem, named)?, hosts })
     }
 
     /// Returns whether any reachable host belongs to a cluster.
     pub fn has_cluster(&self) -> bool {
-        self.reached().any(|(_, found)| found.pem.is_some())
+        self.reached().any(|(_, inspection)| inspection.pem.is_some())
     }
 
     /// Checks that a new, empty cluster would not displace existing data. A reinstalled host may have kept
@@ -93,15 +100,7 @@ impl Installation {
     /// # Errors
     /// Returns an error that lists the hosts with member data.
     pub fn check_empty(&self) -> Result<()> {
-        let check = |(host, found): (&HostSpec, &Inspection)| match &found.data {
-            Some(data) => Err(HostsError::Refused(format!(
-                "{} has data from a previous cluster in {data}: restore from a copy of the newest such \
-                 directory with `quorate restore -f FILE --from COPY`, or move the directory away",
-                host.name
-            ))),
-            None => Ok(()),
-        };
-        all(self.reached().map(check)).map(drop)
+        all(self.reached().map(|(host, inspection)| check_no_data(host, inspection))).map(drop)
     }
 
     /// Checks that the installation would not discard a member by accident. A host whose disk is not mounted
@@ -110,25 +109,16 @@ impl Installation {
     /// # Errors
     /// Returns an error that lists the hosts that had a member but have no cluster state.
     pub fn check_kept(&self, state: &StoredState) -> Result<()> {
-        let check = |(host, found): (&HostSpec, &Inspection)| {
-            let (name, address) = (&host.name, host.host());
-            let member = state.host(name).ok().and_then(|known| state.member_on(known));
-            match member.filter(|member| member.started && member.by_hand.is_none() && found.pem.is_none()) {
-                Some(member) => Err(HostsError::Refused(format!(
-                    "{name} has no cluster state in {AGENT}: mount its disk, or discard member {} with \
-                     `quorate host add {name}={address}`",
-                    member.name
-                ))),
-                None => Ok(()),
-            }
-        };
-        all(self.reached().map(check)).map(drop)
+        let checks = self
+            .reached()
+            .map(|(host, inspection)| check_member_kept(state, host, inspection));
+        all(checks).map(drop)
     }
 
     /// Deletes the agent CA from the hosts that did not become part of the cluster.
     pub async fn withdraw(&self, report: &dyn Fn(&str)) {
-        let on = async |(host, _): (&HostSpec, &Inspection)| ssh::run(host, &["withdraw"], empty()).await;
-        if let Err(error) = all(join_all(self.reached().map(on)).await) {
+        let withdrawals = self.reached().map(|(host, _)| ssh::run(host, &["withdraw"], empty()));
+        if let Err(error) = all(join_all(withdrawals).await) {
             report(&format!("warning: cannot delete {AGENT}/agents.pem, so delete it manually on {error}"));
         }
     }
@@ -142,24 +132,37 @@ impl Installation {
     /// Returns an error that lists the hosts that are unreachable, that belong to another cluster, or on which
     /// the removal failed. The other hosts are uninstalled regardless.
     pub async fn uninstall(&self, report: &dyn Fn(&str)) -> Result<()> {
-        let on = async |(host, found): &(HostSpec, Result<Inspection>)| {
-            self.check_cluster(&host.name, found.as_ref().map_err(HostsError::clone)?)?;
-            let output = ssh::run(host, &["uninstall"], empty()).await?;
-            let retained: Vec<_> = output.lines().filter_map(|line| line.strip_prefix("kept ")).collect();
-            if !retained.is_empty() {
-                report(&format!(
-                    "kept {} on {}, which the installation did not create",
-                    retained.join(", "),
-                    host.name
-                ));
-            }
-            Ok(())
-        };
-        all(join_all(self.hosts.iter().map(on)).await).map(drop)
+        let removals = self
+            .hosts
+            .iter()
+            .map(|(host, inspection)| self.uninstall_host(host, inspection, report));
+        all(join_all(removals).await).map(drop)
+    }
+
+    async fn uninstall_host(
+        &self,
+        host: &HostSpec,
+        inspection: &Result<Inspection>,
+        report: &dyn Fn(&str),
+    ) -> Result<()> {
+        self.check_cluster(&host.name, inspection.as_ref().map_err(HostsError::clone)?)?;
+
+        let output = ssh::run(host, &["uninstall"], empty()).await?;
+        let retained: Vec<_> = output.lines().filter_map(|line| line.strip_prefix("kept ")).collect();
+        if !retained.is_empty() {
+            report(&format!(
+                "kept {} on {}, which the installation did not create",
+                retained.join(", "),
+                host.name
+            ));
+        }
+        Ok(())
     }
 
     fn reached(&self) -> impl Iterator<Item = (&HostSpec, &Inspection)> {
-        self.hosts.iter().filter_map(|(host, found)| Some((host, found.as_ref().ok()?)))
+        self.hosts
+            .iter()
+            .filter_map(|(host, inspection)| Some((host, inspection.as_ref().ok()?)))
     }
 
     /// Checks that all hosts are usable, and returns warnings for the user. A host that is already in the
@@ -168,19 +171,19 @@ impl Installation {
     /// # Errors
     /// Returns an error that lists every problem found.
     pub fn check(&self, state: Option<&StoredState>) -> Result<Vec<String>> {
-        let known = |host: &HostSpec| {
-            state.is_some_and(|all| all.hosts.iter().any(|other| other.spec.host() == host.host()))
-        };
-        let checked = self.hosts.iter().map(|(host, found)| match found {
-            Err(error) if known(host) => Ok(Some(format!("skipping installation on {error}"))),
+        let known_hosts = state.map(|state| state.hosts.as_slice()).unwrap_or_default();
+        let is_known = |host: &HostSpec| known_hosts.iter().any(|other| other.spec.host() == host.host());
+
+        let warnings = self.hosts.iter().map(|(host, inspection)| match inspection {
+            Err(error) if is_known(host) => Ok(Some(format!("skipping installation on {error}"))),
             Err(error) => Err(error.clone()),
-            Ok(found) => self.check_host(host, found),
+            Ok(inspection) => self.check_host(host, inspection),
         });
-        Ok(all(checked)?.into_iter().flatten().collect())
+        Ok(all(warnings)?.into_iter().flatten().collect())
     }
 
-    fn check_cluster(&self, name: &str, found: &Inspection) -> Result<()> {
-        if found.pem.as_ref().is_some_and(|pem| *pem != self.admin.pem) {
+    fn check_cluster(&self, name: &str, inspection: &Inspection) -> Result<()> {
+        if inspection.pem.as_ref().is_some_and(|pem| *pem != self.admin.pem) {
             return Err(HostsError::Refused(format!(
                 "{name} has a different agents.pem, so it belongs to another cluster: if the host was \
                  forgotten before a `quorate host rekey`, stop its agent and delete {AGENT} on the host; if \
@@ -191,26 +194,27 @@ impl Installation {
         Ok(())
     }
 
-    fn check_host(&self, host: &HostSpec, found: &Inspection) -> Result<Option<String>> {
+    fn check_host(&self, host: &HostSpec, inspection: &Inspection) -> Result<Option<String>> {
         let name = &host.name;
-        self.check_cluster(name, found)?;
-        build::check_not_newer(host, found)?;
-        let (minutes, direction) = (
-            (found.clock_offset.abs().as_secs() + 30) / 60,
-            if found.clock_offset.is_positive() {
-                "ahead of"
-            } else {
-                "behind"
-            },
-        );
-        let clock = format!(
+        self.check_cluster(name, inspection)?;
+        build::check_not_newer(host, inspection)?;
+
+        let skew = inspection.clock_offset.abs();
+        let minutes = (skew.as_secs() + 30) / 60;
+        let direction = if inspection.clock_offset.is_positive() {
+            "ahead of"
+        } else {
+            "behind"
+        };
+        let message = format!(
             "the clock of {name} is {minutes} min {direction} the clock of this machine: synchronize the \
              clocks with NTP"
         );
-        match found.clock_offset.abs() {
-            apart if apart >= MAX_CLOCK_SKEW => Err(HostsError::Refused(clock)),
-            apart => Ok((apart > CLOCKS_DIFFER).then_some(clock)),
+
+        if skew >= MAX_CLOCK_SKEW {
+            return Err(HostsError::Refused(message));
         }
+        Ok((skew > CLOCKS_DIFFER).then_some(message))
     }
 
     /// Installs the binaries that differ, and starts each agent or restarts it if it is outdated. Does not
@@ -231,14 +235,15 @@ impl Installation {
                 binary.keep_copy(&self.admin.folder.links()).await?;
             }
         }
-        let on = async |(host, found): (&HostSpec, &Inspection)| {
-            for binary in etcd_binaries.iter().filter(|binary| binary.is_due(found)) {
+
+        let installations = self.reached().map(async |(host, inspection)| {
+            for binary in etcd_binaries.iter().filter(|binary| binary.is_due(inspection)) {
                 report(&format!("installing {} on {}", binary.install_path, host.name));
                 binary.put(host).await?;
             }
             ssh::run(host, &["start", UNIT, SHUTDOWN_UNIT], self.admin.pem.reveal().as_bytes()).await
-        };
-        all(join_all(self.reached().map(on)).await).map(drop)
+        });
+        all(join_all(installations).await).map(drop)
     }
 
     /// Reports the binaries that [`Self::install`] would install, without changing anything.
@@ -252,7 +257,7 @@ impl Installation {
         report: &dyn Fn(&str),
     ) -> Result<()> {
         for binary in self.required_binaries(binaries, versions, report).await? {
-            let due = self.reached().filter(|(_, found)| binary.is_due(found));
+            let due = self.reached().filter(|(_, inspection)| binary.is_due(inspection));
             let hosts: Vec<_> = due.map(|(host, _)| host.name.as_str()).collect();
             if !hosts.is_empty() {
                 report(&format!("would install {} on {}", binary.install_path, hosts.join(", ")));
@@ -272,17 +277,21 @@ impl Installation {
         for version in versions {
             executables.extend(self.etcd_binaries(binaries, *version, versions, report).await?);
         }
-        let foreign: Vec<_> = self.reached().filter(|(_, found)| !found.has_same_architecture()).collect();
+
+        let foreign: Vec<_> = self
+            .reached()
+            .filter(|(_, inspection)| !inspection.has_same_architecture())
+            .collect();
         if !foreign.is_empty() {
             let current = Build::current().await?;
-            let checked = foreign
+            let warnings = foreign
                 .iter()
-                .map(|(host, found)| build::check_foreign(host, found, &executables, &current));
-            all(checked)?
-                .iter()
-                .flatten()
-                .for_each(|warning| report(&format!("warning: {warning}")));
+                .map(|(host, inspection)| build::check_foreign(host, inspection, &executables, &current));
+            for warning in all(warnings)?.iter().flatten() {
+                report(&format!("warning: {warning}"));
+            }
         }
+
         Ok(executables)
     }
 
@@ -306,29 +315,62 @@ impl Admin {
     pub async fn rekey(&self) -> Result<()> {
         let hosts = self.hosts().await;
         all(join_all(hosts.iter().map(inspect)).await)?;
+
         let pem = AgentAuthority::generate()?;
         if !self.folder.is_of_agent() {
             files::write_private(&self.folder.authority(), pem.reveal())?;
         }
-        all(join_all(
-            hosts
-                .iter()
-                .map(|host| ssh::run(host, &["start", UNIT, SHUTDOWN_UNIT], pem.reveal().as_bytes())),
-        )
-        .await)?;
+
+        let restarts = hosts
+            .iter()
+            .map(|host| ssh::run(host, &["start", UNIT, SHUTDOWN_UNIT], pem.reveal().as_bytes()));
+        all(join_all(restarts).await)?;
+
         let renewed = Self::with(self.folder.clone(), pem, &hosts)?;
         all(join_all(hosts.iter().map(|host| renewed.await_agent(host))).await).map(drop)
     }
 }
 
+fn check_no_data(host: &HostSpec, inspection: &Inspection) -> Result<()> {
+    let Some(data) = &inspection.data else {
+        return Ok(());
+    };
+
+    Err(HostsError::Refused(format!(
+        "{} has data from a previous cluster in {data}: restore from a copy of the newest such \
+         directory with `quorate restore -f FILE --from COPY`, or move the directory away",
+        host.name
+    )))
+}
+
+fn check_member_kept(state: &StoredState, host: &HostSpec, inspection: &Inspection) -> Result<()> {
+    let name = &host.name;
+    let Some(member) = state.host(name).ok().and_then(|known| state.member_on(known)) else {
+        return Ok(());
+    };
+
+    let was_run_by_agent = member.started && member.by_hand.is_none();
+    if was_run_by_agent && inspection.pem.is_none() {
+        let address = host.host();
+        return Err(HostsError::Refused(format!(
+            "{name} has no cluster state in {AGENT}: mount its disk, or discard member {} with \
+             `quorate host add {name}={address}`",
+            member.name
+        )));
+    }
+    Ok(())
+}
+
 async fn inspect(host: &HostSpec) -> Result<Inspection> {
     let output = ssh::run(host, &["inspect"], empty()).await?;
     let values = |word: &'static str| output.lines().filter_map(move |line| line.strip_prefix(word));
+
     let time = values("time ").find_map(|seconds| Timestamp::from_second(seconds.parse().ok()?).ok());
     let time =
         time.ok_or_else(|| HostsError::Failed(format!("{}: cannot run a shell over SSH", host.name)))?;
     let binaries = values("program ").filter_map(|line| line.rsplit_once(' '));
     let pem: String = values("authority ").flat_map(|line| [line, "\n"]).collect();
+
     Ok(Inspection {
         architecture: values("processor ").collect(),
         build: Build::read(values("build ")),
