@@ -43,11 +43,10 @@ pub struct ChooseArgs {
 impl ChooseArgs {
     /// Returns the URL of a store that is used without a cluster, with the settings in the environment, and the name.
     pub fn direct(&self) -> Option<(&str, &str)> {
-        let url = self
-            .url
-            .as_deref()
-            .filter(|_| !self.store.has_secret() && self.which.cluster.is_none());
-        url.zip(self.of.as_deref())
+        if self.store.has_secret() || self.which.cluster.is_some() {
+            return None;
+        }
+        self.url.as_deref().zip(self.of.as_deref())
     }
 
     /// Returns the store that the flags select, or else the store of `policy`.
@@ -72,17 +71,19 @@ impl ChooseArgs {
 pub async fn of_cluster(cluster: &impl ClusterAccess, args: &ChooseArgs) -> Result<(), CommandError> {
     let record = cluster.read_record().await?;
     let url = reachable_url(cluster, &args.store(record.spec.backup.as_ref())?).await?;
-    of_store(&url, args.of.as_ref().unwrap_or(&record.name), record.record.cluster_id, args).await
+    let owner = args.of.as_ref().unwrap_or(&record.name);
+    of_store(&url, owner, record.record.cluster_id, args).await
 }
 
 /// Records the choice in a store.
 pub async fn of_store(
     url: &str,
-    of: &str,
+    owner: &str,
     cluster_id: Option<ClusterId>,
     args: &ChooseArgs,
 ) -> Result<(), CommandError> {
-    let (store, owner) = (Store::open(url, &pod::settings()?)?, Owner::named(of));
+    let store = Store::open(url, &pod::settings()?)?;
+    let owner = Owner::named(owner);
     let timeline = match (args.timeline, cluster_id) {
         (Some(timeline), _) => timeline,
         (None, Some(id)) => newest_timeline(&store, &owner, id).await?.unwrap_or(id.into()),
@@ -90,6 +91,7 @@ pub async fn of_store(
             return Err(CommandError::refused(&["pass --timeline with an ID from `quorate backup list`"]));
         }
     };
+
     let rivals = choose_timeline(&store, &owner, timeline).await.map_err(|error| {
         let code = match error {
             ChooseError::Store(_) => ExitCode::Failed,
@@ -98,6 +100,7 @@ pub async fn of_store(
         };
         CommandError::new(code, format!("{url}: {error}"))
     })?;
+
     let rivals: String = rivals
         .iter()
         .map(|rival| format!("timeline {rival} now counts as a drill\n"))

@@ -61,6 +61,7 @@ pub async fn run(args: &CredentialsArgs) -> Result<(), CommandError> {
         identity: Some(BackupIdentity { secret_name: None, files: args.identity.clone() }),
         ..BackupSource::default()
     };
+
     let origin = select(&from, name, None, (None, None))
         .await?
         .ok_or_else(|| CommandError::failed("no backups found"))?;
@@ -71,10 +72,12 @@ pub async fn run(args: &CredentialsArgs) -> Result<(), CommandError> {
         );
         CommandError::new(ExitCode::NotFound, message)
     })?;
+
     let secrets = secrets(name, &credentials);
     if args.output == SecretsFormat::Json {
         return print_json(&json!({"apiVersion": "v1", "kind": "List", "items": secrets}));
     }
+
     let documents: Result<Vec<_>, _> = secrets.iter().map(yaml::to_string).collect();
     exit::print(&documents?.join("---\n"))
 }
@@ -94,18 +97,22 @@ pub async fn send(args: &SendArgs) -> Result<(), CommandError> {
 }
 
 fn secrets(cluster: &str, credentials: &ClusterCredentials) -> Vec<Value> {
-    let secret = |metadata: Value, kind: &str, entries: Value| json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "type": kind, "stringData": entries});
-    let authorities = credentials.sides().map(|(side, entries)| {
-        let marks = json!({labels::CLUSTER: cluster, labels::CLUSTER_UID: FROM_BACKUP});
-        secret(
-            json!({"name": labels::authority_secret(cluster, side), "labels": marks}),
-            "Opaque",
-            json!(entries),
-        )
-    });
-    let login = credentials.password.as_ref().map(|password| {
+    let mut secrets = Vec::new();
+    for (side, entries) in credentials.sides() {
+        let secret_labels = json!({labels::CLUSTER: cluster, labels::CLUSTER_UID: FROM_BACKUP});
+        let metadata = json!({"name": labels::authority_secret(cluster, side), "labels": secret_labels});
+        secrets.push(secret(metadata, "Opaque", json!(entries)));
+    }
+
+    if let Some(password) = &credentials.password {
+        let metadata = json!({"name": labels::login_secret(cluster)});
         let entries = json!({"username": ADMIN, "password": password.reveal()});
-        secret(json!({"name": labels::login_secret(cluster)}), "kubernetes.io/basic-auth", entries)
-    });
-    authorities.chain(login).collect()
+        secrets.push(secret(metadata, "kubernetes.io/basic-auth", entries));
+    }
+
+    secrets
+}
+
+fn secret(metadata: Value, kind: &str, entries: Value) -> Value {
+    json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "type": kind, "stringData": entries})
 }

@@ -56,10 +56,12 @@ pub fn load(identity: Option<&BackupIdentity>) -> Result<Identities, CommandErro
 /// are kept until the process exits.
 fn load_files(files: &[String]) -> Result<Identities, KeyError> {
     static PIPED: Mutex<BTreeMap<Vec<String>, Identities>> = Mutex::new(BTreeMap::new());
+
     let mut piped = PIPED.lock();
     if let Some(keys) = piped.get(files) {
         return Ok(keys.clone());
     }
+
     let keys = Identities::load(files)?;
     if !files.iter().all(|file| Path::new(file).is_file()) {
         piped.insert(files.to_vec(), keys.clone());
@@ -84,12 +86,10 @@ pub fn check_for_pod(identity: Option<&BackupIdentity>) -> Result<(), CommandErr
 
 /// Converts an error of the store. A missing or wrong key is a refusal.
 pub fn store_error(error: StoreError) -> CommandError {
-    CommandError::new(
-        if error.needs_key() {
-            ExitCode::Refused
-        } else {
-            ExitCode::Failed
-        },
-        error.to_string(),
-    )
+    let code = if error.needs_key() {
+        ExitCode::Refused
+    } else {
+        ExitCode::Failed
+    };
+    CommandError::new(code, error.to_string())
 }

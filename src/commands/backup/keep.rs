@@ -64,21 +64,26 @@ pub struct OneBackupArgs {
 struct BackupTime(Option<Timestamp>);
 
 fn backup_time(text: &str) -> Result<BackupTime, &'static str> {
-    let in_location = || Some(BackupLocation::of_dir(text.trim_end_matches('/'))?.time);
-    match text.parse().ok().or_else(in_location) {
-        None if text != "latest" => {
-            Err("expected `latest`, or a TIME or LOCATION from `quorate backup list`")
-        }
-        time => Ok(BackupTime(time)),
+    if text == "latest" {
+        return Ok(BackupTime(None));
+    }
+    if let Ok(time) = text.parse() {
+        return Ok(BackupTime(Some(time)));
+    }
+
+    match BackupLocation::of_dir(text.trim_end_matches('/')) {
+        Some(location) => Ok(BackupTime(Some(location.time))),
+        None => Err("expected `latest`, or a TIME or LOCATION from `quorate backup list`"),
     }
 }
 
 impl OneBackupArgs {
     /// Returns the URL of a store that is used without a cluster, with the settings in the environment.
     pub fn direct(&self) -> Option<&str> {
-        self.url
-            .as_deref()
-            .filter(|_| !self.store.has_secret() && self.which.cluster.is_none())
+        if self.store.has_secret() || self.which.cluster.is_some() {
+            return None;
+        }
+        self.url.as_deref()
     }
 
     /// Returns the store that the flags select, or else the store of `policy`.
@@ -95,10 +100,9 @@ impl OneBackupArgs {
             format!("--of={}", self.of.as_deref().unwrap_or(cluster_name)),
             format!("--backup={}", self.backup.0.map_or("latest".to_owned(), |time| time.to_string())),
         ];
-        arguments.extend(
-            hold.and_then(|hold| hold.reason.as_ref())
-                .map(|reason| format!("--reason={reason}")),
-        );
+        if let Some(Hold { reason: Some(reason) }) = hold {
+            arguments.push(format!("--reason={reason}"));
+        }
         arguments
     }
 }
@@ -111,23 +115,26 @@ pub async fn of_cluster(
 ) -> Result<(), CommandError> {
     let record = cluster.read_record().await?;
     let url = reachable_url(cluster, &args.store(record.spec.backup.as_ref())?).await?;
-    of_store(&url, Some(args.of.as_ref().unwrap_or(&record.name)), record.record.cluster_id, args, hold).await
+    let owner = args.of.as_ref().unwrap_or(&record.name);
+    of_store(&url, Some(owner), record.record.cluster_id, args, hold).await
 }
 
 /// Sets or removes a hold in a store.
 pub async fn of_store(
     url: &str,
-    of: Option<&str>,
+    owner: Option<&str>,
     cluster_id: Option<ClusterId>,
     args: &OneBackupArgs,
     hold: Option<&Hold>,
 ) -> Result<(), CommandError> {
-    let (store, mut found) = (Store::open(url, &pod::settings()?)?, Vec::new());
-    for timelines in clusters_in(&store, url, of).await?.into_values() {
+    let store = Store::open(url, &pod::settings()?)?;
+
+    let mut found = Vec::new();
+    for timelines in clusters_in(&store, url, owner).await?.into_values() {
         let time = match args.backup.0 {
             None => {
-                let timeline =
-                    latest(url, &timelines, &Selection { replaces: cluster_id, ..Selection::default() })?;
+                let selection = Selection { replaces: cluster_id, ..Selection::default() };
+                let timeline = latest(url, &timelines, &selection)?;
                 timeline.usable().next_back().map(|(backup, _)| backup.place.time)
             }
             time => time,
@@ -137,19 +144,23 @@ pub async fn of_store(
             found.extend(named.map(|backup| (backup.place.clone(), timeline.details(backup).hold)));
         }
     }
-    let [(location, before)] = found.as_slice() else {
+
+    let [(location, current_hold)] = found.as_slice() else {
         let message = match found.len() {
             0 => format!("backup not found in {url}; run `quorate backup list` to see the backups"),
             _ => format!("found backups of several clusters in {url}; select one with --of"),
         };
         return Err(CommandError::new(ExitCode::NotFound, message));
     };
-    match hold {
-        _ if hold == before.as_ref() => {}
-        Some(Hold { reason: None }) if before.is_some() => {}
-        Some(hold) => store.hold(location, hold).await?,
-        None => store.release(location).await?,
+
+    let would_erase_reason = matches!(hold, Some(Hold { reason: None })) && current_hold.is_some();
+    if hold != current_hold.as_ref() && !would_erase_reason {
+        match hold {
+            Some(hold) => store.hold(location, hold).await?,
+            None => store.release(location).await?,
+        }
     }
+
     let state = if hold.is_some() {
         "is kept until you release it"
     } else {

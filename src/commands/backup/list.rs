@@ -46,9 +46,10 @@ pub struct ListArgs {
 impl ListArgs {
     /// Returns the URL of a store that is read without a cluster, with the settings in the environment.
     pub fn direct(&self) -> Option<&str> {
-        self.url
-            .as_deref()
-            .filter(|_| !self.store.has_secret() && self.which.cluster.is_none())
+        if self.store.has_secret() || self.which.cluster.is_some() {
+            return None;
+        }
+        self.url.as_deref()
     }
 
     /// Returns the store that the flags select, or else the store of `policy`.
@@ -61,34 +62,45 @@ impl ListArgs {
 pub async fn of_cluster(cluster: &impl ClusterAccess, args: &ListArgs) -> Result<(), CommandError> {
     let record = cluster.read_record().await?;
     let url = reachable_url(cluster, &args.store(record.spec.backup.as_ref())?).await?;
-    of_store(&url, Some(args.of.as_ref().unwrap_or(&record.name)), args.output).await
+    let owner = args.of.as_ref().unwrap_or(&record.name);
+    of_store(&url, Some(owner), args.output).await
 }
 
 /// Lists the backups in a store.
-pub async fn of_store(url: &str, of: Option<&str>, output: Format) -> Result<(), CommandError> {
+pub async fn of_store(url: &str, owner: Option<&str>, output: Format) -> Result<(), CommandError> {
     let store = Store::open(url, &pod::settings()?)?;
-    let mut clusters = clusters_in(&store, url, of).await?;
+    let mut clusters = clusters_in(&store, url, owner).await?;
     clusters.values_mut().flatten().for_each(StoredTimeline::exclude_damaged);
-    let (mut backups, mut ranges) = (Vec::new(), Vec::new());
-    for (owner, all, timeline) in clusters
-        .iter()
-        .flat_map(|(owner, all)| all.iter().map(move |item| (owner, all, item)))
-    {
-        let readable = timeline.backups.iter().filter(|backup| !timeline.details(backup).archived);
-        readable
-            .filter_map(|backup| backup.manifest.as_ref().err())
-            .for_each(|reason| exit::note(reason));
-        backups.extend(
-            timeline
-                .backups
-                .iter()
-                .map(|backup| ListedBackup::new(&store, all, timeline, backup)),
-        );
-        ranges.extend(ListedRange::all(owner, timeline));
+
+    let mut backups = Vec::new();
+    let mut ranges = Vec::new();
+    for (owner, timelines) in &clusters {
+        for timeline in timelines {
+            note_damaged_backups(timeline);
+            for backup in &timeline.backups {
+                backups.push(ListedBackup::new(&store, timelines, timeline, backup));
+            }
+            ranges.extend(ListedRange::for_timeline(owner, timeline));
+        }
     }
-    if output == Format::Json {
-        return print_json(&json!({"backups": backups, "ranges": ranges}));
+
+    match output {
+        Format::Json => print_json(&json!({"backups": backups, "ranges": ranges})),
+        Format::Table => print_tables(backups, ranges),
     }
+}
+
+fn note_damaged_backups(timeline: &StoredTimeline) {
+    for backup in &timeline.backups {
+        if !timeline.details(backup).archived
+            && let Err(reason) = &backup.manifest
+        {
+            exit::note(reason);
+        }
+    }
+}
+
+fn print_tables(backups: Vec<ListedBackup>, ranges: Vec<ListedRange>) -> Result<(), CommandError> {
     let header = [
         "CLUSTER",
         "TIME",
@@ -104,8 +116,10 @@ pub async fn of_store(url: &str, of: Option<&str>, output: Format) -> Result<(),
         "LOCATION",
     ];
     let backups = table::columns(&header, &Vec::from_iter(backups.into_iter().map(ListedBackup::row)));
+
     let header = ["CLUSTER", "TIMELINE", "ORIGIN", "STATE", "REVISIONS", "FROM", "UNTIL"];
     let ranges = table::columns(&header, &Vec::from_iter(ranges.into_iter().map(ListedRange::row)));
+
     exit::print(&format!("{backups}\n{ranges}"))
 }
 
@@ -113,18 +127,20 @@ pub async fn of_store(url: &str, of: Option<&str>, output: Format) -> Result<(),
 pub(super) async fn clusters_in(
     store: &Store,
     url: &str,
-    of: Option<&str>,
+    owner: Option<&str>,
 ) -> Result<BTreeMap<Owner, Vec<StoredTimeline>>, CommandError> {
-    let clusters = catalog(store, of.map(Owner::named).as_ref()).await?;
+    let clusters = catalog(store, owner.map(Owner::named).as_ref()).await?;
     if clusters.is_empty() {
-        let of = of.map(|of| format!(" of cluster {of}")).unwrap_or_default();
+        let scope = owner.map(|owner| format!(" of cluster {owner}")).unwrap_or_default();
         let reason = if store.is_missing() {
             ", because the path does not exist"
         } else {
             ""
         };
-        return Err(CommandError::new(ExitCode::NotFound, format!("no backups{of} found in {url}{reason}")));
+        let message = format!("no backups{scope} found in {url}{reason}");
+        return Err(CommandError::new(ExitCode::NotFound, message));
     }
+
     Ok(clusters)
 }
 
@@ -134,9 +150,9 @@ pub(super) fn latest(
     timelines: &[StoredTimeline],
     selection: &Selection,
 ) -> Result<StoredTimeline, CommandError> {
-    let routed = route(timelines, None, selection);
-    let (timeline, end) =
-        routed.map_err(|refusal| select_error(SelectError::Refused(url.to_owned(), refusal)))?;
+    let (timeline, end) = route(timelines, None, selection)
+        .map_err(|refusal| select_error(SelectError::Refused(url.to_owned(), refusal)))?;
+
     let mut timeline = timeline.clone();
     if let Some(RecoveryTarget::Revision(end)) = end {
         timeline.end_at(end);
@@ -176,7 +192,9 @@ enum BackupState {
 impl ListedBackup {
     fn new(store: &Store, all: &[StoredTimeline], timeline: &StoredTimeline, backup: &Backup) -> Self {
         let Backup { place: location, manifest, encoding, .. } = backup;
-        let (manifest, details) = (manifest.as_ref().ok(), timeline.details(backup));
+        let manifest = manifest.as_ref().ok();
+        let details = timeline.details(backup);
+
         Self {
             cluster: location.owner.to_string(),
             time: format!("{:.3}", location.time),
@@ -208,6 +226,7 @@ impl ListedBackup {
             BackupState::Damaged => "DAMAGED",
             BackupState::Archived => "ARCHIVED",
         };
+
         vec![
             self.cluster,
             self.time,
@@ -244,7 +263,7 @@ struct ListedRange {
 }
 
 impl ListedRange {
-    fn all(owner: &Owner, timeline: &StoredTimeline) -> Vec<Self> {
+    fn for_timeline(owner: &Owner, timeline: &StoredTimeline) -> Vec<Self> {
         let unusable = Self {
             cluster: owner.to_string(),
             timeline: timeline.id.to_string(),
@@ -255,6 +274,7 @@ impl ListedRange {
             from: None,
             until: None,
         };
+
         // A gap between two consecutive revisions has times, but no revisions.
         let range = |state, (first, last): (i64, i64), from: Point, until: Point| Self {
             state,
@@ -264,31 +284,28 @@ impl ListedRange {
             until: Some(format!("{:.3}", until.time)),
             ..unusable.clone()
         };
-        let (mut all, mut end) = (Vec::new(), None::<Point>);
+
+        let mut ranges = Vec::new();
+        let mut end: Option<Point> = None;
         for restorable in timeline.ranges() {
-            let (from, until) = (restorable.from, restorable.until);
-            all.extend(end.map(|end| range("gap", (end.revision + 1, from.revision - 1), end, from)));
-            all.push(range("restorable", (from.revision, until.revision), from, until));
+            let from = restorable.from;
+            let until = restorable.until;
+            if let Some(end) = end {
+                ranges.push(range("gap", (end.revision + 1, from.revision - 1), end, from));
+            }
+            ranges.push(range("restorable", (from.revision, until.revision), from, until));
             end = Some(until);
         }
-        let segments = timeline
-            .log
-            .segments
-            .iter()
-            .map(|name| Point { revision: name.last, time: name.time });
-        let marks = timeline
-            .log
-            .marks
-            .iter()
-            .map(|mark| Point { revision: mark.revision, time: mark.time });
-        match (end, marks.chain(segments).max_by_key(|point| point.revision)) {
-            (None, _) => all.push(unusable),
-            (Some(end), Some(last)) if last.revision > end.revision => {
-                all.push(range("gap", (end.revision + 1, last.revision), end, last));
-            }
-            _ => {}
+
+        let Some(end) = end else {
+            return vec![unusable];
+        };
+        if let Some(last) = last_logged_point(timeline)
+            && last.revision > end.revision
+        {
+            ranges.push(range("gap", (end.revision + 1, last.revision), end, last));
         }
-        all
+        ranges
     }
 
     fn row(self) -> Vec<String> {
@@ -296,6 +313,13 @@ impl ListedRange {
         let [revisions, from, until] = [revisions, self.from, self.until].map(table::or_dash);
         vec![self.cluster, self.timeline, self.origin, self.state.to_owned(), revisions, from, until]
     }
+}
+
+fn last_logged_point(timeline: &StoredTimeline) -> Option<Point> {
+    let log = &timeline.log;
+    let segments = log.segments.iter().map(|name| Point { revision: name.last, time: name.time });
+    let marks = log.marks.iter().map(|mark| Point { revision: mark.revision, time: mark.time });
+    marks.chain(segments).max_by_key(|point| point.revision)
 }
 
 /// Formats the first and the last revision of a range.

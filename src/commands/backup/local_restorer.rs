@@ -69,6 +69,7 @@ impl Restorer for LocalRestorer<'_> {
 
     async fn describe(&mut self) -> Result<Subject, CommandError> {
         cluster_dir::check_owner(&self.dir)?;
+
         let Manifest { name, spec, .. } = &self.desired.1;
         // A damaged cluster record is reported later, when the directory is opened.
         let record = files::read_yaml::<RecordFile>(&self.dir.record()).ok().flatten();
@@ -85,10 +86,10 @@ impl Restorer for LocalRestorer<'_> {
     /// The field describes the first data of a cluster, so an existing cluster follows it only with `-f`.
     fn bootstrap(&self) -> Result<Option<Bootstrap>, CommandError> {
         let is_new = cluster_dir::formed_record(&self.dir).is_none();
-        match self.file {
-            None if !is_new => Ok(None),
-            file => Bootstrap::of(&self.desired, file.unwrap_or(&self.dir.manifest()), is_new),
+        if self.file.is_none() && !is_new {
+            return Ok(None);
         }
+        Bootstrap::of(&self.desired, self.file.unwrap_or(&self.dir.manifest()), is_new)
     }
 
     async fn find(&mut self, from: BackupSource) -> Result<(Data, String), CommandError> {
@@ -116,44 +117,55 @@ impl Restorer for LocalRestorer<'_> {
         let Data::Ready(origin) = data else {
             return Ok(());
         };
+
         let record = cluster_dir::preview(&self.dir, &self.desired, self.file, &self.args.etcd).await?;
         let note = cluster(&self.dir, &record, self.args).check_member().await?;
         check_not_paused(record.spec.paused)?;
+
         preview::run(origin, (record.record.cluster_id, last_revision(&self.dir))).await?;
         print_notes(note.as_slice())
     }
 
     async fn survivors(&mut self, named: Option<&str>) -> Result<Survivors<Data>, CommandError> {
         let (lock, record) = cluster_dir::open(&self.dir, &self.desired, None, &self.args.etcd).await?;
-        let (work, progress) = (WorkDir::begin(self.dir.verifying())?, Progress::new());
+
+        let work = WorkDir::begin(self.dir.verifying())?;
+        let progress = Progress::new();
         let on_progress = |stage, done, total| progress.show(stage, done, total);
         let cluster = cluster(&self.dir, &record, self.args);
         let survivors =
             stoppable(async { Ok(cluster.survivors(named, &work, &on_progress, &note_unusable).await?) })
                 .await?;
+
         self.recovery = Some((lock, record, work));
         Ok(survivors)
     }
 
     async fn replace(self, data: Data, purpose: Purpose, deadline: Deadline) -> Result<(), CommandError> {
-        let Self { dir, desired, file, args: location, recovery } = self;
+        let Self { dir, desired, file, args, recovery } = self;
+
         // The snapshots of the survivors are kept until the data is replaced.
         let (_lock, record, mut work) = match (recovery, &data) {
             (Some((lock, record, work)), _) => (lock, record, Some(work)),
             (None, Data::Ready(origin)) if file.is_none() && Lock::is_held(&dir) => {
-                return replace_while_running(&dir, origin, location, purpose, deadline).await;
+                return replace_while_running(&dir, origin, args, purpose, deadline).await;
             }
-            (None, _) => cluster_dir::open(&dir, &desired, file, &location.etcd)
-                .await
-                .map(|(lock, record)| (lock, record, None))?,
+            (None, _) => {
+                let (lock, record) = cluster_dir::open(&dir, &desired, file, &args.etcd).await?;
+                (lock, record, None)
+            }
         };
-        let cluster = cluster(&dir, &record, location);
+
+        let cluster = cluster(&dir, &record, args);
         let port = cluster.first_port();
         let origin = match data {
             Data::Ready(origin) => origin,
             Data::Running(name) => {
-                let held = work.take().map_or_else(|| WorkDir::begin(dir.verifying()), Ok)?;
-                let (work, progress) = (work.insert(held), Progress::new());
+                let work = match &mut work {
+                    Some(work) => work,
+                    None => work.insert(WorkDir::begin(dir.verifying())?),
+                };
+                let progress = Progress::new();
                 let on_progress = |stage, done, total| progress.show(stage, done, total);
                 stoppable_until(deadline, async {
                     Ok(cluster.stop_survivor(name, work, &on_progress).await?)
@@ -162,6 +174,7 @@ impl Restorer for LocalRestorer<'_> {
             }
         };
         replace_data(cluster, &origin, purpose, deadline).await?;
+
         let port = if port == DEFAULT_PORT {
             String::new()
         } else {
@@ -184,6 +197,7 @@ pub(in crate::commands) async fn replace_data(
 ) -> Result<(), CommandError> {
     let loaded = load(cluster, origin, purpose, deadline).await?;
     let announcement = loaded.announcement.clone();
+
     let (mut restored, former) = loaded.switch(cluster.dir).await?;
     restored.notes.extend(announcement.send().await);
     print_summary(restored, former.as_deref())
@@ -197,11 +211,12 @@ async fn replace_while_running(
     purpose: Purpose,
     deadline: Deadline,
 ) -> Result<(), CommandError> {
-    let missing = || ProcessError::RecordMissing(dir.record().display().to_string());
-    let record = files::read_yaml(&dir.record())?.ok_or_else(missing)?;
+    let record = files::read_yaml(&dir.record())?
+        .ok_or_else(|| ProcessError::RecordMissing(dir.record().display().to_string()))?;
     let loaded = load(cluster(dir, &record, args), origin, purpose, deadline).await?;
     let announcement = loaded.announcement.clone();
     let (mut restored, handover) = loaded.transfer_lease(dir)?;
+
     let poll = async || match handover.answer()? {
         Answer::Refused(reason) => Err(CommandError::new(
             ExitCode::Refused,
@@ -219,16 +234,20 @@ async fn replace_while_running(
             _ => error,
         })
     };
-    if let Err(error) = stoppable_until(deadline, switched).await
-        && handover.withdraw()?
-    {
-        return Err(error);
+    if let Err(error) = stoppable_until(deadline, switched).await {
+        let is_withdrawn = handover.withdraw()?;
+        if is_withdrawn {
+            return Err(error);
+        }
     }
+
     restored.notes.extend(announcement.send().await);
     let cluster_id = Some(restored.cluster_id.to_string());
     print_summary(restored, handover.former_data()?.as_deref())?;
+
     detachable(wait::follow(&dir.actor(), deadline.or(AVAILABLE_TIMEOUT), async || {
         check_running(dir)?;
+
         // The switch deletes the status of the previous cluster.
         let status = status::read(dir).unwrap_or_default();
         let done = status.cluster_id == cluster_id
@@ -250,11 +269,9 @@ async fn load(
 }
 
 fn print_summary(Restored { mut notes, .. }: Restored, former: Option<&Path>) -> Result<(), CommandError> {
-    notes.extend(former.map(|path| {
-        (
-            "old data".into(),
-            format!("moved to {}; delete it after you have checked the cluster", path.display()),
-        )
-    }));
+    if let Some(path) = former {
+        let text = format!("moved to {}; delete it after you have checked the cluster", path.display());
+        notes.push(("old data".into(), text));
+    }
     print_notes(&notes)
 }

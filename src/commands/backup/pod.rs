@@ -139,8 +139,10 @@ pub struct PodArgs {
 
 /// Takes a backup and writes the outcome to the container's termination message.
 pub async fn run(args: &PodArgs) -> Result<(), CommandError> {
-    let (work, progress) = (args.of.work().inspect_err(report)?, Progress::new());
+    let work = args.of.work().inspect_err(report)?;
+    let progress = Progress::new();
     let on_progress = |stage, done, total| progress.show(stage, done, total);
+
     let backup = args.of.task(&work).back_up(
         args.extra.map(Duration::from_secs),
         !args.skip_verification,
@@ -148,19 +150,27 @@ pub async fn run(args: &PodArgs) -> Result<(), CommandError> {
         &on_progress,
     );
     let outcome = stoppable(async { Ok(backup.await?) }).await;
-    write_termination_message(&match &outcome {
+
+    let message = match &outcome {
         Ok(outcome) => serde_json::to_string(outcome)?,
         Err(error) => error.to_string(),
-    })?;
+    };
+    write_termination_message(&message)?;
+
     outcome?.proven().map(drop).map_err(CommandError::failed)
 }
 
 /// Records a cluster's changes until a stop signal arrives or recording keeps failing.
 pub async fn record(args: &MemberArgs, format: LogFormat) -> Result<(), CommandError> {
     logs::init(format, LogWriter(None));
-    let (work, progress, mut signals) = (args.work()?, Progress::new(), StopSignals::listen()?);
+
+    let work = args.work()?;
+    let progress = Progress::new();
+    let mut signals = StopSignals::listen()?;
     let on_progress = |stage, done, total| progress.show(stage, done, total);
-    let (state, task) = (Arc::default(), args.task(&work));
+    let state = Arc::default();
+    let task = args.task(&work);
+
     tokio::select! {
         never = recorder_server::serve(task, &state) => match never {},
         result = task.record(&state, signals.received(), &on_progress) => Ok(result?),
@@ -179,6 +189,7 @@ pub async fn check(args: &CheckArgs) -> Result<(), CommandError> {
         Ok(store) => announce_and_check(&store, &Owner::named(&args.of), &request).await,
         Err(error) => StoreCheck::failed(request.expected, &error).into(),
     };
+
     Ok(write_termination_message(&serde_json::to_string(&checked)?)?)
 }
 
@@ -195,6 +206,7 @@ impl MemberArgs {
     fn work(&self) -> Result<PodWork, KeyError> {
         let encoding = Encoding::new(self.compress, self.recipients.as_deref())?;
         let secret = self.cluster_uid.clone().unwrap_or_default();
+
         Ok(PodWork {
             cluster: self.of.clone(),
             members: self.members.clone(),

@@ -29,6 +29,7 @@ pub async fn in_pod(query: &str) -> Result<(), CommandError> {
     let (source, selection) = request(&source, &own, version, current)?;
     let origin = select_in_pod(&source, &selection).await.map_err(|error| as_in_guard(&error))?;
     let origin = origin.ok_or_else(|| CommandError::failed("no backups found"))?;
+
     let keys = pod::identities().map_err(|error| as_in_guard(&error))?;
     let mut origin = origin
         .unlock(keys)
@@ -67,12 +68,15 @@ fn print(
     let revision = branch.map_or("unknown until the data is loaded".to_owned(), |branch| {
         format!("{} on timeline {}", branch.revision, branch.timeline)
     });
+
     let mut lost = match branch.filter(|branch| Some(branch.timeline.cluster_id) == id) {
         Some(branch) => format!("every write after revision {}", branch.revision),
         None if id.is_none() => "nothing, because the cluster has not formed yet".to_owned(),
         None => "all current data that is not in this backup".to_owned(),
     };
-    lost.extend(seen.map(|seen| format!("; the cluster was last seen at revision {seen}")));
+    if let Some(seen) = seen {
+        lost += &format!("; the cluster was last seen at revision {seen}");
+    }
 
     let mut unchecked: String = unread.iter().map(|part| format!("{part}, ")).collect();
     unchecked += "the free disk space, and whether etcd accepts the data";

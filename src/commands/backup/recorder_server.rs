@@ -30,15 +30,21 @@ type Checks = mpsc::Sender<(RecorderCheck, oneshot::Sender<Checked>)>;
 /// Serves the requests for the cluster of `task`. A port that is in use does not stop the recording.
 pub(super) async fn serve(task: PodTask<'_>, state: &Arc<RecorderState>) -> Infallible {
     let (checks, mut requests): (Checks, _) = mpsc::channel(1);
+
     // One check runs at a time, and only while its client waits.
     let checking = async {
         while let Some((request, mut reply)) = requests.recv().await {
             tokio::select! {
-                checked = task.check(request) => drop(checked.map(|checked| drop(reply.send(checked)))),
+                checked = task.check(request) => {
+                    if let Some(checked) = checked {
+                        let _ = reply.send(checked);
+                    }
+                }
                 () = reply.closed() => {}
             }
         }
     };
+
     let listening = async {
         loop {
             if let Err(error) = listen(&task.work.cluster, Arc::clone(state), checks.clone()).await {
@@ -47,31 +53,43 @@ pub(super) async fn serve(task: PodTask<'_>, state: &Arc<RecorderState>) -> Infa
             sleep(RETRY_INTERVAL).await;
         }
     };
+
     tokio::join!(listening, checking).0
 }
 
 async fn listen(cluster: &str, state: Arc<RecorderState>, checks: Checks) -> io::Result<()> {
-    let (path, check_path) = (path(cluster), check_path(cluster));
+    let report_path = path(cluster);
+    let check_path = check_path(cluster);
     let respond = move |uri: Uri, body: Bytes| async move {
-        if uri.path() == path {
-            let report = state.report();
-            let status = if report.records {
-                StatusCode::OK
-            } else {
-                StatusCode::SERVICE_UNAVAILABLE
-            };
-            return (status, json!(report).to_string());
+        if uri.path() == report_path {
+            return report_response(&state);
         }
-        let checked = async {
-            let request = serde_json::from_slice(&body).ok().filter(|_| uri.path() == check_path)?;
-            let (reply, result) = oneshot::channel();
-            checks.try_send((request, reply)).ok()?;
-            result.await.ok()
-        };
-        checked.await.map_or((StatusCode::NOT_FOUND, String::new()), |checked| {
-            (StatusCode::OK, json!(checked).to_string())
-        })
+        if uri.path() == check_path
+            && let Some(checked) = request_check(&checks, &body).await
+        {
+            return (StatusCode::OK, json!(checked).to_string());
+        }
+        (StatusCode::NOT_FOUND, String::new())
     };
+
     let listener = TcpListener::bind(wildcard_addresses(PORT).as_slice()).await?;
     axum::serve(listener, Router::new().fallback(respond)).await
+}
+
+fn report_response(state: &RecorderState) -> (StatusCode, String) {
+    let report = state.report();
+    let status = if report.records {
+        StatusCode::OK
+    } else {
+        StatusCode::SERVICE_UNAVAILABLE
+    };
+    (status, json!(report).to_string())
+}
+
+/// Queues a check and waits for its result. Returns `None` if the request is invalid or the check cannot run.
+async fn request_check(checks: &Checks, body: &[u8]) -> Option<Checked> {
+    let request = serde_json::from_slice(body).ok()?;
+    let (reply, result) = oneshot::channel();
+    checks.try_send((request, reply)).ok()?;
+    result.await.ok()
 }

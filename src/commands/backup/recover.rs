@@ -49,17 +49,16 @@ pub(in crate::commands) async fn run<R: Restorer>(
              `quorate restore --store URL`",
         )
     })?;
+
     let subject = cluster.describe().await?;
+    let lost_members = if lost.is_empty() {
+        "none".into()
+    } else {
+        lost.join(", ")
+    };
     let mut lines = vec![
         format!("{} will be recovered from the data of member {name}", subject.label),
-        format!(
-            "  lost members: {}",
-            if lost.is_empty() {
-                "none".into()
-            } else {
-                lost.join(", ")
-            }
-        ),
+        format!("  lost members: {lost_members}"),
         format!("  candidate members: {}", described.join(", ")),
     ];
     lines.extend(revision.map(|revision| format!("  last observed revision: {revision}")));
@@ -72,14 +71,23 @@ pub(in crate::commands) async fn run<R: Restorer>(
          that member was stopped or disconnected"
     ));
     lines.extend(subject.current_data.map(str::to_owned));
-    subject.warning.iter().for_each(|warning| exit::note(warning));
+
+    if let Some(warning) = &subject.warning {
+        exit::note(warning);
+    }
     if args.yes {
-        lines.iter().for_each(|line| exit::note(line));
+        for line in &lines {
+            exit::note(line);
+        }
     }
-    match R::KEEPS_SNAPSHOTS {
-        true => stoppable(confirm_async(lines.join("\n"), args.yes)).await?,
-        false => confirm(&lines.join("\n"), args.yes)?,
+
+    let prompt = lines.join("\n");
+    if R::KEEPS_SNAPSHOTS {
+        stoppable(confirm_async(prompt, args.yes)).await?;
+    } else {
+        confirm(&prompt, args.yes)?;
     }
+
     cluster
         .replace(data, Purpose::Command(None), Deadline::after(args.timeout))
         .await
@@ -87,10 +95,11 @@ pub(in crate::commands) async fn run<R: Restorer>(
 
 /// Describes what `quorate restore` would return instead of a member whose data has `own_revision`.
 fn alternative(backup: &VerifiedBackup, own_revision: Option<i64>) -> String {
-    let (revision, time) = backup
-        .restorable
-        .as_ref()
-        .map_or((backup.revision, &backup.time), |range| (range.until_revision, &range.until));
+    let (revision, time) = match &backup.restorable {
+        Some(range) => (range.until_revision, &range.until),
+        None => (backup.revision, &backup.time),
+    };
+
     let advice = match own_revision {
         Some(survivor_revision) if survivor_revision < revision => {
             format!(

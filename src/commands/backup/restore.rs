@@ -103,49 +103,51 @@ impl RestoreArgs {
         policy: Option<&BackupPolicy>,
         bootstrap: Option<&Bootstrap>,
     ) -> Result<(BackupSource, Purpose), CommandError> {
-        let intent = self
-            .drill
-            .then_some(Intent::Drill)
-            .or(self.supersede.then_some(Intent::Successor));
+        let intent = self.intent();
         let Some(Bootstrap { from, drill, is_new }) = bootstrap else {
             return Ok((self.source(name, policy)?, Purpose::Command(intent)));
         };
-        let named = |name: &str| {
-            if name.contains('/') {
-                name.to_owned()
-            } else {
-                format!("_/{name}")
-            }
+
+        let store = if self.names_store() {
+            self.store(policy)?
+        } else {
+            from.store.clone()
         };
+        let mut owner = self.of.as_deref().or(from.cluster.as_deref());
+        // A restore never starts empty, but an optional one still takes no other cluster's backup.
+        if owner.is_none() && from.optional {
+            owner = Some(name);
+        }
+
         let source = BackupSource {
-            store: if self.names_store() {
-                self.store(policy)?
-            } else {
-                from.store.clone()
-            },
-            // A restore never starts empty, but an optional one still takes no other cluster's backup.
-            cluster: self
-                .of
-                .as_deref()
-                .or(from.cluster.as_deref())
-                .or(from.optional.then_some(name))
-                .map(named),
+            store,
+            cluster: owner.map(qualified_name),
             at: self.at.map_or_else(|| from.at.clone(), |at| at.0.map(|at| at.to_string())),
             timeline: self.timeline.map(String::from).or_else(|| from.timeline.clone()),
             nearest: self.nearest || from.nearest,
             optional: false,
             identity: self.identity.spec().or_else(|| from.identity.clone()),
         };
+
         let is_as_declared = intent.is_none() && *is_new && source.store == from.store && self.of.is_none();
-        let intent = intent.or(drill.then_some(Intent::Drill));
-        Ok((
-            source,
-            if is_as_declared {
-                Purpose::Bootstrap
-            } else {
-                Purpose::Command(intent)
-            },
-        ))
+        let purpose = if is_as_declared {
+            Purpose::Bootstrap
+        } else if intent.is_none() && *drill {
+            Purpose::Command(Some(Intent::Drill))
+        } else {
+            Purpose::Command(intent)
+        };
+        Ok((source, purpose))
+    }
+
+    fn intent(&self) -> Option<Intent> {
+        if self.drill {
+            Some(Intent::Drill)
+        } else if self.supersede {
+            Some(Intent::Successor)
+        } else {
+            None
+        }
     }
 
     pub(in crate::commands) fn names_store(&self) -> bool {
@@ -164,20 +166,25 @@ impl RestoreArgs {
         cluster_name: &str,
         policy: Option<&BackupPolicy>,
     ) -> Result<BackupSource, CommandError> {
-        let of = self.of.as_deref().unwrap_or(cluster_name);
+        let owner = self.of.as_deref().unwrap_or(cluster_name);
         Ok(BackupSource {
             store: self.store(policy)?,
-            cluster: Some(if of.contains('/') {
-                of.to_owned()
-            } else {
-                format!("_/{of}")
-            }),
+            cluster: Some(qualified_name(owner)),
             at: self.at().map(|until| until.to_string()),
             timeline: self.timeline.map(String::from),
             nearest: self.nearest,
             optional: false,
             identity: self.identity.spec(),
         })
+    }
+}
+
+/// Returns `NAMESPACE/NAME`, with the namespace `_` for a cluster that has none.
+pub fn qualified_name(name: &str) -> String {
+    if name.contains('/') {
+        name.to_owned()
+    } else {
+        format!("_/{name}")
     }
 }
 
@@ -210,23 +217,25 @@ pub(in crate::commands) async fn run(
     let (from, purpose) =
         args.request(&subject.owner, subject.policy.as_ref(), cluster.bootstrap()?.as_ref())?;
     let (data, source) = cluster.find(from).await?;
+
     if subject.migrating {
         exit::note(
             "warning: a migration is in progress and the source members keep their data, so a restore leaves two \
              clusters; run `quorate join finish` first to avoid that",
         );
     }
-    subject.warning.iter().for_each(|warning| exit::note(warning));
+    if let Some(warning) = &subject.warning {
+        exit::note(warning);
+    }
+
     if args.prefix.dry_run {
         Box::pin(cluster.preview(data, Deadline::after(args.timeout))).await?;
-        print_notes(
-            subject
-                .current_data
-                .map(|fate| ("old data".to_owned(), fate.to_owned()))
-                .as_slice(),
-        )?;
+        if let Some(current_data) = subject.current_data {
+            print_notes(&[("old data".to_owned(), current_data.to_owned())])?;
+        }
         return exit::print(UNCHANGED);
     }
+
     if let Some(current_data) = subject.current_data {
         let label = subject.label;
         confirm(
@@ -239,6 +248,7 @@ pub(in crate::commands) async fn run(
              restore needs --timeline",
         );
     }
+
     cluster.replace(data, purpose, Deadline::after(args.timeout)).await
 }
 
@@ -256,7 +266,8 @@ pub async fn find_optional(
     from: &BackupSource,
     Receiver { name, spec, current }: Receiver<'_>,
 ) -> Result<Option<Origin>, CommandError> {
-    select(from, name, validate::check(name, spec).ok().map(|desired| desired.version), current).await
+    let version = validate::check(name, spec).ok().map(|desired| desired.version);
+    select(from, name, version, current).await
 }
 
 /// Like [`find_optional`], for a cluster of which only the name and perhaps the etcd version are known.
@@ -274,11 +285,10 @@ pub async fn select(
         exit::note(&format!("starting empty, because {} has no backup of this cluster", source.url));
         return Ok(None);
     };
-    origin
-        .unlock(identity::load(from.identity.as_ref())?)
-        .await
-        .map(Some)
-        .map_err(identity::store_error)
+
+    let keys = identity::load(from.identity.as_ref())?;
+    let origin = origin.unlock(keys).await.map_err(identity::store_error)?;
+    Ok(Some(origin))
 }
 
 /// Converts the source of a restore into a request to the store.
@@ -296,18 +306,16 @@ pub fn request(
         at: at.map_err(CommandError::failed)?.flatten(),
         seen,
     };
+
+    let timeline = from.timeline.as_deref().map(str::parse).transpose();
     let selection = Selection {
-        timeline: from
-            .timeline
-            .as_deref()
-            .map(str::parse)
-            .transpose()
-            .map_err(CommandError::failed)?,
+        timeline: timeline.map_err(CommandError::failed)?,
         replaces,
         nearest: from.nearest,
         optional: from.optional,
         version,
     };
+
     Ok((source, selection))
 }
 
@@ -337,6 +345,7 @@ pub async fn find(
         None => find_optional(from, cluster).await?,
     };
     let origin = origin.ok_or_else(|| CommandError::failed("no backups found"))?;
+
     let description = origin.to_string();
     Ok((origin, description))
 }
@@ -353,8 +362,10 @@ pub fn confirm(description: &str, yes: bool) -> Result<(), CommandError> {
             format!("{description}\nconfirmation required: run the command again with --yes to continue");
         return Err(CommandError::new(ExitCode::Refused, message));
     }
+
     description.lines().for_each(exit::note);
     exit::note("continue? [y/N]");
+
     let mut answer = String::new();
     stdin().read_line(&mut answer)?;
     match answer.trim() {

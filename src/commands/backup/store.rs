@@ -26,22 +26,31 @@ impl StoreArgs {
         url: Option<&str>,
         policy: Option<&BackupPolicy>,
     ) -> Result<BackupStore, CommandError> {
-        if url.is_none() && self.claim.is_none() {
-            let none = || {
-                CommandError::new(
+        if !self.is_named(url) {
+            return match policy {
+                Some(policy) => Ok(policy.store.clone()),
+                None => Err(CommandError::new(
                     ExitCode::NotFound,
                     "no backup store: the cluster has no spec.backup, so specify a store (see --help)",
-                )
+                )),
             };
-            return policy.map(|policy| policy.store.clone()).ok_or_else(none);
         }
+
         let mut pvc = self.claim.iter().flat_map(|pvc| pvc.splitn(2, '/')).map(str::to_owned);
-        let (url, secret_name) = (url.map(str::to_owned), self.secret.clone());
-        let store = BackupStore { url, claim_name: pvc.next(), path: pvc.next(), secret_name };
-        let owned = policy
-            .map(|policy| &policy.store)
-            .filter(|configured| same_location(configured, &store));
-        Ok(BackupStore { secret_name: self.secret.clone().or_else(|| owned?.secret_name.clone()), ..store })
+        let mut store = BackupStore {
+            url: url.map(str::to_owned),
+            claim_name: pvc.next(),
+            path: pvc.next(),
+            secret_name: self.secret.clone(),
+        };
+
+        if store.secret_name.is_none()
+            && let Some(policy) = policy
+            && is_same_location(&policy.store, &store)
+        {
+            store.secret_name = policy.store.secret_name.clone();
+        }
+        Ok(store)
     }
 
     /// Returns whether the flags select a store.
@@ -55,10 +64,10 @@ impl StoreArgs {
 }
 
 /// Returns whether two stores are in the same bucket or on the same PVC, so that the same credentials apply.
-fn same_location(one: &BackupStore, other: &BackupStore) -> bool {
+fn is_same_location(left: &BackupStore, right: &BackupStore) -> bool {
     let bucket =
         |store: &BackupStore| store.url.as_ref().map(|url| url.split('/').take(3).collect::<String>());
-    (bucket(one), &one.claim_name) == (bucket(other), &other.claim_name)
+    bucket(left) == bucket(right) && left.claim_name == right.claim_name
 }
 
 #[cfg(test)]

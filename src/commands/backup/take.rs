@@ -169,20 +169,24 @@ pub enum BackupCommand {
 
 /// Validates the retention period of `--keep`.
 fn keep(text: &str) -> Result<String, &'static str> {
-    let known = schedule::oldest(text, Timestamp::now()).map(|_| text.to_owned());
-    known.ok_or("expected a number of hours, days or weeks, such as 36h, 14d or 2w")
+    if schedule::oldest(text, Timestamp::now()).is_none() {
+        return Err("expected a number of hours, days or weeks, such as 36h, 14d or 2w");
+    }
+    Ok(text.to_owned())
 }
 
 pub async fn run(cluster: &impl BackupAccess, args: &BackupArgs) -> Result<(), CommandError> {
     let deadline = Deadline::after(args.timeout);
     let record = cluster.read_record().await?;
     let spec = args.spec(record.name, record.spec.backup.as_ref())?;
+
     let progress = Progress::new();
     let on_progress = |stage, done, total| progress.show(stage, done, total);
     let Outcome { place: location, manifest, older, .. } =
         stoppable_until(deadline, async { Ok(back_up(cluster, &spec, &on_progress, &exit::warn).await?) })
             .await?;
     drop(progress);
+
     let summary = Summary {
         location,
         revision: manifest.revision,
@@ -212,7 +216,9 @@ impl Summary {
         if output == TextFormat::Json {
             return print_json(self);
         }
-        let (Self { location, revision, time, .. }, size) = (self, amount(self.bytes));
+
+        let Self { location, revision, time, .. } = self;
+        let size = amount(self.bytes);
         let verified = if self.verified {
             "yes (a test restore matched the cluster's data)"
         } else {
@@ -223,6 +229,7 @@ impl Summary {
             .as_ref()
             .map(|older| format!("retention {older}\n"))
             .unwrap_or_default();
+
         exit::print(&format!(
             "backup    {location}\nrevision  {revision}\nsize      {size}\ntime      {time}\nverified  {verified}\n{retention}"
         ))

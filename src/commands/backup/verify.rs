@@ -11,7 +11,7 @@ use quorate_backup::{
     layout::BackupLocation,
     pod, progress_text,
     store::Store,
-    timeline::{Backup, Selection, TimelineId, check_version},
+    timeline::{Backup, Selection, StoredTimeline, TimelineId, check_version},
 };
 use quorate_hosts::{
     hosts::{access::ClusterAccess, backups::reachable_url},
@@ -85,7 +85,10 @@ impl VerifyArgs {
     pub fn direct(&self) -> Option<&str> {
         let needs_pod =
             self.store.has_secret() || self.identity.spec().is_some_and(|keys| keys.secret_name.is_some());
-        self.url.as_deref().filter(|_| !needs_pod && self.which.cluster.is_none())
+        if needs_pod || self.which.cluster.is_some() {
+            return None;
+        }
+        self.url.as_deref()
     }
 
     /// Returns the store that the flags select, or else the store of `policy`.
@@ -103,7 +106,9 @@ impl VerifyArgs {
             format!("--of={}", self.of.as_deref().unwrap_or(cluster_name)),
         ];
         arguments.extend(self.timeline.map(|timeline| format!("--timeline={timeline}")));
-        arguments.extend(self.latest.then(|| "--latest".to_owned()));
+        if self.latest {
+            arguments.push("--latest".to_owned());
+        }
         arguments
     }
 }
@@ -112,6 +117,7 @@ impl VerifyArgs {
 pub async fn of_cluster(cluster: &impl ClusterAccess, args: &VerifyArgs) -> Result<(), CommandError> {
     let record = cluster.read_record().await?;
     let url = reachable_url(cluster, &args.store(record.spec.backup.as_ref())?).await?;
+
     let mut members = cluster
         .observed()
         .await
@@ -119,9 +125,11 @@ pub async fn of_cluster(cluster: &impl ClusterAccess, args: &VerifyArgs) -> Resu
         .unwrap_or_default();
     members.sort_by_key(|member| Reverse(member.version));
     let etcd = members.iter().find_map(|member| cluster.etcd(member).ok());
+
     let version = desired_version(&record).ok();
     let selection = Selection { replaces: record.record.cluster_id, version, ..Selection::default() };
-    check(&url, Some(args.of.as_ref().unwrap_or(&record.name)), selection, etcd, args).await
+    let owner = args.of.as_ref().unwrap_or(&record.name);
+    check(&url, Some(owner), selection, etcd, args).await
 }
 
 /// Checks a store. In a Pod, `cluster_id` is the ID of its cluster, and the etcd binary is that of the members.
@@ -134,20 +142,21 @@ pub async fn of_store(
         Some(_) => Binaries::find(&args.etcd).await?.versions().max(),
         None => None,
     };
-    check(
-        url,
-        args.of.as_deref(),
-        Selection { replaces: cluster_id, version, ..Selection::default() },
-        None,
-        args,
-    )
-    .await
+    let selection = Selection { replaces: cluster_id, version, ..Selection::default() };
+    check(url, args.of.as_deref(), selection, None, args).await
+}
+
+/// The result for one backup or for a part of the change log.
+struct CheckedPart {
+    owner: String,
+    timeline: String,
+    finding: Finding,
 }
 
 /// Checks a store for the cluster that `selection` describes. `etcd` is the binary to use unless `--etcd` is given.
 async fn check(
     url: &str,
-    of: Option<&str>,
+    owner: Option<&str>,
     selection: Selection,
     etcd: Option<PathBuf>,
     args: &VerifyArgs,
@@ -156,44 +165,24 @@ async fn check(
     let identities = args.identity.load()?;
     let has_keys = !identities.is_empty();
     let store = &Store::open(url, &pod::settings()?)?.with_identities(identities);
-    let mut timelines = Vec::new();
-    for (owner, mut all) in clusters_in(store, url, of).await? {
-        let is_meant = |id| args.timeline.is_none_or(|named| named == id);
-        if args.latest && all.iter().any(|timeline| is_meant(timeline.id)) {
-            let timeline = latest(url, &all, &Selection { timeline: args.timeline, ..selection })?;
-            if let Some(((_, manifest), version)) = timeline.usable().next_back().zip(selection.version) {
-                check_version(&manifest.etcd_version, version)
-                    .map_err(|refusal| select_error(SelectError::Refused(url.to_owned(), refusal)))?;
-            }
-            all = vec![timeline];
-        } else {
-            all.retain(|timeline| {
-                is_meant(timeline.id) && (args.timeline.is_some() || timeline.has_online_data())
-            });
-        }
-        timelines.extend(all.into_iter().map(|timeline| (owner.to_string(), timeline)));
-    }
-    if let Some(id) = args.timeline.filter(|_| timelines.is_empty()) {
-        let message =
-            format!("timeline {id} not found in {url}; run `quorate backup list` to see the timelines");
-        return Err(CommandError::new(ExitCode::NotFound, message));
-    }
-    if timelines.is_empty() {
-        return Err(CommandError::failed("a restore would fail, because every backup is archived"));
-    }
+    let timelines = select_timelines(store, url, owner, selection, args).await?;
     let binaries = &etcd_binaries(&args.etcd, etcd).await?;
-    let (progress, current) = (Progress::new(), Mutex::new(String::new()));
+
+    let progress = Progress::new();
+    let current = Mutex::new(String::new());
     let on_backup = |location: &BackupLocation| {
-        *current.lock() = format!("backup {:.3} of {}", location.time, location.owner)
+        *current.lock() = format!("backup {:.3} of {}", location.time, location.owner);
     };
     let on_progress = |stage, done, total| {
-        progress.set_message(format!("{}: {}", current.lock(), progress_text(stage, done, total)))
+        progress.set_message(format!("{}: {}", current.lock(), progress_text(stage, done, total)));
     };
+
     let checked = stoppable_until(deadline, async {
         let work = scratch::temporary()?;
         let audit =
             Audit { store, programs: binaries, scratch: &work.path().join("backup"), latest: args.latest };
-        let mut all = Vec::new();
+
+        let mut parts = Vec::new();
         for (owner, timeline) in &timelines {
             let report = audit.run(timeline, &on_backup, &on_progress).await;
             if report.lacks_scratch_space {
@@ -203,27 +192,21 @@ async fn check(
                     work.path().parent().unwrap_or(work.path()).display()
                 )));
             }
+
             if let Err(error) = report.record(store).await {
                 exit::warn(&format!("the cluster's status will not show this result: {error}"));
             }
-            all.extend(
-                report
-                    .findings
-                    .into_iter()
-                    .map(|finding| ([owner.clone(), timeline.id.to_string()], finding)),
-            );
+            for finding in report.findings {
+                parts.push(CheckedPart { owner: owner.clone(), timeline: timeline.id.to_string(), finding });
+            }
         }
-        Ok(all)
-    });
-    let checked = checked.await?;
+        Ok(parts)
+    })
+    .await?;
     drop(progress);
+
     report(&checked, args.output)?;
-    let backups = timelines.iter().flat_map(|(_, timeline)| &timeline.backups);
-    let was_checked = |location: &BackupLocation| {
-        checked.iter().any(|(_, finding)| finding.backup.as_ref() == Some(location))
-    };
-    let mut backups = backups.filter(|backup| was_checked(&backup.place));
-    if has_keys && !backups.any(Backup::is_encrypted) {
+    if has_keys && !has_checked_encrypted_backup(&timelines, &checked) {
         let message = "the key was not tested, because no checked backup is encrypted; check spec.backup.encryption, \
                        and take a new backup";
         return Err(CommandError::new(ExitCode::Refused, message));
@@ -231,24 +214,88 @@ async fn check(
     Ok(())
 }
 
+/// Returns the timelines to check, each with the name of its cluster. Fails if there are none.
+async fn select_timelines(
+    store: &Store,
+    url: &str,
+    owner: Option<&str>,
+    selection: Selection,
+    args: &VerifyArgs,
+) -> Result<Vec<(String, StoredTimeline)>, CommandError> {
+    let mut selected = Vec::new();
+    for (owner, mut timelines) in clusters_in(store, url, owner).await? {
+        let has_requested = timelines
+            .iter()
+            .any(|timeline| args.timeline.is_none_or(|id| id == timeline.id));
+        if args.latest && has_requested {
+            let selection = Selection { timeline: args.timeline, ..selection };
+            timelines = vec![latest_restorable(url, &timelines, &selection)?];
+        } else if let Some(id) = args.timeline {
+            timelines.retain(|timeline| timeline.id == id);
+        } else {
+            timelines.retain(StoredTimeline::has_online_data);
+        }
+        selected.extend(timelines.into_iter().map(|timeline| (owner.to_string(), timeline)));
+    }
+    if !selected.is_empty() {
+        return Ok(selected);
+    }
+
+    if let Some(id) = args.timeline {
+        let message =
+            format!("timeline {id} not found in {url}; run `quorate backup list` to see the timelines");
+        return Err(CommandError::new(ExitCode::NotFound, message));
+    }
+    Err(CommandError::failed("a restore would fail, because every backup is archived"))
+}
+
+/// Like [`latest`], but also refuses a backup that the selected etcd version cannot open.
+fn latest_restorable(
+    url: &str,
+    timelines: &[StoredTimeline],
+    selection: &Selection,
+) -> Result<StoredTimeline, CommandError> {
+    let timeline = latest(url, timelines, selection)?;
+    if let Some((_, manifest)) = timeline.usable().next_back()
+        && let Some(version) = selection.version
+    {
+        check_version(&manifest.etcd_version, version)
+            .map_err(|refusal| select_error(SelectError::Refused(url.to_owned(), refusal)))?;
+    }
+    Ok(timeline)
+}
+
+fn has_checked_encrypted_backup(timelines: &[(String, StoredTimeline)], checked: &[CheckedPart]) -> bool {
+    timelines
+        .iter()
+        .flat_map(|(_, timeline)| &timeline.backups)
+        .filter(|backup| checked.iter().any(|part| part.finding.backup.as_ref() == Some(&backup.place)))
+        .any(Backup::is_encrypted)
+}
+
 async fn etcd_binaries(
     named: &[PathBuf],
     member_etcd: Option<PathBuf>,
 ) -> Result<EtcdBinaries, CommandError> {
-    if let Some(etcd) = member_etcd.filter(|_| named.is_empty()) {
+    if named.is_empty()
+        && let Some(etcd) = member_etcd
+    {
         return Ok(EtcdBinaries::locate(&etcd)?);
     }
+
     let binaries = Binaries::find(named).await?;
     let newest = binaries.versions().max().and_then(|version| binaries.get(version));
-    Ok(EtcdBinaries::locate(
-        newest.ok_or_else(|| CommandError::failed("no etcd binary found; specify one with --etcd"))?,
-    )?)
+    let etcd = newest.ok_or_else(|| CommandError::failed("no etcd binary found; specify one with --etcd"))?;
+    Ok(EtcdBinaries::locate(etcd)?)
 }
 
 /// Prints the findings, each with its cluster and timeline, and fails if a restore would.
-fn report(checked: &[([String; 2], Finding)], output: Format) -> Result<(), CommandError> {
-    let (mut rows, mut problems, mut code) = (Vec::new(), String::new(), None);
-    for ([owner, timeline], Finding { backup, revisions, verdict }) in checked {
+fn report(checked: &[CheckedPart], output: Format) -> Result<(), CommandError> {
+    let mut rows = Vec::new();
+    let mut problems = String::new();
+    let mut code = None;
+    for CheckedPart { owner, timeline, finding } in checked {
+        let Finding { backup, revisions, verdict } = finding;
         let part = backup
             .as_ref()
             .map_or("change log".to_owned(), |location| format!("backup {:.3}", location.time));
@@ -261,14 +308,18 @@ fn report(checked: &[([String; 2], Finding)], output: Format) -> Result<(), Comm
             Verdict::NeedsKey(reason) => ("NO KEY", Some((ExitCode::Refused, reason))),
             Verdict::Fails(reason) => ("FAILED", Some((ExitCode::Failed, reason))),
         };
+
         if let Some((cause, reason)) = problem {
-            let span = span
-                .as_ref()
-                .filter(|_| backup.is_none())
-                .map(|span| format!(", revisions {span}"));
-            problems += &format!("\n{part} of {owner}{}: {reason}", span.unwrap_or_default());
-            code = code.filter(|code| *code == ExitCode::Failed).or(Some(cause));
+            let log_span = match &span {
+                Some(span) if backup.is_none() => format!(", revisions {span}"),
+                _ => String::new(),
+            };
+            problems += &format!("\n{part} of {owner}{log_span}: {reason}");
+            if code != Some(ExitCode::Failed) {
+                code = Some(cause);
+            }
         }
+
         rows.push(vec![
             owner.clone(),
             timeline.clone(),
@@ -277,12 +328,14 @@ fn report(checked: &[([String; 2], Finding)], output: Format) -> Result<(), Comm
             result.to_owned(),
         ]);
     }
+
     let table = table::columns(&["CLUSTER", "TIMELINE", "PART", "REVISIONS", "RESULT"], &rows);
     match output {
         Format::Json => print_json(&json!({"parts": checked.iter().map(as_json).collect::<Value>()}))?,
         Format::Table if problems.is_empty() => exit::print(&table)?,
         Format::Table => exit::print(&format!("{table}{problems}\n"))?,
     }
+
     let Some(code) = code else {
         return Ok(());
     };
@@ -296,13 +349,15 @@ fn report(checked: &[([String; 2], Finding)], output: Format) -> Result<(), Comm
     Err(CommandError::new(code, reason))
 }
 
-fn as_json(([owner, timeline], Finding { backup, revisions, verdict }): &([String; 2], Finding)) -> Value {
+fn as_json(CheckedPart { owner, timeline, finding }: &CheckedPart) -> Value {
+    let Finding { backup, revisions, verdict } = finding;
     let (result, problem) = match verdict {
         Verdict::Matches | Verdict::Restores => ("ok", None),
         Verdict::Rejected => ("skipped", None),
         Verdict::NeedsKey(reason) => ("noKey", Some(reason)),
         Verdict::Fails(reason) => ("failed", Some(reason)),
     };
+
     json!({
         "cluster": owner,
         "timeline": timeline,

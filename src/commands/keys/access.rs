@@ -65,12 +65,14 @@ impl<'a, C: ClusterAccess> Direct<'a, C> {
 
     async fn scratch_etcd(&self, etcd: &[PathBuf]) -> Result<ScratchEtcd<Rc<WorkDir>>, CommandError> {
         let binaries = self.etcd_binaries(etcd).await?;
+
         let existing = self.work.borrow().upgrade();
         let work = match existing {
             Some(work) => work,
             None => Rc::new(WorkDir::begin_when_unlocked(self.cluster.scratch()).await?),
         };
         self.work.replace(Rc::downgrade(&work));
+
         let number = self.opened.replace(self.opened.get() + 1);
         Ok(ScratchEtcd { binaries, scratch: work.path().join(number.to_string()), guard: work })
     }
@@ -82,21 +84,28 @@ impl<'a, C: ClusterAccess> Direct<'a, C> {
             .iter()
             .filter(|member| member.running())
             .max_by_key(|member| member.version);
-        match newest.filter(|_| etcd.is_empty()) {
-            Some(member) => Ok(EtcdBinaries::locate(&self.cluster.etcd(member)?)?),
-            None => {
-                Ok(restorer::etcd_binaries(&self.cluster.read_record().await?, &Binaries::find(etcd).await?)?)
-            }
+        if etcd.is_empty()
+            && let Some(member) = newest
+        {
+            return Ok(EtcdBinaries::locate(&self.cluster.etcd(member)?)?);
         }
+
+        let record = self.cluster.read_record().await?;
+        let binaries = Binaries::find(etcd).await?;
+        Ok(restorer::etcd_binaries(&record, &binaries)?)
     }
 }
 
 impl<C: ClusterAccess> KeyAccess for Direct<'_, C> {
     async fn describe(&self) -> Result<Cluster, CommandError> {
-        let (record, observed) = (self.cluster.read_record().await?, self.cluster.observed().await?);
-        let (endpoints, http) = (observed.endpoints.clone(), Http::with(observed.credentials.clone()));
+        let record = self.cluster.read_record().await?;
+        let observed = self.cluster.observed().await?;
+        let endpoints = observed.endpoints.clone();
+        let http = Http::with(observed.credentials.clone());
+
         let world = observe_world(observed, &mut Clients::new(Arc::default()), Policy::default(), None).await;
         check_clock(&world)?;
+
         // A member that was too slow to report may still serve, so it is only tried last.
         let mut voters: Vec<_> = world
             .incarnations
@@ -110,6 +119,7 @@ impl<C: ClusterAccess> KeyAccess for Direct<'_, C> {
                 .map(|report| (report.ready, report.leader == Some(report.id)))
         });
         let endpoints = voters.into_iter().rev().filter_map(|member| endpoints.get(&member.name));
+
         let dir = std::path::absolute(self.dir)?.into_os_string().into_vec();
         Ok(Cluster {
             owner: record.name,

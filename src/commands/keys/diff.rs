@@ -23,7 +23,7 @@ use super::{
 };
 use crate::commands::{
     ClusterArgs,
-    backup::{identity::IdentityArgs, pod::cluster_id, store::StoreArgs},
+    backup::{identity::IdentityArgs, pod::cluster_id, restore::qualified_name, store::StoreArgs},
     exit::CommandError,
     output::Format,
 };
@@ -76,6 +76,20 @@ pub struct DiffArgs {
     identity: IdentityArgs,
 }
 
+impl DiffArgs {
+    fn history(&self) -> History {
+        let names_history = self.of.is_some() || self.timeline.is_some();
+        let names_store = self.store.is_named(self.url.as_deref());
+        // With `latest` as one state, the store may be a snapshot file, which has no history for the other state.
+        let has_latest = matches!(self.from, Point(None)) || matches!(self.to, Some(Point(None)));
+
+        match History::of_flags(names_history, self.cluster_id, names_store) {
+            History::OfStore if has_latest => History::OfStoreOrSnapshot,
+            history => history,
+        }
+    }
+}
+
 /// A time or revision, or `None` for `latest`.
 #[derive(Debug, Clone, Copy)]
 struct Point(Option<RecoveryTarget>);
@@ -88,25 +102,15 @@ pub(super) async fn run(access: &impl KeyAccess, args: &DiffArgs) -> Result<(), 
     let cluster = access.describe().await?;
     let members = Members::connect(cluster.clients.clone()).await?;
     check_cluster_id(&members, args.cluster_id)?;
-    // With `latest` as one state, the store may be a snapshot file, which has no history for the other state.
-    let has_latest = [Some(args.from), args.to].into_iter().flatten().any(|Point(at)| at.is_none());
-    let names_store = args.store.is_named(args.url.as_deref());
-    let history =
-        match History::of_flags(args.of.is_some() || args.timeline.is_some(), args.cluster_id, names_store) {
-            History::OfStore if has_latest => History::OfStoreOrSnapshot,
-            history => history,
-        };
+
+    let history = args.history();
     let store = args.store.store(args.url.as_deref(), cluster.policy.as_ref()).ok();
-    let of = args.of.as_ref().unwrap_or(&cluster.owner);
+    let owner = args.of.as_ref().unwrap_or(&cluster.owner);
     let past = |Point(at): Point| PastStateRequest {
         at,
         source: store.clone().map(|store| BackupSource {
             store,
-            cluster: Some(if of.contains('/') {
-                of.clone()
-            } else {
-                format!("_/{of}")
-            }),
+            cluster: Some(qualified_name(owner)),
             at: at.map(|at| at.to_string()),
             timeline: args.timeline.map(String::from),
             nearest: args.nearest,
@@ -116,41 +120,85 @@ pub(super) async fn run(access: &impl KeyAccess, args: &DiffArgs) -> Result<(), 
         history,
         etcd: &args.etcd,
     };
+
     let prefix = args.prefix.as_deref().unwrap_or_default().as_bytes();
     let values: &[_] = if args.values { &[Side::Before, Side::After] } else { &[] };
     let reader = Reader { access, cluster: &cluster, members: &members, prefix };
-    let Comparison { before, after, mut differences } =
-        reader.compare(&past(args.from), args.to.map(past).as_ref(), values).await?;
+    let comparison = reader.compare(&past(args.from), args.to.map(past).as_ref(), values).await?;
 
-    let (mut printer, is_json) = (Printer::default(), args.output == Format::Json);
-    let (mut created, mut changed, mut deleted) = (0_u64, 0_u64, 0_u64);
-    if is_json {
-        let state = |State { revision, source }: &State| json!({"revision": revision, "source": source});
-        printer
-            .print(&format!("{{\"from\":{},\"to\":{},\"changes\":[", state(&before), state(&after)))
-            .await?;
+    match args.output {
+        Format::Json => print_json(comparison, args.values).await,
+        Format::Table => print_table(comparison, args.values).await,
     }
-    for difference in differences.read()? {
-        let (difference, is_first) = (difference?, created + changed + deleted == 0);
+}
+
+/// The number of keys with each kind of change.
+#[derive(Default)]
+struct Counts {
+    created: u64,
+    changed: u64,
+    deleted: u64,
+}
+
+impl Counts {
+    fn is_empty(&self) -> bool {
+        self.created + self.changed + self.deleted == 0
+    }
+
+    /// Counts a difference, and returns the name of its kind.
+    fn add(&mut self, difference: &Difference) -> &'static str {
         let (change, count) = match (&difference.before, &difference.after) {
-            (None, _) => ("created", &mut created),
-            (_, None) => ("deleted", &mut deleted),
-            _ => ("changed", &mut changed),
+            (None, _) => ("created", &mut self.created),
+            (_, None) => ("deleted", &mut self.deleted),
+            _ => ("changed", &mut self.changed),
         };
         *count += 1;
-        let (start, text) = match is_json {
-            true => (if is_first { "\n" } else { ",\n" }, as_json(change, &difference, args.values)?),
-            false => (if is_first { HEADER } else { "" }, as_row(change, &difference, args.values)),
-        };
-        printer.print(&format!("{start}{text}")).await?;
+        change
     }
-    printer.finish(&match is_json {
-        true => format!("\n],\"created\":{created},\"changed\":{changed},\"deleted\":{deleted}}}\n"),
-        false => format!(
-            "{}from      {before}\nto        {after}\nkeys      {created} created, {changed} changed, {deleted} deleted\n",
-            if created + changed + deleted == 0 { "" } else { "\n" }
-        ),
-    })
+}
+
+async fn print_json(
+    Comparison { before, after, mut differences }: Comparison,
+    values: bool,
+) -> Result<(), CommandError> {
+    let mut printer = Printer::default();
+    let state = |State { revision, source }: &State| json!({"revision": revision, "source": source});
+    printer
+        .print(&format!("{{\"from\":{},\"to\":{},\"changes\":[", state(&before), state(&after)))
+        .await?;
+
+    let mut counts = Counts::default();
+    for difference in differences.read()? {
+        let difference = difference?;
+        let separator = if counts.is_empty() { "\n" } else { ",\n" };
+        let change = counts.add(&difference);
+        let object = as_json(change, &difference, values)?;
+        printer.print(&format!("{separator}{object}")).await?;
+    }
+
+    let Counts { created, changed, deleted } = counts;
+    printer.finish(&format!("\n],\"created\":{created},\"changed\":{changed},\"deleted\":{deleted}}}\n"))
+}
+
+async fn print_table(
+    Comparison { before, after, mut differences }: Comparison,
+    values: bool,
+) -> Result<(), CommandError> {
+    let mut printer = Printer::default();
+    let mut counts = Counts::default();
+    for difference in differences.read()? {
+        let difference = difference?;
+        let header = if counts.is_empty() { HEADER } else { "" };
+        let change = counts.add(&difference);
+        let row = as_row(change, &difference, values);
+        printer.print(&format!("{header}{row}")).await?;
+    }
+
+    let Counts { created, changed, deleted } = counts;
+    printer.finish(&format!(
+        "{}from      {before}\nto        {after}\nkeys      {created} created, {changed} changed, {deleted} deleted\n",
+        if counts.is_empty() { "" } else { "\n" }
+    ))
 }
 
 /// The columns have fixed widths, because the rows are printed one by one.
@@ -167,10 +215,13 @@ fn as_row(change: &str, Difference { key, before, after }: &Difference, values: 
         .map_or_else(|| "-".to_owned(), |version| version.mod_revision.to_string());
     let mut text =
         format!("{change}  {:<6}  {:<6}  {revision:<10}  {}\n", size(before), size(after), escaped(key));
+
     for (sign, version) in [('-', before), ('+', after)] {
-        if let Some(Version { value, lease, .. }) = version.as_ref().filter(|_| values) {
+        if values && let Some(Version { value, lease, .. }) = version {
             text += &format!("  {sign} {}\n", escaped(value));
-            text.extend((*lease != 0).then(|| format!("    (lease {lease:016x})\n")));
+            if *lease != 0 {
+                text += &format!("    (lease {lease:016x})\n");
+            }
         }
     }
     text
@@ -184,6 +235,7 @@ fn as_json(change: &str, difference: &Difference, values: bool) -> Result<String
         before: Option<KeyVersionOutput>,
         after: Option<KeyVersionOutput>,
     }
+
     #[derive(Serialize)]
     struct KeyVersionOutput {
         size: u64,
@@ -194,12 +246,15 @@ fn as_json(change: &str, difference: &Difference, values: bool) -> Result<String
         #[serde(skip_serializing_if = "Option::is_none")]
         value: Option<String>,
     }
+
     let output = |version: &Version| KeyVersionOutput {
         size: version.size,
         revision: version.mod_revision,
         lease: (version.lease != 0).then(|| format!("{:016x}", version.lease)),
         value: values.then(|| escaped(&version.value)),
     };
-    let (before, after) = (difference.before.as_ref().map(output), difference.after.as_ref().map(output));
+
+    let before = difference.before.as_ref().map(output);
+    let after = difference.after.as_ref().map(output);
     Ok(serde_json::to_string(&KeyChangeOutput { change, key: escaped(&difference.key), before, after })?)
 }

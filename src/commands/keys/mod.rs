@@ -50,10 +50,14 @@ pub(super) async fn run(cluster: impl KeyAccess, command: KeyCommand<'_>) -> Res
             KeyCommand::Restore(args, prefix) => restore::run(&cluster, args, prefix, &writing).await,
         }
     };
-    let message = || match writing.get() {
-        true => format!("interrupted\n{}", restore::INCOMPLETE),
-        false => UNCHANGED.to_owned(),
+    let message = || {
+        if writing.get() {
+            format!("interrupted\n{}", restore::INCOMPLETE)
+        } else {
+            UNCHANGED.to_owned()
+        }
     };
+
     let result = until_signal(work, message).await;
     cluster.clean_up().await;
     result
@@ -67,6 +71,7 @@ fn unmatched_prefix(prefix: &[u8]) -> Result<(), CommandError> {
         let advice = "--prefix does not support wildcards, so pass only the beginning of the keys";
         return Err(CommandError::new(ExitCode::NotFound, format!("{message}; {advice}")));
     }
+
     if !prefix.is_empty() {
         exit::warn(&format!("{message}; check the spelling of --prefix"));
     }

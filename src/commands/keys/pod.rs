@@ -11,11 +11,11 @@ use quorate_backup::EtcdBinaries;
 use quorate_keys::transfer::{self, Failed, Message, Token};
 use tokio::{
     io::AsyncReadExt,
-    net::{TcpListener, TcpStream},
+    net::{TcpListener, TcpStream, tcp::WriteHalf},
     time::timeout,
 };
 
-use super::stored::{Query, ScratchEtcd, messages};
+use super::stored::{Messages, Query, ScratchEtcd, messages};
 use crate::commands::{
     exit::{CommandError, ExitCode},
     progress::stoppable,
@@ -49,6 +49,7 @@ pub(in crate::commands) async fn run(args: &ReadBackupArgs) -> Result<(), Comman
         let mut connection =
             accepted.map_err(|_| CommandError::new(ExitCode::TimedOut, "no client has connected"))??;
         let (mut reader, mut writer) = connection.split();
+
         let scratch_etcd = async {
             Ok(ScratchEtcd {
                 binaries: EtcdBinaries::locate(&args.etcd)?,
@@ -57,28 +58,31 @@ pub(in crate::commands) async fn run(args: &ReadBackupArgs) -> Result<(), Comman
             })
         };
         let mut messages = messages(query, std::future::ready(Ok(())), scratch_etcd);
-        let send = async {
-            let mut message = Message::Progress(String::new());
-            loop {
-                transfer::send(&mut writer, message).await?;
-                message = match timeout(KEEP_ALIVE_INTERVAL, messages.next()).await {
-                    Ok(Some(Ok(message))) => message,
-                    Ok(Some(Err(error))) => {
-                        Message::Failed(Failed { code: error.code as i32, message: error.to_string() })
-                    }
-                    // The Pod stays until the client has read everything, because forwarding ends with the Pod.
-                    Ok(None) => std::future::pending().await,
-                    Err(_) => Message::Progress(String::new()),
-                };
-            }
-        };
+
         tokio::select! {
-            broken = send => broken,
+            broken = send_all(&mut messages, &mut writer) => broken,
             // The client sends nothing after its token, so this is the end of the connection.
             _ = reader.read_u8() => Ok(()),
         }
     })
     .await
+}
+
+/// Sends the messages, and empty ones during a silence. Returns only if the connection breaks.
+async fn send_all(messages: &mut Messages<'_>, writer: &mut WriteHalf<'_>) -> Result<(), CommandError> {
+    let mut message = Message::Progress(String::new());
+    loop {
+        transfer::send(writer, message).await?;
+        message = match timeout(KEEP_ALIVE_INTERVAL, messages.next()).await {
+            Ok(Some(Ok(message))) => message,
+            Ok(Some(Err(error))) => {
+                Message::Failed(Failed { code: error.code as i32, message: error.to_string() })
+            }
+            // The Pod stays until the client has read everything, because forwarding ends with the Pod.
+            Ok(None) => std::future::pending().await,
+            Err(_) => Message::Progress(String::new()),
+        };
+    }
 }
 
 /// Returns the first connection that presents the token.
@@ -87,7 +91,9 @@ async fn accept(token_digest: &str) -> Result<TcpStream, CommandError> {
     loop {
         let (mut connection, _) = listener.accept().await?;
         let token = timeout(KEEP_ALIVE_INTERVAL, Token::receive(&mut connection)).await;
-        if token.is_ok_and(|token| token.is_ok_and(|token| token.digest() == token_digest)) {
+        if let Ok(Ok(token)) = token
+            && token.digest() == token_digest
+        {
             return Ok(connection);
         }
     }

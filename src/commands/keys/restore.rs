@@ -28,7 +28,7 @@ use crate::commands::{
 pub(super) const INCOMPLETE: &str =
     "some keys may have been restored; run the command again to finish, or run the undo command above";
 /// The number of keys that a preview or an error lists.
-const LISTED: usize = 20;
+const MAX_LISTED: usize = 20;
 
 /// Runs the command. `writing` is set before the first write.
 pub(super) async fn run(
@@ -43,9 +43,11 @@ pub(super) async fn run(
             "the keys under /quorate/ belong to Quorate and cannot be restored",
         ]));
     }
+
     let cluster = access.describe().await?;
     let members = Members::connect(cluster.clients.clone()).await?;
     check_cluster_id(&members, flags.cluster_id)?;
+
     let past = PastStateRequest {
         at: args.at(),
         source: args.source(&cluster.owner, cluster.policy.as_ref()).ok(),
@@ -54,6 +56,7 @@ pub(super) async fn run(
     };
     let reader = Reader { access, cluster: &cluster, members: &members, prefix };
     let Comparison { before, after, mut differences } = reader.compare(&past, None, &[Side::Before]).await?;
+
     let leases = if flags.include_leased {
         Some(members.leases().await?)
     } else {
@@ -67,10 +70,12 @@ pub(super) async fn run(
         escaped(prefix),
         totals(&summary)
     ))?;
+
     let total = summary.writes();
     if total == 0 {
         return exit::print("restored  nothing, because no key needs to be written\n");
     }
+
     if summary.touches_kubernetes {
         exit::note(
             "warning: if a Kubernetes API server stores its objects under /registry/, stop it first and start it \
@@ -94,35 +99,47 @@ pub(super) async fn run(
 
 /// Lists the first keys that will be written, or with `all` every key that differs. Returns the totals.
 async fn preview(differences: &mut Spool, rules: &Rules, all: bool) -> Result<Summary, CommandError> {
-    let (mut summary, mut printer, mut listed) = (Summary::default(), Printer::default(), 0);
+    let mut summary = Summary::default();
+    let mut printer = Printer::default();
+    let mut listed = 0;
     for difference in differences.read()? {
         let difference = difference?;
         let action = rules.action(&difference);
         summary.add(action, &difference);
-        if all || (action.writes() && listed < LISTED) {
-            let verb = match action {
-                Action::Create => "create",
-                Action::Update => "update",
-                Action::Delete => "delete",
-                Action::KeepNewer => "keep",
-                Action::SkipLeased | Action::SkipExpired | Action::SkipReserved => "skip",
-            };
-            printer.print(&format!("{verb:<6}  {}\n", escaped(&difference.key))).await?;
+
+        if all || (action.writes() && listed < MAX_LISTED) {
+            printer
+                .print(&format!("{:<6}  {}\n", verb(action), escaped(&difference.key)))
+                .await?;
             listed += 1;
         }
     }
-    printer.finish(&match summary.writes().saturating_sub(listed as u64) {
+
+    let footer = match summary.writes().saturating_sub(listed as u64) {
         0 if listed == 0 => String::new(),
         0 => "\n".to_owned(),
         more => format!("and {more} more, which --dry-run lists\n\n"),
-    })?;
+    };
+    printer.finish(&footer)?;
     Ok(summary)
 }
 
+fn verb(action: Action) -> &'static str {
+    match action {
+        Action::Create => "create",
+        Action::Update => "update",
+        Action::Delete => "delete",
+        Action::KeepNewer => "keep",
+        Action::SkipLeased | Action::SkipExpired | Action::SkipReserved => "skip",
+    }
+}
+
 fn totals(summary: &Summary) -> String {
-    let [create, update, delete] =
-        [Action::Create, Action::Update, Action::Delete].map(|item| summary.count(item));
+    let create = summary.count(Action::Create);
+    let update = summary.count(Action::Update);
+    let delete = summary.count(Action::Delete);
     let mut text = format!("changes   {create} to create, {update} to update, {delete} to delete\n");
+
     for (action, label, reason) in [
         (Action::KeepNewer, "kept", "that did not exist in the source; --delete-newer deletes such keys"),
         (Action::SkipLeased, "skipped", "with a lease; --include-leased restores such keys"),
@@ -130,7 +147,9 @@ fn totals(summary: &Summary) -> String {
         (Action::SkipReserved, "skipped", "of Quorate, under /quorate/"),
     ] {
         let count = summary.count(action);
-        text.extend((count > 0).then(|| format!("{label:<10}{} {reason}\n", keys(count))));
+        if count > 0 {
+            text += &format!("{label:<10}{} {reason}\n", keys(count));
+        }
     }
     text
 }
@@ -167,8 +186,12 @@ fn undo_command(
 ) -> String {
     let mut words: Vec<_> = cluster.restore_command.iter().map(|word| shell_word(word)).collect();
     words.push(format!("--prefix={} --at={revision} --cluster-id={id}", shell_word(prefix)));
-    words.extend((summary.count(Action::Create) > 0).then(|| "--delete-newer".to_owned()));
-    words.extend(rules.leases.is_some().then(|| "--include-leased".to_owned()));
+    if summary.count(Action::Create) > 0 {
+        words.push("--delete-newer".to_owned());
+    }
+    if rules.leases.is_some() {
+        words.push("--include-leased".to_owned());
+    }
     words.join(" ")
 }
 
@@ -183,32 +206,45 @@ async fn write(
     rules: &Rules,
     total: u64,
 ) -> Result<(), CommandError> {
-    let (progress, mut problems) = (Progress::new(), Vec::new());
-    let (mut restored, mut missed) = (0, 0);
+    let progress = Progress::new();
     let writes = differences
         .read()?
         .filter_map(|difference| difference.map(|item| rules.write(item)).transpose());
+
+    let mut problems = Vec::new();
+    let mut restored = 0;
+    let mut missed = 0;
     let on_write = |key: &[u8], outcome| {
-        let reason = match outcome {
-            Written::Done => None,
-            Written::Changed => Some("it changed after the preview"),
-            Written::LeaseExpired => Some("its lease expired after the preview"),
-            Written::TooLarge => Some("the write exceeds spec.etcd.maxRequestBytes"),
-        };
-        *(if reason.is_some() { &mut missed } else { &mut restored }) += 1;
-        if let Some(reason) = reason.filter(|_| problems.len() < LISTED) {
-            problems.push(format!("not restored, because {reason}: {}", escaped(key)));
+        if let Some(reason) = miss_reason(outcome) {
+            missed += 1;
+            if problems.len() < MAX_LISTED {
+                problems.push(format!("not restored, because {reason}: {}", escaped(key)));
+            }
+        } else {
+            restored += 1;
         }
         show_keys(&progress, "restoring", restored + missed, total);
     };
+
     let applied = apply(members, writes, on_write).await;
     drop(progress);
     applied.map_err(|error| CommandError::failed(format!("{error}\n{INCOMPLETE}")))?;
+
     exit::print(&format!("restored  {}\n", keys(restored)))?;
     if missed == 0 {
         return Ok(());
     }
+
     problems
         .push(format!("{missed} of {} not restored; run the command again for a new preview", keys(total)));
     Err(CommandError::new(ExitCode::Failed, problems.join("\n")))
+}
+
+fn miss_reason(outcome: Written) -> Option<&'static str> {
+    match outcome {
+        Written::Done => None,
+        Written::Changed => Some("it changed after the preview"),
+        Written::LeaseExpired => Some("its lease expired after the preview"),
+        Written::TooLarge => Some("the write exceeds spec.etcd.maxRequestBytes"),
+    }
 }

@@ -59,24 +59,24 @@ pub(super) struct Comparison {
 }
 
 /// The reason why an attempt ended early.
-enum Stop {
+enum AttemptError {
     Live(KeysError),
     Other(CommandError),
 }
 
-impl From<KeysError> for Stop {
+impl From<KeysError> for AttemptError {
     fn from(error: KeysError) -> Self {
         Self::Live(error)
     }
 }
 
-impl From<CommandError> for Stop {
+impl From<CommandError> for AttemptError {
     fn from(error: CommandError) -> Self {
         Self::Other(error)
     }
 }
 
-type Pages<'a> = LocalBoxStream<'a, Result<Page, Stop>>;
+type Pages<'a> = LocalBoxStream<'a, Result<Page, AttemptError>>;
 
 /// Reads the states of one prefix of a cluster.
 pub(super) struct Reader<'a, A> {
@@ -100,15 +100,16 @@ impl<'a, A: KeyAccess> Reader<'a, A> {
         let mut attempt = 1;
         let result = loop {
             match self.attempt(before, after, values).await {
-                Err(Stop::Live(KeysError::Compacted(revision))) if attempt < ATTEMPTS => {
+                Err(AttemptError::Live(KeysError::Compacted(revision))) if attempt < ATTEMPTS => {
                     exit::note(&format!("starting over, because revision {revision} was compacted"));
                     attempt += 1;
                 }
                 Ok(comparison) => break Ok(comparison),
-                Err(Stop::Live(error)) => break Err(error.into()),
-                Err(Stop::Other(error)) => break Err(error),
+                Err(AttemptError::Live(error)) => break Err(error.into()),
+                Err(AttemptError::Other(error)) => break Err(error),
             }
         };
+
         self.access.clean_up().await;
         result
     }
@@ -118,14 +119,16 @@ impl<'a, A: KeyAccess> Reader<'a, A> {
         before: &PastStateRequest<'a>,
         after: Option<&PastStateRequest<'a>>,
         values: &[Side],
-    ) -> Result<Comparison, Stop> {
+    ) -> Result<Comparison, AttemptError> {
         let mut differences = Spool::new()?;
         let (before, mut old) = self.open(before).await?;
         let (after, mut new) = match after {
             Some(after) => self.open(after).await?,
             None => self.live(self.members.revision().await?, "the cluster"),
         };
-        let (mut merge, progress) = (Merge::new(values), Progress::new());
+
+        let mut merge = Merge::new(values);
+        let progress = Progress::new();
         loop {
             match merge.step() {
                 Step::Needs(side) => {
@@ -136,15 +139,15 @@ impl<'a, A: KeyAccess> Reader<'a, A> {
                     }
                 }
                 Step::Found(difference) => differences.push(&difference)?,
-                Step::Done => {
-                    drop(progress);
-                    if merge.progress() == Some((0, 0)) {
-                        super::unmatched_prefix(self.prefix)?;
-                    }
-                    return Ok(Comparison { before, after, differences });
-                }
+                Step::Done => break,
             }
         }
+        drop(progress);
+
+        if merge.progress() == Some((0, 0)) {
+            super::unmatched_prefix(self.prefix)?;
+        }
+        Ok(Comparison { before, after, differences })
     }
 
     fn live(&self, revision: i64, source: &str) -> (State, Pages<'a>) {
@@ -153,66 +156,93 @@ impl<'a, A: KeyAccess> Reader<'a, A> {
     }
 
     /// Opens a past state. The store is used only for what etcd's history cannot provide.
-    async fn open(&self, past: &PastStateRequest<'a>) -> Result<(State, Pages<'a>), Stop> {
+    async fn open(&self, past: &PastStateRequest<'a>) -> Result<(State, Pages<'a>), AttemptError> {
         const HISTORY: &str = "etcd's history";
+
         let current = self.members.revision().await?;
-        let retains = async |revision| match (1..=current).contains(&revision) {
-            true => Ok::<_, Stop>(self.members.retains(revision).await?),
-            false if past.at != Some(RecoveryTarget::Revision(revision)) => Ok(false),
-            false => Err(Stop::from(CommandError::refused(&[format!(
-                "revision {revision} does not exist: the cluster is at revision {current}; for a revision of \
-                 another timeline, add --timeline"
-            )]))),
-        };
         let is_own = past.history == History::Own
             || (past.history == History::Unnamed && !self.cluster.may_share_store);
         if let Some(RecoveryTarget::Revision(revision)) = past.at
             && is_own
-            && retains(revision).await?
+            && self.retains(past, revision, current).await?
         {
             return Ok(self.live(revision, HISTORY));
         }
+
         let Some(source) = past.source.clone() else {
             return Err(self.without_store(past, current).await?.into());
         };
-        // Only a running recorder notices if the cluster has left the timeline that the store has of it.
-        let recorded = self
-            .cluster
-            .policy
-            .as_ref()
-            .is_some_and(|configured| configured.continuous && configured.store == source.store);
-        let is_retained = match past.at {
-            Some(RecoveryTarget::Revision(revision)) if (1..=current).contains(&revision) => {
-                retains(revision).await?
-            }
-            _ => false,
-        };
-        let query = Query {
-            source,
-            own: self.cluster.owner.clone(),
-            cluster_id: self.members.id(),
-            find_own: recorded && matches!(past.at, Some(RecoveryTarget::Time(_))),
-            history: past.history,
-            is_retained,
-            prefix: self.prefix.to_vec(),
-        };
-        let (mut messages, progress) = (self.access.stored(query, past.etcd).await?, Progress::new());
+        let query = self.query(past, source, current).await?;
+        let mut messages = self.access.stored(query, past.etcd).await?;
+
+        let progress = Progress::new();
         let state = loop {
             match messages.try_next().await?.ok_or_else(incomplete)? {
-                Message::Own(revision) if retains(revision).await? => return Ok(self.live(revision, HISTORY)),
+                Message::Own(revision) if self.retains(past, revision, current).await? => {
+                    return Ok(self.live(revision, HISTORY));
+                }
                 Message::Progress(text) if !text.is_empty() => progress.set_message(text),
                 Message::Loaded(Loaded { revision, source }) => break State { revision, source },
                 _ => {}
             }
         };
-        let page = |message| {
-            ready(Ok(if let Message::Page(page) = message {
-                Some(page)
-            } else {
-                None
-            }))
+
+        let pages = messages.try_filter_map(|message| match message {
+            Message::Page(page) => ready(Ok(Some(page))),
+            _ => ready(Ok(None)),
+        });
+        Ok((state, pages.err_into().boxed_local()))
+    }
+
+    /// Returns whether etcd's history has `revision`. Refuses a requested revision that the cluster has not reached.
+    async fn retains(
+        &self,
+        past: &PastStateRequest<'a>,
+        revision: i64,
+        current: i64,
+    ) -> Result<bool, AttemptError> {
+        if (1..=current).contains(&revision) {
+            return Ok(self.members.retains(revision).await?);
+        }
+        if past.at != Some(RecoveryTarget::Revision(revision)) {
+            return Ok(false);
+        }
+
+        let message = format!(
+            "revision {revision} does not exist: the cluster is at revision {current}; for a revision of \
+             another timeline, add --timeline"
+        );
+        Err(CommandError::refused(&[message]).into())
+    }
+
+    async fn query(
+        &self,
+        past: &PastStateRequest<'a>,
+        source: BackupSource,
+        current: i64,
+    ) -> Result<Query, KeysError> {
+        // Only a running recorder notices if the cluster has left the timeline that the store has of it.
+        let is_recorded = self
+            .cluster
+            .policy
+            .as_ref()
+            .is_some_and(|policy| policy.continuous && policy.store == source.store);
+        let is_retained = match past.at {
+            Some(RecoveryTarget::Revision(revision)) if (1..=current).contains(&revision) => {
+                self.members.retains(revision).await?
+            }
+            _ => false,
         };
-        Ok((state, messages.try_filter_map(page).err_into().boxed_local()))
+
+        Ok(Query {
+            source,
+            own: self.cluster.owner.clone(),
+            cluster_id: self.members.id(),
+            find_own: is_recorded && matches!(past.at, Some(RecoveryTarget::Time(_))),
+            history: past.history,
+            is_retained,
+            prefix: self.prefix.to_vec(),
+        })
     }
 
     async fn without_store(
@@ -228,6 +258,7 @@ impl<'a, A: KeyAccess> Reader<'a, A> {
             }
             None => "`latest` is the newest state in a backup store".to_owned(),
         };
+
         let message = format!(
             "{need}, and the cluster has no spec.backup; use a revision from {} to {current}, which etcd's history \
              has, or specify a backup store (see --help)",
@@ -239,7 +270,9 @@ impl<'a, A: KeyAccess> Reader<'a, A> {
 
 /// Refuses a cluster whose ID is not that of `--cluster-id`.
 pub(super) fn check_cluster_id(members: &Members, expected: Option<ClusterId>) -> Result<(), CommandError> {
-    if let Some(expected) = expected.filter(|expected| *expected != members.id()) {
+    if let Some(expected) = expected
+        && expected != members.id()
+    {
         return Err(CommandError::refused(&[format!(
             "the cluster has the ID {}, not {expected}, so it is another cluster or its data has been replaced; to \
              read the backups of {expected}, use --timeline {expected} instead of --cluster-id",

@@ -57,11 +57,14 @@ pub(in crate::commands) enum History {
 impl History {
     /// Returns the history that the flags select.
     pub(super) fn of_flags(names_history: bool, cluster_id: Option<ClusterId>, names_store: bool) -> Self {
-        match cluster_id {
-            _ if names_history => Self::Named,
-            Some(_) => Self::Own,
-            None if names_store => Self::OfStore,
-            None => Self::Unnamed,
+        if names_history {
+            Self::Named
+        } else if cluster_id.is_some() {
+            Self::Own
+        } else if names_store {
+            Self::OfStore
+        } else {
+            Self::Unnamed
         }
     }
 }
@@ -110,6 +113,7 @@ pub(super) fn messages<'a, Guard: 'a>(
             let _ = sender.send(Err(error)).await;
         }
     };
+
     let received = stream::poll_fn(move |context| receiver.poll_recv(context));
     stream::select(received, producer.into_stream().filter_map(|()| ready(None))).boxed_local()
 }
@@ -125,6 +129,7 @@ async fn produce<Guard>(
     if let Some(revision) = requested_own_revision(query).await? {
         send(Message::Own(revision)).await;
     }
+
     check_store.await?;
     let origin = select(&query.source, &query.own, None, (Some(query.cluster_id), None)).await?;
     let origin = origin.ok_or_else(|| CommandError::failed("no backups found"))?;
@@ -133,12 +138,15 @@ async fn produce<Guard>(
     {
         send(Message::Own(revision)).await;
     }
+
     let ScratchEtcd { binaries, scratch, guard: _guard } = scratch_etcd.await?;
     check_readable(&origin, binaries.etcd.clone()).await?;
+
     let on_progress =
         |stage, done, total| _ = sender.try_send(Ok(Message::Progress(progress_text(stage, done, total))));
     let state = PastState::open(&origin, &binaries, &scratch, &on_progress).await?;
     send(Message::Loaded(Loaded { revision: state.revision(), source: origin.to_string() })).await;
+
     let members = Members::connect(vec![state.client().clone()]).await?;
     let mut pages = pin!(pages(&members, &query.prefix, 0));
     while let Some(page) = pages.try_next().await? {
@@ -152,11 +160,13 @@ async fn check_readable(origin: &Origin, etcd: PathBuf) -> Result<(), CommandErr
     let Origin::Backup(_, found, _) = origin else {
         return Ok(());
     };
+
     let version = spawn_blocking(move || version_in(&version_line(&etcd, "--version").ok()?)?.parse().ok());
     // Without a version, the check of the downloaded file decides.
     let Ok(Some(version)) = version.await else {
         return Ok(());
     };
+
     check_version(&found.manifest.etcd_version, version)
         .map_err(|refusal| CommandError::refused(&[refusal.to_string()]))
 }
@@ -165,21 +175,25 @@ async fn check_readable(origin: &Origin, etcd: PathBuf) -> Result<(), CommandErr
 async fn requested_own_revision(query: &Query) -> Result<Option<i64>, CommandError> {
     let (source, mut selection) = request(&query.source, &query.own, None, (Some(query.cluster_id), None))?;
     // In a shared store, the history of a cluster with another name is not meant.
-    selection.optional |= query.history == History::Unnamed;
+    if query.history == History::Unnamed {
+        selection.optional = true;
+    }
     let Some(RecoveryTarget::Revision(revision)) = source.at else {
         return Ok(None);
     };
-    let meant = async {
+
+    let lookup = async {
         let store = Store::open_async(&source.url, pod::settings().ok()?).await.ok()?;
         meant_timeline(&store, &source, &selection).await.ok()
     };
-    let meant = match query.history {
+    let timeline = match query.history {
         History::Own | History::Named => return Ok(None),
-        History::OfStore | History::OfStoreOrSnapshot => meant.await,
+        History::OfStore | History::OfStoreOrSnapshot => lookup.await,
         // An undo from etcd's history must work while the store is down.
-        History::Unnamed => timeout(OPTIONAL_STORE_TIMEOUT, meant).await.ok().flatten(),
+        History::Unnamed => timeout(OPTIONAL_STORE_TIMEOUT, lookup).await.ok().flatten(),
     };
-    match meant {
+
+    match timeline {
         Some(Err(refusal @ Refusal::Ambiguous(_))) => Err(CommandError::refused(&[format!(
             "{}: {refusal}; for a revision of the running cluster, pass --cluster-id {}",
             source.url, query.cluster_id
@@ -188,12 +202,14 @@ async fn requested_own_revision(query: &Query) -> Result<Option<i64>, CommandErr
         Some(Ok(other)) if query.history == History::Unnamed && query.is_retained => {
             Err(CommandError::refused(&[format!(
                 "{}: the store has only the history of another cluster with this name; pass --timeline {other} for that \
-             history, or --cluster-id {} for the running cluster",
+                 history, or --cluster-id {} for the running cluster",
                 source.url, query.cluster_id
             )]))
         }
-        Some(Ok(_)) => Ok((query.history == History::Unnamed).then_some(revision)),
-        _ => Ok((query.history != History::OfStore).then_some(revision)),
+        Some(Ok(_)) if query.history == History::Unnamed => Ok(Some(revision)),
+        Some(Ok(_)) => Ok(None),
+        Some(Err(_)) | None if query.history == History::OfStore => Ok(None),
+        Some(Err(_)) | None => Ok(Some(revision)),
     }
 }
 

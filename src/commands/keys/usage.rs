@@ -59,32 +59,28 @@ enum Column {
 
 fn sample_seconds(text: &str) -> Result<u32, &'static str> {
     let time = duration(text)?;
-    let seconds = u32::try_from(time.as_secs())
-        .ok()
-        .filter(|seconds| *seconds <= 3600 && time.subsec_nanos() == 0);
-    seconds.ok_or("expected whole seconds, and at most 1h")
+    match u32::try_from(time.as_secs()) {
+        Ok(seconds) if seconds <= 3600 && time.subsec_nanos() == 0 => Ok(seconds),
+        _ => Err("expected whole seconds, and at most 1h"),
+    }
 }
 
 pub(super) async fn run(access: &impl KeyAccess, args: &UsageArgs) -> Result<(), CommandError> {
     let cluster = access.describe().await?;
     let members = Members::connect(cluster.clients).await?;
-    let Ranking { prefixes, other, total } = measure(&members, args).await?;
+    let ranking = measure(&members, args).await?;
     let report = members.report().await?;
-    let rate = |usage: &Usage| (args.sample > 0).then(|| usage.writes as f64 / f64::from(args.sample));
+
     if args.output == Format::Json {
-        let fields =
-            |usage: &Usage| json!({"keys": usage.keys, "bytes": usage.bytes, "writesPerSecond": rate(usage)});
-        let named = |(prefix, usage): &(Vec<u8>, Usage)| {
-            let mut object = fields(usage);
-            object
-                .as_object_mut()
-                .map(|object| object.insert("prefix".into(), escaped(prefix).into()));
-            object
-        };
+        let prefixes: Value = ranking
+            .prefixes
+            .iter()
+            .map(|(prefix, usage)| as_json(Some(prefix), usage, args.sample))
+            .collect();
         let all = json!({
-            "prefixes": prefixes.iter().map(named).collect::<Value>(),
-            "other": fields(&other),
-            "total": fields(&total),
+            "prefixes": prefixes,
+            "other": as_json(None, &ranking.other, args.sample),
+            "total": as_json(None, &ranking.total, args.sample),
             "sampleSeconds": args.sample,
             "revision": report.revision,
             "dbSize": report.db_size,
@@ -93,29 +89,56 @@ pub(super) async fn run(access: &impl KeyAccess, args: &UsageArgs) -> Result<(),
         });
         return exit::print(&format!("{all:#}\n"));
     }
-    let row = |name: String, usage: &Usage| {
-        let rate = rate(usage).map_or_else(|| "-".to_owned(), |rate| format!("{rate:.1}"));
-        vec![name, usage.keys.to_string(), amount(usage.bytes.cast_signed()), rate]
-    };
-    let name = |prefix: &[u8]| {
-        if prefix.is_empty() {
-            "(no prefix)".to_owned()
-        } else {
-            escaped(prefix)
-        }
-    };
-    let mut rows: Vec<_> = prefixes.iter().map(|(prefix, usage)| row(name(prefix), usage)).collect();
-    rows.extend((other != Usage::default()).then(|| row("(other)".to_owned(), &other)));
-    rows.push(row("(total)".to_owned(), &total));
+
     exit::print(&format!(
         "{}\ndatabase  {} on disk, {} in use by keys and history, quota {}\nhistory   revisions {} to {}\n",
-        table::columns(&["PREFIX", "KEYS", "SIZE", "WRITES/S"], &rows),
+        as_table(&ranking, args.sample),
         amount(report.db_size),
         amount(report.db_size_in_use),
         cluster.quota.map_or_else(|| "unlimited".to_owned(), amount),
         members.oldest_revision().await?,
         members.revision().await?,
     ))
+}
+
+/// Returns the writes per second, unless the measurement was skipped.
+fn write_rate(usage: &Usage, sample_seconds: u32) -> Option<f64> {
+    (sample_seconds > 0).then(|| usage.writes as f64 / f64::from(sample_seconds))
+}
+
+fn as_json(prefix: Option<&[u8]>, usage: &Usage, sample_seconds: u32) -> Value {
+    let rate = write_rate(usage, sample_seconds);
+    let mut object = json!({"keys": usage.keys, "bytes": usage.bytes, "writesPerSecond": rate});
+    if let Some(prefix) = prefix
+        && let Some(fields) = object.as_object_mut()
+    {
+        fields.insert("prefix".into(), escaped(prefix).into());
+    }
+    object
+}
+
+fn as_table(Ranking { prefixes, other, total }: &Ranking, sample_seconds: u32) -> String {
+    let row = |name: String, usage: &Usage| {
+        let rate =
+            write_rate(usage, sample_seconds).map_or_else(|| "-".to_owned(), |rate| format!("{rate:.1}"));
+        vec![name, usage.keys.to_string(), amount(usage.bytes.cast_signed()), rate]
+    };
+
+    let mut rows = Vec::new();
+    for (prefix, usage) in prefixes {
+        let name = if prefix.is_empty() {
+            "(no prefix)".to_owned()
+        } else {
+            escaped(prefix)
+        };
+        rows.push(row(name, usage));
+    }
+    if *other != Usage::default() {
+        rows.push(row("(other)".to_owned(), other));
+    }
+    rows.push(row("(total)".to_owned(), total));
+
+    table::columns(&["PREFIX", "KEYS", "SIZE", "WRITES/S"], &rows)
 }
 
 async fn measure(members: &Members, args: &UsageArgs) -> Result<Ranking, CommandError> {
@@ -125,16 +148,20 @@ async fn measure(members: &Members, args: &UsageArgs) -> Result<Ranking, Command
         Column::Keys => |usage| usage.keys,
         Column::Writes => |usage| usage.writes,
     };
-    let (mut tally, progress) = (Tally::new(prefix, args.depth, args.limit, rank), Progress::new());
+    let mut tally = Tally::new(prefix, args.depth, args.limit, rank);
+
+    let progress = Progress::new();
     if args.sample > 0 {
         let on_start = || progress.set_message(format!("measuring the write rate for {} s", args.sample));
         tally = sample_writes(members, &tally, Duration::from_secs(args.sample.into()), on_start).await?;
     }
-    let (mut pages, mut done) = (pin!(pages(members, prefix, 0)), 0);
+
+    let mut pages = pin!(pages(members, prefix, 0));
+    let mut done = 0;
     while let Some(page) = pages.try_next().await? {
-        page.entries
-            .iter()
-            .for_each(|entry| tally.add_key(&entry.key, entry.value.len()));
+        for entry in &page.entries {
+            tally.add_key(&entry.key, entry.value.len());
+        }
         done += page.entries.len() as u64;
         show_keys(&progress, "reading the keys", done, done + page.remaining);
     }
