@@ -26,9 +26,11 @@ pub(super) async fn open(
     etcd: &[PathBuf],
 ) -> Result<(Lock, RecordFile), CommandError> {
     let offered = check(dir, desired, file, etcd).await?;
+
     std::fs::create_dir_all(dir.root())
         .map_err(|source| CommandError::failed(files::FileError::io("creating", dir.root(), source)))?;
     let lock = Lock::take(dir)?;
+
     let record = setup::prepare_with(dir, manifest, defaults_among(offered.versions()))?;
     let record = accept(dir, record, text, manifest, file)?;
     manifest::warn(&record.name, &record.spec, file.unwrap_or(&dir.manifest()));
@@ -47,8 +49,10 @@ pub(super) async fn preview(
     if file.is_some() && Lock::is_held(dir) {
         Lock::take(dir)?;
     }
-    let new = || RecordFile::new(manifest, defaults_among(offered.versions()));
-    updated(dir, files::read_yaml(&dir.record())?.unwrap_or_else(new), text, manifest, file)
+
+    let record = files::read_yaml(&dir.record())?
+        .unwrap_or_else(|| RecordFile::new(manifest, defaults_among(offered.versions())));
+    updated(dir, record, text, manifest, file)
 }
 
 /// Makes the checks that need no lock. Returns the binaries among which a new cluster chooses its etcd version.
@@ -63,7 +67,10 @@ async fn check(
     if !files::exists(&dir.record())? {
         manifest::check_new(text, manifest, file.unwrap_or(&dir.manifest()))?;
     }
-    if manifest.spec.version.is_some() || manifest.spec.join().is_some() || formed_record(dir).is_some() {
+
+    let is_version_decided =
+        manifest.spec.version.is_some() || manifest.spec.join().is_some() || formed_record(dir).is_some();
+    if is_version_decided {
         return Ok(Binaries::default());
     }
     Ok(Binaries::find(etcd).await.unwrap_or_default())
@@ -93,21 +100,23 @@ pub(super) fn read_manifest(
     let Some(record) = formed_record(dir) else {
         return read_own_manifest(dir);
     };
-    let checked = read_own_manifest(dir).and_then(|(text, desired)| match follow(&record, &desired) {
-        Ok(_) => Ok((text, desired)),
-        Err(problems) => Err(manifest::refused(&text, &dir.manifest(), &problems)),
-    });
-    Ok(checked.unwrap_or_else(|error| {
-        error
-            .to_string()
-            .lines()
-            .for_each(|line| exit::note(&format!("warning: {line}")));
-        exit::note("continuing with the last accepted spec");
-        let RecordFile { name, spec, users, .. } = record;
-        let text =
-            json!({ "apiVersion": API_VERSION, "kind": KIND, "metadata": { "name": name }, "spec": spec });
-        (text.to_string(), Manifest { name, namespace: None, spec, users })
-    }))
+
+    let error = match read_own_manifest(dir) {
+        Ok((text, desired)) => match follow(&record, &desired) {
+            Ok(_) => return Ok((text, desired)),
+            Err(problems) => manifest::refused(&text, &dir.manifest(), &problems),
+        },
+        Err(error) => error,
+    };
+
+    error.to_string().lines().for_each(exit::warn);
+    exit::note("continuing with the last accepted spec");
+    Ok(last_accepted_manifest(record))
+}
+
+fn last_accepted_manifest(RecordFile { name, spec, users, .. }: RecordFile) -> (String, Manifest) {
+    let text = json!({ "apiVersion": API_VERSION, "kind": KIND, "metadata": { "name": name }, "spec": spec });
+    (text.to_string(), Manifest { name, namespace: None, spec, users })
 }
 
 /// Returns the cluster record if the directory holds a cluster that has formed.
@@ -126,14 +135,14 @@ pub(super) fn is_unused(dir: &ClusterDir) -> bool {
 
 /// Reads the manifest in the cluster directory.
 pub(super) fn read_own_manifest(dir: &ClusterDir) -> Result<(String, Manifest), CommandError> {
-    let inside = dir.manifest();
-    if !files::exists(&inside)? {
-        let path = inside.display();
+    let path = dir.manifest();
+    if !files::exists(&path)? {
+        let path = path.display();
         let message =
             format!("{path} does not exist; specify a manifest with -f, such as examples/demo.yaml");
         return Err(CommandError::new(ExitCode::NotFound, message));
     }
-    manifest::read(&inside)
+    manifest::read(&path)
 }
 
 /// Checks that the manifest is a valid update of the last accepted spec, and returns the record with that update.
@@ -154,9 +163,9 @@ fn updated(
         );
         return Err(CommandError::new(ExitCode::Refused, message));
     }
-    let inside = dir.manifest();
-    let refused = |problems: Vec<_>| manifest::refused(text, file.unwrap_or(&inside), &problems);
-    let spec = follow(&record, manifest).map_err(refused)?;
+
+    let spec = follow(&record, manifest)
+        .map_err(|problems| manifest::refused(text, file.unwrap_or(&dir.manifest()), &problems))?;
     Ok(RecordFile { spec, ..record })
 }
 
@@ -168,16 +177,19 @@ fn accept(
     manifest: &Manifest,
     file: Option<&Path>,
 ) -> Result<RecordFile, CommandError> {
-    let (record, inside) = (updated(dir, record, text, manifest, file)?, dir.manifest());
+    let record = updated(dir, record, text, manifest, file)?;
+
+    let path = dir.manifest();
     #[expect(clippy::disallowed_methods, reason = "-f replaces an unreadable manifest too")]
-    let current = std::fs::read(&inside).ok();
+    let current = std::fs::read(&path).ok();
     // Without -f, the manifest came from this file, so a difference is a newer edit that must be kept.
     if file.is_some() && current.as_deref() != Some(text.as_bytes()) {
         if current.is_some() {
-            exit::note(&format!("overwriting {} with the manifest from -f, which differs", inside.display()));
+            exit::note(&format!("overwriting {} with the manifest from -f, which differs", path.display()));
         }
-        files::write(&inside, text)?;
+        files::write(&path, text)?;
     }
+
     files::remove(&dir.down_request())?;
     Ok(record)
 }

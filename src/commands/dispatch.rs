@@ -36,12 +36,16 @@ use super::{
 /// The binary passes in `build`, so that a new commit does not recompile the library.
 pub async fn main(build: Build) -> process::ExitCode {
     let result = match become_etcdctl(args_os()) {
-        Ok(()) => Box::pin(run(Cli::of(args_os()).unwrap_or_else(|error| error.exit()), build)).await,
+        Ok(()) => {
+            let cli = Cli::of(args_os()).unwrap_or_else(|error| error.exit());
+            Box::pin(run(cli, build)).await
+        }
         Err(error) => Err(error),
     };
     let Err(error) = result else {
         return process::ExitCode::SUCCESS;
     };
+
     error.to_string().lines().for_each(exit::note);
     process::ExitCode::from(error.code as u8)
 }
@@ -52,6 +56,7 @@ pub async fn main(build: Build) -> process::ExitCode {
 /// Returns an error with the exit code to use if the command fails.
 pub(crate) async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
     linux::require_for(&cli.command, std::env::consts::OS)?;
+
     match &cli.command {
         Command::Backup(args) => scratch::clear(args.target()),
         Command::Restore(args) => scratch::clear(&args.which.target),
@@ -59,6 +64,7 @@ pub(crate) async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
         Command::Diff(args) => scratch::clear(&args.which.target),
         _ => {}
     }
+
     // The other commands that contact a cluster show their own progress.
     let _notice = match &cli.command {
         Command::Status { which, .. }
@@ -67,6 +73,7 @@ pub(crate) async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
         | Command::Export { which, .. } => Some(WaitNotice::start(&which.target.location())),
         _ => None,
     };
+
     match cli.command {
         Command::Up(args) => Box::pin(up(args, cli.log_format)).await,
         Command::Host(command) => Box::pin(hosts::run(command, cli.log_format)).await,
@@ -74,10 +81,10 @@ pub(crate) async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
             kubernetes::status_of_all(&cluster_args.target, output).await
         }
         Command::Status { which: cluster_args, output, .. } => {
-            exit::print(&status::status_text(&status_of(&cluster_args).await?, output)?)
+            exit::print(&status::status_text(&read_status(&cluster_args).await?, output)?)
         }
         Command::Member(MemberCommand::List { which: cluster_args, output }) => {
-            exit::print(&status::list_text(&status_of(&cluster_args).await?, output)?)
+            exit::print(&status::list_text(&read_status(&cluster_args).await?, output)?)
         }
         Command::Member(MemberCommand::Run(args)) => guard::run(*args, cli.log_format).await,
         Command::Member(MemberCommand::Install(args)) => guard::install(&args),
@@ -89,13 +96,11 @@ pub(crate) async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
         Command::Replace(AskArgs { target, name, wait }) => {
             requests::run(&target, None, Request::Replace(MemberName(name)), &wait).await
         }
-        Command::Restart(RestartArgs { target, name, all, wait }) => {
-            let (cluster, member) = if all {
-                (name, None)
-            } else {
-                (None, name.map(MemberName))
-            };
-            requests::run(&target, cluster.as_deref(), Request::Restart(member), &wait).await
+        Command::Restart(RestartArgs { target, name: cluster, all: true, wait }) => {
+            requests::run(&target, cluster.as_deref(), Request::Restart(None), &wait).await
+        }
+        Command::Restart(RestartArgs { target, name, wait, .. }) => {
+            requests::run(&target, None, Request::Restart(name.map(MemberName)), &wait).await
         }
         Command::RotateCertificates { which: cluster_args, wait } => {
             request(&cluster_args, Request::RotateCertificates, &wait).await
@@ -157,19 +162,19 @@ pub(crate) async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
             exit::print(&String::from_utf8_lossy(&script))
         }
         Command::Man { page } => {
-            exit::print(&page.map_or_else(|| manual::page("quorate"), Ok).map_err(CommandError::failed)?)
+            let text = match page {
+                Some(text) => text,
+                None => manual::page("quorate").map_err(CommandError::failed)?,
+            };
+            exit::print(&text)
         }
         Command::Version { output } => exit::print(&version::text(build, output)?),
     }
 }
 
-async fn status_of(cluster_args: &ClusterArgs) -> Result<ClusterStatus, CommandError> {
-    cluster_args
-        .target
-        .client(cluster_args.cluster.as_deref())
-        .await?
-        .status()
-        .await
+async fn read_status(cluster_args: &ClusterArgs) -> Result<ClusterStatus, CommandError> {
+    let mut client = cluster_args.target.client(cluster_args.cluster.as_deref()).await?;
+    client.status().await
 }
 
 async fn request(cluster_args: &ClusterArgs, request: Request, wait: &WaitArgs) -> Result<(), CommandError> {
@@ -193,47 +198,53 @@ async fn on_keys(command: KeyCommand<'_>) -> Result<(), CommandError> {
 
 /// Runs `quorate up`. A new cluster has no directory yet, so its manifest selects local mode or hosts.
 async fn up(args: UpArgs, format: LogFormat) -> Result<(), CommandError> {
-    let (file, on_hosts) = (args.file.as_deref(), matches!(args.dir.location(), Hosts(_)));
+    let file = args.file.as_deref();
+    let on_hosts = matches!(args.dir.location(), Hosts(_));
     if on_hosts && file.is_none() {
         return hosts::up(&args, None).await;
     }
+
     let dir = ClusterDir::new(&args.dir.dir);
     let desired = match file {
-        // A dry run checks the manifest itself, so no earlier spec stands in for it.
+        // A dry run checks the manifest itself, so it never falls back to the last accepted spec.
         None if args.dry_run => cluster_dir::read_own_manifest(&dir)?,
         file => cluster_dir::read_manifest(&dir, file)?,
     };
-    match on_hosts || manifest::hosts(&desired.0, file.unwrap_or(Path::new("cluster.yaml")))?.is_some() {
-        true => hosts::up(&args, Some(desired)).await,
-        false if args.dry_run => up::dry_run(&args, &desired),
-        false => up::run(args, desired, format).await,
+
+    let file = file.unwrap_or(Path::new("cluster.yaml"));
+    if on_hosts || manifest::hosts(&desired.0, file)?.is_some() {
+        hosts::up(&args, Some(desired)).await
+    } else if args.dry_run {
+        up::dry_run(&args, &desired)
+    } else {
+        up::run(args, desired, format).await
     }
 }
 
 /// Runs `quorate restore` in local mode or on hosts. For a new cluster, the manifest selects the platform.
 async fn restore(dir: &Dir, args: &RestoreArgs) -> Result<(), CommandError> {
-    if let (Hosts(directory), None) = (dir.location(), &args.file) {
+    if let Hosts(directory) = dir.location()
+        && args.file.is_none()
+    {
         let admin = Admin::open(directory)?;
         return restore::run(HostsRestorer::open(&admin, &args.place.etcd).await?, args).await;
     }
+
     let local = ClusterDir::new(&dir.dir);
     if args.file.is_none() && cluster_dir::is_unused(&local) {
         let missing = CommandError::no_cluster(&local);
         let message = format!("{missing}; for a new cluster, specify a manifest with -f");
         return Err(CommandError::new(missing.code, message));
     }
+
     let desired = cluster_dir::read_manifest(&local, args.file.as_deref())?;
     let file = args.file.as_deref().unwrap_or(Path::new("cluster.yaml"));
-    match matches!(dir.location(), Hosts(_)) || manifest::hosts(&desired.0, file)?.is_some() {
-        true => hosts::restore_with_manifest(dir, args, file, &desired).await,
-        false => {
-            restore::run(
-                LocalRestorer::new(ClusterDir::new(&dir.dir), desired, args.file.as_deref(), &args.place),
-                args,
-            )
-            .await
-        }
+    if matches!(dir.location(), Hosts(_)) || manifest::hosts(&desired.0, file)?.is_some() {
+        return hosts::restore_with_manifest(dir, args, file, &desired).await;
     }
+
+    let restorer = LocalRestorer::new(ClusterDir::new(&dir.dir), desired, args.file.as_deref(), &args.place);
+    restore::run(restorer, args).await
 }
 
 /// Runs `quorate crds`.

@@ -41,13 +41,16 @@ pub(super) async fn run(dir: &Dir, wipe: bool, yes: bool) -> Result<(), CommandE
     if wipe && is_migrating(&cluster_dir)? {
         confirm(&format!("all members and their data will be DELETED\n{DURING_MIGRATION}"), yes)?;
     }
+
     if Lock::is_held(&cluster_dir) {
         requests::write_request(&cluster_dir.down_request(), Timestamp::now())?;
     }
     let _lock = take_lock(&cluster_dir).await?;
+
     // If `quorate up` was killed, its members are still running.
     Members::new(cluster_dir.clone(), Binaries::default()).stop_all().await?;
     restore::clear_abandoned(&cluster_dir);
+
     if wipe {
         setup::wipe(&cluster_dir)?;
         return exit::print("stopped all members and deleted their data; cluster.yaml was kept\n");

@@ -23,29 +23,34 @@ const NAME: &str = "etcdctl";
 /// # Errors
 /// Returns an error if `PATH` has no other etcdctl or it cannot be executed.
 pub fn become_etcdctl(mut args: impl Iterator<Item = OsString>) -> Result<(), CommandError> {
-    let called = args.next().map(PathBuf::from);
-    if called.as_deref().and_then(Path::file_name).is_none_or(|name| name != NAME) {
+    let invoked_as = args.next().map(PathBuf::from);
+    if invoked_as.as_deref().and_then(Path::file_name).is_none_or(|name| name != NAME) {
         return Ok(());
     }
-    let missing =
-        || CommandError::new(ExitCode::NotFound, "cannot find etcdctl in PATH; run it by its full path");
-    let binary = find_etcdctl().ok_or_else(missing)?;
+
+    let Some(binary) = find_etcdctl() else {
+        return Err(CommandError::new(
+            ExitCode::NotFound,
+            "cannot find etcdctl in PATH; run it by its full path",
+        ));
+    };
     let error = command(&binary, &args.collect::<Vec<_>>()).exec();
     Err(CommandError::failed(format!("cannot run {}: {error}", binary.display())))
 }
 
 /// Returns the first etcdctl in `PATH` that is not this binary.
 fn find_etcdctl() -> Option<PathBuf> {
-    let file = |path: &Path| fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
-    let current_exe = file(Path::new("/proc/self/exe"));
+    let inode = |path: &Path| fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
+    let current_exe = inode(Path::new("/proc/self/exe"));
     env::split_paths(&env::var_os("PATH")?)
         .map(|dir| dir.join(NAME))
-        .find(|path| path.is_file() && file(path) != current_exe)
+        .find(|path| path.is_file() && inode(path) != current_exe)
 }
 
 fn command(binary: &Path, args: &[OsString]) -> Command {
     let mut command = Command::new(binary);
     command.args(args);
+
     let flags = args
         .iter()
         .take_while(|arg| *arg != "--")
@@ -54,6 +59,7 @@ fn command(binary: &Path, args: &[OsString]) -> Command {
         let name = flag.split('=').next().unwrap_or_default();
         command.env_remove(format!("ETCDCTL_{}", name.to_uppercase().replace('-', "_")));
     }
+
     command
 }
 

@@ -351,15 +351,18 @@ pub(super) fn for_plugin(command: Command) -> Command {
     let Some(body) = help.strip_prefix(HEADING) else {
         return command;
     };
-    let on_kubernetes = |text: &str| text.split_whitespace().any(|word| word == "-n" || word == "-A");
-    let retained: Vec<_> = body
-        .split("\n\n")
-        .filter(|example| on_kubernetes(example) || !on_kubernetes(body))
-        .collect();
-    command.after_help(format!(
-        "{HEADING}{}",
-        retained.join("\n\n").replace("\n  quorate ", "\n  kubectl quorate ")
-    ))
+
+    let mut examples: Vec<_> = body.split("\n\n").collect();
+    if selects_kubernetes(body) {
+        examples.retain(|example| selects_kubernetes(example));
+    }
+
+    let body = examples.join("\n\n").replace("\n  quorate ", "\n  kubectl quorate ");
+    command.after_help(format!("{HEADING}{body}"))
+}
+
+fn selects_kubernetes(text: &str) -> bool {
+    text.split_whitespace().any(|word| word == "-n" || word == "-A")
 }
 
 #[cfg(test)]

@@ -51,23 +51,38 @@ impl fmt::Display for CommandError {
 
 impl<E: std::error::Error + 'static> From<E> for CommandError {
     fn from(error: E) -> Self {
-        Self::new(code_of(&error), error.to_string())
+        Self::new(exit_code(&error), error.to_string())
     }
 }
 
-fn code_of(error: &(dyn std::error::Error + 'static)) -> ExitCode {
-    match (error.downcast_ref(), error.downcast_ref(), error.downcast_ref()) {
-        _ if error.is::<JoinError>() || error.is::<Refusal>() => ExitCode::Refused,
-        _ if matches!(error.downcast_ref(), Some(TrialError::Rejected(_))) => ExitCode::Refused,
-        (Some(HostsError::Refused(_)), _, _)
-        | (_, Some(AdminError::Refused(_)), _)
-        | (_, _, Some(RestorerError::Refused(_) | RestorerError::InvalidSpec(_))) => ExitCode::Refused,
-        (Some(HostsError::NotFound(_)), _, _)
-        | (_, Some(AdminError::NotFound(_)), _)
-        | (_, _, Some(RestorerError::NoSuchSurvivor(_))) => ExitCode::NotFound,
-        (_, Some(AdminError::TimedOut(_)), _) => ExitCode::TimedOut,
-        (_, _, Some(RestorerError::Trial(cause))) => code_of(cause),
-        (_, _, Some(RestorerError::Hosts(cause))) => code_of(cause),
+fn exit_code(error: &(dyn std::error::Error + 'static)) -> ExitCode {
+    let has_failed_trial = matches!(error.downcast_ref(), Some(TrialError::Rejected(_)));
+    if error.is::<JoinError>() || error.is::<Refusal>() || has_failed_trial {
+        return ExitCode::Refused;
+    }
+
+    if let Some(error) = error.downcast_ref::<HostsError>() {
+        return match error {
+            HostsError::Refused(_) => ExitCode::Refused,
+            HostsError::NotFound(_) => ExitCode::NotFound,
+            _ => ExitCode::Failed,
+        };
+    }
+
+    if let Some(error) = error.downcast_ref::<AdminError>() {
+        return match error {
+            AdminError::Refused(_) => ExitCode::Refused,
+            AdminError::NotFound(_) => ExitCode::NotFound,
+            AdminError::TimedOut(_) => ExitCode::TimedOut,
+            _ => ExitCode::Failed,
+        };
+    }
+
+    match error.downcast_ref::<RestorerError>() {
+        Some(RestorerError::Refused(_) | RestorerError::InvalidSpec(_)) => ExitCode::Refused,
+        Some(RestorerError::NoSuchSurvivor(_)) => ExitCode::NotFound,
+        Some(RestorerError::Trial(cause)) => exit_code(cause),
+        Some(RestorerError::Hosts(cause)) => exit_code(cause),
         _ => ExitCode::Failed,
     }
 }
@@ -84,7 +99,7 @@ impl CommandError {
     /// Returns the error for the spec of a new cluster that has not passed its trial.
     pub(super) fn from_first_trial(error: TrialError) -> Self {
         Self::new(
-            code_of(&error),
+            exit_code(&error),
             format!("cannot start etcd with this spec, so no member was created: {error}"),
         )
     }

@@ -29,34 +29,43 @@ use super::{
 
 pub(super) async fn run(cluster: &impl Direct, output: ExplainOutput) -> Result<(), CommandError> {
     let explanation = of(cluster).await?;
-    cluster.missing_reconciler().await.iter().for_each(|reason| exit::warn(reason));
+    if let Some(reason) = cluster.missing_reconciler().await {
+        exit::warn(&reason);
+    }
     explanation.print(output)
 }
 
 /// Observes a cluster and explains the decision that follows.
 pub(super) async fn of(cluster: &impl Direct) -> Result<Explanation, CommandError> {
     let (observed, reported) = cluster.observed_and_shown().await?;
+    let comparison = reported.as_ref().map(last_comparison);
+    let generation = observed.generation;
+
     let mut clients = Clients::new(Arc::new(Metrics::default()));
-    let (compared, generation) = (reported.as_ref().map(compared), observed.generation);
-    let mut world = observe_world(observed, &mut clients, Policy::default(), compared).await;
+    let mut world = observe_world(observed, &mut clients, Policy::default(), comparison).await;
     world.trials = plan::Trials::waived();
     plan::server_only::restrict(&mut world);
+
     let mut members = Vec::new();
     for member in &world.incarnations {
         let flags = cluster.flags_of(member).await?;
         members.push(Member { name: member.name.0.clone(), version: member.version.to_string(), flags });
     }
+
     let name = world.cluster.clone();
-    if let Some(status) =
-        reported.filter(|status| status.observed_generation == generation && is_held(status))
+    if let Some(status) = reported
+        && status.observed_generation == generation
+        && is_held(&status)
         && cluster.missing_reconciler().await.is_none()
     {
         return Ok(Explanation::new(name, &status.released, status.added.decision, members));
     }
+
     let now = Timestamp::now();
     let ruling = plan::apply_rules(&world, now);
     let status = plan::status::describe(&world, &ruling.decision, None, None, now);
     let explanation = Explanation::new(name, &status, DecisionStatus::of(&ruling), members);
+
     // Having nothing to do does not mean that the spec is applied, which only the status tells.
     if ruling.decision == plan::Decision::Settled {
         return Ok(explanation);
@@ -73,7 +82,7 @@ fn is_held(status: &Status) -> bool {
 }
 
 /// Reconstructs the result of the last data comparison from the status that the reconciler published.
-fn compared(reported: &Status) -> Divergence {
+fn last_comparison(reported: &Status) -> Divergence {
     let outcome = if plan::compat::data_diverged(reported) {
         Outcome::Differ(Vec::new())
     } else {
@@ -146,8 +155,13 @@ impl Explanation {
             (None, Some(condition)) => &condition.message,
             (None, None) => "the operator has not reported a decision yet",
         };
+
         let DecisionStatus { rule, steps, .. } = decision.unwrap_or_default();
-        let applied = status.get(ConditionType::SpecApplied).filter(|condition| condition.is_false());
+        let not_applied = match status.get(ConditionType::SpecApplied) {
+            Some(condition) if condition.is_false() => vec![condition.message.clone()],
+            _ => Vec::new(),
+        };
+
         Self {
             cluster,
             as_of: None,
@@ -156,7 +170,7 @@ impl Explanation {
             reason: reason.to_owned(),
             rule: rule.as_deref().map(DecidingRule::named),
             steps,
-            not_applied: applied.map(|condition| condition.message.clone()).into_iter().collect(),
+            not_applied,
             members,
         }
     }
@@ -187,14 +201,18 @@ impl Explanation {
             "steps": self.steps,
             "members": self.members,
         });
-        if let (Some(rule), Some(fields)) = (&self.rule, value.as_object_mut()) {
-            fields.insert("rule".into(), json!(rule));
+
+        if let Some(fields) = value.as_object_mut() {
+            if let Some(rule) = &self.rule {
+                fields.insert("rule".into(), json!(rule));
+            }
+            // Only on Kubernetes: a direct observation is current, and the spec is available locally.
+            if let Some(as_of) = &self.as_of {
+                fields.insert("asOf".into(), json!(as_of));
+                fields.insert("notApplied".into(), json!(self.not_applied));
+            }
         }
-        // Only on Kubernetes: a direct observation is current, and the spec is available locally.
-        if let (Some(as_of), Some(fields)) = (&self.as_of, value.as_object_mut()) {
-            fields.insert("asOf".into(), json!(as_of));
-            fields.insert("notApplied".into(), json!(self.not_applied));
-        }
+
         format!("{value:#}\n")
     }
 

@@ -49,17 +49,16 @@ impl Export {
         authorities: &Sides<Authorities>,
         password: Option<&Password>,
     ) -> Result<Self, CommandError> {
-        if status.joining().is_some()
-            || status.operation.is_some()
-            || !status.holds(ConditionType::Available)
-            || status.ready_members != status.size
-        {
+        let is_changing = status.joining().is_some() || status.operation.is_some();
+        let are_all_ready = status.holds(ConditionType::Available) && status.ready_members == status.size;
+        if is_changing || !are_all_ready {
             return Err(CommandError::new(
                 ExitCode::Refused,
                 "cannot export the cluster: all members must be ready, with no operation or migration in \
                  progress; check `quorate status`",
             ));
         }
+
         let endpoints = status
             .members
             .iter()
@@ -77,32 +76,22 @@ impl Export {
                 Policy::default().leaf_life,
             )?;
         }
+
         for side in Side::ALL {
-            let known = authorities.get(side);
-            let texts = known
-                .issuer()
-                .into_iter()
-                .flat_map(|issuer| [known.bundle(), issuer.key().reveal().to_owned()]);
-            files.extend(authority_files(side).map(str::to_owned).into_iter().zip(texts));
+            let cas = authorities.get(side);
+            if let Some(issuer) = cas.issuer() {
+                let [certificate_file, key_file] = authority_files(side);
+                files.insert(certificate_file.to_owned(), cas.bundle());
+                files.insert(key_file.to_owned(), issuer.key().reveal().to_owned());
+            }
         }
         if let Some(password) = password {
             files.extend([("username".into(), ADMIN.into()), ("password".into(), password.reveal().into())]);
         }
-        let mut steps = "# Run these steps in this directory, one at a time or with `sh -e steps.sh`.\n\
-                         # Each member restarts once, the leader last.\n\
-                         # Afterwards, Quorate no longer takes backups, defragments or replaces members.\n\
-                         # Never start a member on an emptied data directory: remove it from the cluster first.\n"
-            .to_owned();
-        let sides = status.certificates.iter().flat_map(|all| [&all.peer, &all.client]).flatten();
-        if let Some(end) = sides.filter_map(|side| side.expires.as_ref()).min() {
-            steps += &format!(
-                "# The member certificates expire at {end}. Issue new certificates before then.\n\
-                 # etcd reloads them without a restart.\n"
-            );
-        }
+
         let mut order: Vec<_> = status.members.iter().map(|member| member.name.clone()).collect();
         order.sort_by_key(|name| Some(name) == status.leader.as_ref());
-        Ok(Self { files, order, steps })
+        Ok(Self { files, order, steps: steps_header(status) })
     }
 
     /// Appends a step to `steps.sh`: a comment followed by its commands.
@@ -116,16 +105,36 @@ impl Export {
             .mode(0o700)
             .create(to)
             .map_err(|error| FileError::io("creating", to, error))?;
+
         self.files.insert("steps.sh".into(), self.steps);
-        self.files
-            .iter()
-            .try_for_each(|(name, text)| files::write_private(&to.join(name), text))?;
+        for (name, text) in &self.files {
+            files::write_private(&to.join(name), text)?;
+        }
+
         exit::print(&format!(
             "exported the cluster without changing it; to take it over, follow the steps in {}\n\
              keep that directory secret: it can contain private keys and passwords\n",
             to.join("steps.sh").display()
         ))
     }
+}
+
+/// Returns the comments at the top of `steps.sh`.
+fn steps_header(status: &ClusterStatus) -> String {
+    let mut header = "# Run these steps in this directory, one at a time or with `sh -e steps.sh`.\n\
+                      # Each member restarts once, the leader last.\n\
+                      # Afterwards, Quorate no longer takes backups, defragments or replaces members.\n\
+                      # Never start a member on an emptied data directory: remove it from the cluster first.\n"
+        .to_owned();
+
+    let sides = status.certificates.iter().flat_map(|all| [&all.peer, &all.client]).flatten();
+    if let Some(end) = sides.filter_map(|side| side.expires.as_ref()).min() {
+        header += &format!(
+            "# The member certificates expire at {end}. Issue new certificates before then.\n\
+             # etcd reloads them without a restart.\n"
+        );
+    }
+    header
 }
 
 /// Builds the export of a cluster in local mode.
@@ -138,12 +147,17 @@ pub(super) async fn of_local(dir: &ClusterDir) -> Result<Export, CommandError> {
 /// Builds the export of a cluster on hosts.
 pub(super) async fn of_hosts(admin: &Admin) -> Result<Export, CommandError> {
     let replica = admin.survey().await?.replica;
-    let specs = replica.register.hosts.iter().map(|host| host.spec.clone());
-    let hosts = specs
-        .map(|host| (host.name.clone(), format!("ssh {}", quoted(host.ssh.clone().unwrap_or(host.host())))))
-        .collect();
-    let logs_in = replica.register.has_adopted_login() || replica.register.has_optional_client_certificates();
-    build(admin, &ClusterDir::new(AGENT), Sides::each(|side| replica.authorities(side)), hosts, logs_in).await
+    let state = &replica.register;
+
+    let mut hosts = BTreeMap::new();
+    for host in &state.hosts {
+        let destination = host.spec.ssh.clone().unwrap_or(host.spec.host());
+        hosts.insert(host.spec.name.clone(), format!("ssh {}", quoted(destination)));
+    }
+
+    let logs_in = state.has_adopted_login() || state.has_optional_client_certificates();
+    let authorities = Sides::each(|side| replica.authorities(side));
+    build(admin, &ClusterDir::new(AGENT), authorities, hosts, logs_in).await
 }
 
 /// Builds an export. `dir` holds the members' directories, and `hosts` has the SSH command for each host.
@@ -156,25 +170,27 @@ async fn build(
     logs_in: bool,
 ) -> Result<Export, CommandError> {
     let (observed, status) = cluster.observed_and_shown().await?;
+
     // On hosts an admin password always exists, even if no etcd user has it.
     let is_used = logs_in || !observed.desired.knows_clients() || observed.record.join.is_some();
-    let password = observed
-        .credentials
-        .login
-        .as_ref()
-        .filter(|_| is_used)
-        .map(|login| login.password());
+    let password = match &observed.credentials.login {
+        Some(login) if is_used => Some(login.password()),
+        _ => None,
+    };
     let mut export = Export::new(&status.unwrap_or_default(), &authorities, password)?;
-    match hosts.is_empty() {
-        true => export.step(
+
+    if hosts.is_empty() {
+        export.step(
             "Kill `quorate up` and leave the members running. Ctrl-C would stop them too.",
             &[format!("flock -n {0} true || kill -9 \"$(cat {0})\"", quoted(dir.lock().display()))],
-        ),
-        false => export.step(
+        );
+    } else {
+        export.step(
             "Stop the agents and leave the members running. All SSH commands in this file need root.",
             &Vec::from_iter(hosts.values().map(|ssh| format!("{ssh} {}", quoted(STOP_AGENT)))),
-        ),
+        );
     }
+
     for name in export.order.clone() {
         let changed = || CommandError::failed(format!("member {name} changed during the export; try again"));
         let member = observed
@@ -185,39 +201,48 @@ async fn build(
         let metrics = observed
             .endpoints
             .get(&member.name)
-            .and_then(|at| at.metrics_url.as_ref())
+            .and_then(|endpoints| endpoints.metrics_url.as_ref())
             .ok_or_else(changed)?;
+
         let home = quoted(dir.member(&member.name).root().display());
-        let stop = format!(
-            "pid=$(grep ^pid: {home}/pid | cut -c6-); kill $pid; while [ -e /proc/$pid/cwd ]; do sleep 0.1; done"
-        );
-        let start = format!("setsid -f sh {home}/start.sh </dev/null >>{home}/stderr.log 2>&1");
-        let (binary, mut commands) = match hosts.get(&member.node) {
-            None => (cluster.etcd(member)?, vec![format!("cp {name}.sh {home}/start.sh"), stop, start]),
-            Some(ssh) => {
-                let remote = |command: String| format!("{ssh} {}", quoted(command));
-                let copy = remote(format!("install -o quorate /dev/stdin {home}/start.sh"));
-                let start = remote(format!("setpriv --reuid=quorate --regid=quorate --clear-groups {start}"));
-                (
-                    format!("{ETCD_BINARY_DIR}/{}/etcd", member.version).into(),
-                    vec![format!("{copy} <{name}.sh"), remote(stop), start],
-                )
-            }
+        let ssh = hosts.get(&member.node).map(String::as_str);
+        let binary = match ssh {
+            None => cluster.etcd(member)?,
+            Some(_) => format!("{ETCD_BINARY_DIR}/{}/etcd", member.version).into(),
         };
+        let flags = cluster.flags_of(member).await?.ok_or_else(changed)?;
+        export
+            .files
+            .insert(format!("{name}.sh"), start_script(member, &home, &binary, &flags));
+
+        let mut commands = restart_commands(&name, &home, ssh);
         commands.push(format!(
             "until curl -gfs --noproxy '*' {}; do sleep 1; done; sleep 3",
             quoted(format!("{metrics}/readyz"))
         ));
-        export.files.insert(
-            format!("{name}.sh"),
-            start_script(member, &home, &binary, &cluster.flags_of(member).await?.ok_or_else(changed)?),
-        );
         export.step(
             &format!("Restart {name}. From now on, have systemd or another supervisor run its start.sh."),
             &commands,
         );
     }
+
     Ok(export)
+}
+
+/// Returns the commands that install a member's start script and restart the member with it.
+fn restart_commands(name: &str, home: &str, ssh: Option<&str>) -> Vec<String> {
+    let stop = format!(
+        "pid=$(grep ^pid: {home}/pid | cut -c6-); kill $pid; while [ -e /proc/$pid/cwd ]; do sleep 0.1; done"
+    );
+    let start = format!("setsid -f sh {home}/start.sh </dev/null >>{home}/stderr.log 2>&1");
+    let Some(ssh) = ssh else {
+        return vec![format!("cp {name}.sh {home}/start.sh"), stop, start];
+    };
+
+    let remote = |command: String| format!("{ssh} {}", quoted(command));
+    let copy = remote(format!("install -o quorate /dev/stdin {home}/start.sh"));
+    let start = remote(format!("setpriv --reuid=quorate --regid=quorate --clear-groups {start}"));
+    vec![format!("{copy} <{name}.sh"), remote(stop), start]
 }
 
 fn start_script(member: &Incarnation, home: &str, binary: &Path, flags: &[String]) -> String {

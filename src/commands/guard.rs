@@ -66,21 +66,22 @@ fn assignment(text: &str) -> Result<Assignment, serde_json::Error> {
 
 impl RunArgs {
     fn setup(self) -> Setup {
-        let usual = guard::addresses(&self.assignment, self.pod_ip);
+        let defaults = guard::addresses(&self.assignment, self.pod_ip);
         let addresses = Addresses {
-            listen_client_url: self.client_listen.unwrap_or(usual.listen_client_url),
-            listen_peer_url: self.peer_listen.unwrap_or(usual.listen_peer_url),
-            listen_metrics_url: self.metrics_listen.unwrap_or(usual.listen_metrics_url),
-            ..usual
+            listen_client_url: self.client_listen.unwrap_or(defaults.listen_client_url),
+            listen_peer_url: self.peer_listen.unwrap_or(defaults.listen_peer_url),
+            listen_metrics_url: self.metrics_listen.unwrap_or(defaults.listen_metrics_url),
+            ..defaults
         };
-        let everywhere = SocketAddr::new(guard::wildcard_address(self.pod_ip), GUARD_PORT);
+        let wildcard = SocketAddr::new(guard::wildcard_address(self.pod_ip), GUARD_PORT);
+
         Setup {
             assignment: self.assignment,
             etcd: self.etcd,
             volume: self.volume,
             pod_folder: self.pod_folder,
             certificates: self.certificates,
-            listen: self.listen.unwrap_or(everywhere),
+            listen: self.listen.unwrap_or(wildcard),
             addresses,
         }
     }

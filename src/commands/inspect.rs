@@ -17,9 +17,9 @@ use super::{
 };
 
 /// The sampling period for client requests, in seconds.
-const SECONDS: u64 = 2;
+const SAMPLE_SECONDS: u64 = 2;
 /// The default key prefixes of well-known applications.
-const KNOWN: [(&str, &str); 8] = [
+const KNOWN_PREFIXES: [(&str, &str); 8] = [
     ("/registry/", "Kubernetes"),
     ("/service/", "Patroni"),
     ("/skydns/", "CoreDNS"),
@@ -72,46 +72,44 @@ impl InspectArgs {
             ("tls.crt", &self.cert),
             ("tls.key", &self.key),
         ];
+
         let mut access = Access::default();
-        for (name, path) in files.into_iter().filter_map(|(name, path)| Some((name, path.as_ref()?))) {
-            access.0.insert(
-                name.into(),
-                fs::read_to_string(path).map_err(|error| FileError::io("reading", path, error))?,
-            );
+        for (name, path) in files {
+            if let Some(path) = path {
+                let text = fs::read_to_string(path).map_err(|error| FileError::io("reading", path, error))?;
+                access.0.insert(name.into(), text);
+            }
         }
+
         // Accept USER:PASSWORD, as etcdctl does.
-        let configured = self
-            .user
-            .splitn(2, ':')
-            .map(str::to_owned)
-            .chain(std::env::var("ETCDCTL_PASSWORD"));
-        access
-            .0
-            .extend(["username".into(), "password".into()].into_iter().zip(configured));
+        let (username, password) = match self.user.split_once(':') {
+            Some((username, password)) => (username, Some(password.to_owned())),
+            None => (self.user.as_str(), std::env::var("ETCDCTL_PASSWORD").ok()),
+        };
+        access.0.insert("username".into(), username.to_owned());
+        if let Some(password) = password {
+            access.0.insert("password".into(), password);
+        }
+
         Ok(access)
     }
 }
 
 pub(super) async fn run(args: &InspectArgs) -> Result<(), CommandError> {
     let scheme = if args.cacert.is_some() { "https" } else { "http" };
-    let full_url = |url: &String| {
-        if url.contains("://") {
-            url.trim_end_matches('/').into()
-        } else {
-            format!("{scheme}://{url}")
-        }
-    };
-    let endpoints: Vec<_> = args.endpoints.iter().map(full_url).collect();
+    let endpoints: Vec<_> = args.endpoints.iter().map(|endpoint| full_url(endpoint, scheme)).collect();
     if !endpoints.iter().all(|url| is_client_url(url)) {
         let message = "invalid endpoint: expected a URL such as https://10.9.17.201:2379";
         return Err(CommandError::new(ExitCode::Refused, message));
     }
-    let old = Inspection::of(&endpoints, &args.access()?).await?;
-    let description = Description::of(&old).await?;
+
+    let source = Inspection::of(&endpoints, &args.access()?).await?;
+    let description = Description::gather(&source).await?;
     match args.output {
         Format::Json => print_json(&description)?,
         Format::Table => exit::print(&description.text())?,
     }
+
     if !description.obstacles.is_empty() {
         let lines: Vec<_> = description
             .obstacles
@@ -120,19 +118,26 @@ pub(super) async fn run(args: &InspectArgs) -> Result<(), CommandError> {
             .collect();
         return Err(CommandError::refused(&lines));
     }
+
     if args.output == Format::Json {
         return Ok(());
     }
-    exit::print(match old.is_local() {
-        true => {
-            "Nothing blocks a migration on this machine. The peer URLs are not reachable from other machines.\n"
-        }
-        false => {
-            "Nothing blocks a migration, as far as can be checked from this machine.\n\
-             The source members must also reach the new members on port 2380 (2383 for Pods with TLS).\n\
-             A new member is not promoted to a voter until they do.\n"
-        }
-    })
+    let conclusion = if source.is_local() {
+        "Nothing blocks a migration on this machine. The peer URLs are not reachable from other machines.\n"
+    } else {
+        "Nothing blocks a migration, as far as can be checked from this machine.\n\
+         The source members must also reach the new members on port 2380 (2383 for Pods with TLS).\n\
+         A new member is not promoted to a voter until they do.\n"
+    };
+    exit::print(conclusion)
+}
+
+fn full_url(endpoint: &str, scheme: &str) -> String {
+    if endpoint.contains("://") {
+        endpoint.trim_end_matches('/').into()
+    } else {
+        format!("{scheme}://{endpoint}")
+    }
 }
 
 /// What the command reports about a cluster.
@@ -180,27 +185,34 @@ struct Member {
 }
 
 impl Member {
-    async fn of(Inspected { listed, answer: response }: &Inspected) -> Self {
+    async fn sample(Inspected { listed, answer: response }: &Inspected) -> Self {
         let mut traffic = None;
         if let Some((client, _)) = response {
             let before = client.traffic().await.ok();
-            tokio::time::sleep(Duration::from_secs(SECONDS)).await;
+            tokio::time::sleep(Duration::from_secs(SAMPLE_SECONDS)).await;
             traffic = before.zip(client.traffic().await.ok());
         }
+
         let report = response.as_ref().map(|(_, report)| report);
+        let role = report.map(|report| {
+            if listed.learner {
+                "learner"
+            } else if report.leader == Some(report.id) {
+                "leader"
+            } else {
+                "voter"
+            }
+        });
+
         Self {
             name: listed.name.clone(),
             id: listed.id.to_string(),
-            role: report.map(|report| match (listed.learner, report.leader == Some(report.id)) {
-                (true, _) => "learner",
-                (false, true) => "leader",
-                (false, false) => "voter",
-            }),
+            role,
             version: report.map(|report| report.version.clone()),
             db_size: report.map(|report| report.db_size),
             db_size_in_use: report.map(|report| report.db_size_in_use),
             calls_per_second: traffic
-                .map(|((before, _), (after, _))| after.saturating_sub(before).div_ceil(SECONDS)),
+                .map(|((before, _), (after, _))| after.saturating_sub(before).div_ceil(SAMPLE_SECONDS)),
             watches: traffic.map(|(_, (_, watches))| watches),
             client_url: response.as_ref().map(|(client, _)| client.endpoint().client_url.clone()),
             peer_urls: listed.peer_urls.clone(),
@@ -224,36 +236,38 @@ impl Member {
 }
 
 impl Description {
-    async fn of(old: &Inspection) -> Result<Self, CommandError> {
-        let members = join_all(old.members.iter().map(Member::of)).await;
-        let compacted = old.client.compacted().await;
-        let clients = old.members.iter().filter_map(|member| member.answer.as_ref());
+    async fn gather(source: &Inspection) -> Result<Self, CommandError> {
+        let members = join_all(source.members.iter().map(Member::sample)).await;
+        let compacted = source.client.compacted().await;
+        let clients = source.members.iter().filter_map(|member| member.answer.as_ref());
         let serves_v2 = join_all(clients.map(|(client, _)| client.serves_v2())).await;
-        let claimed = old
-            .claim
-            .iter()
-            .map(|claim| format!("Quorate is already migrating this cluster ({claim:?})"));
+
+        let mut obstacles = source.obstacles.clone();
+        if let Some(claim) = &source.claim {
+            obstacles.push(format!("Quorate is already migrating this cluster ({claim:?})"));
+        }
+
         Ok(Self {
-            cluster_id: old.cluster_id.to_string(),
-            revision: old.reports().map(|report| report.revision).max().unwrap_or_default(),
+            cluster_id: source.cluster_id.to_string(),
+            revision: source.reports().map(|report| report.revision).max().unwrap_or_default(),
             members,
-            alarms: old.reports().flat_map(|report| report.alarms.clone()).collect(),
+            alarms: source.reports().flat_map(|report| report.alarms.clone()).collect(),
             compacted_revision: compacted.as_ref().ok().map(|revision| (*revision).max(0)),
             compaction_error: compacted.err().map(|failure| failure.message),
-            peer_tls: old.tls.peer,
-            client_tls: old.tls.client,
-            client_certificate_required: old.tls.client && !old.takes_strangers,
-            auth_enabled: old.auth.enabled,
-            json_web_tokens: old.auth.enabled && old.client.signs_tokens().await == Some(true),
-            users: old.auth.users.keys().cloned().collect(),
-            leases: old.client.lease_ids().await?.len(),
-            prefixes: old.client.prefixes().await?,
+            peer_tls: source.tls.peer,
+            client_tls: source.tls.client,
+            client_certificate_required: source.tls.client && !source.takes_strangers,
+            auth_enabled: source.auth.enabled,
+            json_web_tokens: source.auth.enabled && source.client.signs_tokens().await == Some(true),
+            users: source.auth.users.keys().cloned().collect(),
+            leases: source.client.lease_ids().await?.len(),
+            prefixes: source.client.prefixes().await?,
             advisories: advisories::warning(
-                old.reports().filter_map(|report| advisories::release(&report.version)),
+                source.reports().filter_map(|report| advisories::release(&report.version)),
                 true,
             ),
             v2_api: serves_v2.into_iter().any(|serves| serves.unwrap_or_default()),
-            obstacles: old.obstacles.iter().cloned().chain(claimed).collect(),
+            obstacles,
         })
     }
 
@@ -280,13 +294,6 @@ impl Description {
     }
 
     fn facts(&self) -> Vec<(&'static str, String)> {
-        let listed = |all: Vec<String>| {
-            if all.is_empty() {
-                "none".to_owned()
-            } else {
-                all.join(", ")
-            }
-        };
         let compaction = match self.compacted_revision {
             Some(0) => "never".into(),
             Some(up_to) => {
@@ -296,34 +303,58 @@ impl Description {
             }
             None => format!("unknown: {}", self.compaction_error.as_deref().unwrap_or_default()),
         };
-        let login = match (self.auth_enabled, self.json_web_tokens) {
-            (false, _) => "disabled",
-            (true, false) => "enabled",
-            (true, true) => "enabled, with JSON Web Tokens (new members need the same auth-token)",
+
+        let login = if !self.auth_enabled {
+            "disabled"
+        } else if self.json_web_tokens {
+            "enabled, with JSON Web Tokens (new members need the same auth-token)"
+        } else {
+            "enabled"
         };
-        let clients = match (self.client_tls, self.client_certificate_required) {
-            (false, _) => "plain text",
-            (true, true) => "TLS",
-            (true, false) => "TLS, client certificate optional (new members will require one)",
+        let clients = if !self.client_tls {
+            "plain text"
+        } else if self.client_certificate_required {
+            "TLS"
+        } else {
+            "TLS, client certificate optional (new members will require one)"
         };
-        let named = |prefix: &String| match KNOWN.iter().find(|(known, _)| known == prefix) {
-            Some((_, client)) => format!("{prefix:?} (probably {client})"),
-            None => format!("{prefix:?}"),
-        };
+        let users: Vec<_> = self.users.iter().map(|user| user.escape_debug().to_string()).collect();
+        let prefixes: Vec<_> = self.prefixes.iter().map(|prefix| describe_prefix(prefix)).collect();
+
         let mut facts = vec![
             ("cluster", format!("{}, at revision {}", self.cluster_id, self.revision)),
-            ("alarms", listed(self.alarms.clone())),
+            ("alarms", list_or_none(&self.alarms)),
             ("compacted", compaction),
             ("peers", if self.peer_tls { "TLS" } else { "plain text" }.into()),
             ("clients", clients.into()),
             ("auth", login.into()),
-            ("users", listed(self.users.iter().map(|user| user.escape_debug().to_string()).collect())),
+            ("users", list_or_none(&users)),
             ("leases", self.leases.to_string()),
-            ("prefixes", listed(self.prefixes.iter().map(named).collect())),
+            ("prefixes", list_or_none(&prefixes)),
         ];
-        facts.extend(self.advisories.clone().map(|warning| ("advisories", warning)));
-        let v2 = "enabled (new members do not serve it: move its clients to the v3 API first)";
-        facts.extend(self.v2_api.then(|| ("v2 API", v2.into())));
+
+        if let Some(warning) = &self.advisories {
+            facts.push(("advisories", warning.clone()));
+        }
+        if self.v2_api {
+            let text = "enabled (new members do not serve it: move its clients to the v3 API first)";
+            facts.push(("v2 API", text.into()));
+        }
         facts
+    }
+}
+
+fn list_or_none(items: &[String]) -> String {
+    if items.is_empty() {
+        "none".to_owned()
+    } else {
+        items.join(", ")
+    }
+}
+
+fn describe_prefix(prefix: &str) -> String {
+    match KNOWN_PREFIXES.iter().find(|(known, _)| *known == prefix) {
+        Some((_, client)) => format!("{prefix:?} (probably {client})"),
+        None => format!("{prefix:?}"),
     }
 }

@@ -14,10 +14,9 @@ pub(super) async fn inspect_source<'m>(
 ) -> Result<(Joiner<'m>, Inspection, Access), CommandError> {
     let spec = manifest.spec.join().cloned().unwrap_or_default();
     let access = Access::from_dirs(&spec)?;
-    let old = Inspection::of(&spec.endpoints, &access).await?;
-    Ok((
-        Joiner { name: &manifest.name, spec: &manifest.spec, password: ensure_password(dir)?, local },
-        old,
-        access,
-    ))
+    let source = Inspection::of(&spec.endpoints, &access).await?;
+
+    let password = ensure_password(dir)?;
+    let joiner = Joiner { name: &manifest.name, spec: &manifest.spec, password, local };
+    Ok((joiner, source, access))
 }

@@ -11,8 +11,11 @@ use super::{
 
 /// Returns an error if the command cannot run on the operating system `os`.
 pub(super) fn require_for(command: &Command, os: &str) -> Result<(), CommandError> {
+    if os == "linux" {
+        return Ok(());
+    }
+
     let message = match command {
-        _ if os == "linux" => return Ok(()),
         Command::Operator(_) | Command::Member(MemberCommand::Run(_) | MemberCommand::Install(_)) => {
             "this command needs Linux; run it from Quorate's container image"
         }

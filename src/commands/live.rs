@@ -8,11 +8,11 @@ use quorate_plan::status::{ClusterStatus, ConditionType, MemberStatus};
 use super::table;
 
 /// The line templates while an operation is in progress, and while the cluster is idle.
-const BUSY: &str = "{spinner} {wide_msg}";
+const BUSY_TEMPLATE: &str = "{spinner} {wide_msg}";
 const IDLE_TEMPLATE: &str = "{wide_msg}";
 /// The header starts with a blank line. When the terminal echoes `^C`, the view shifts by one line and its
 /// first line stays on the screen.
-const HEAD: &str = " \n{wide_msg}";
+const HEADER_TEMPLATE: &str = " \n{wide_msg}";
 
 /// Draws on standard error and clears itself when dropped. Anything worth keeping is logged above the view or
 /// printed afterwards.
@@ -27,7 +27,7 @@ pub(super) struct LiveView {
 impl LiveView {
     pub(super) fn new() -> Self {
         let lines = MultiProgress::with_draw_target(ProgressDrawTarget::stderr());
-        let head = lines.add(line(HEAD));
+        let head = lines.add(line(HEADER_TEMPLATE));
         let work = lines.add(line(IDLE_TEMPLATE));
         Self { lines, head, members: BTreeMap::new(), work }
     }
@@ -44,8 +44,13 @@ impl LiveView {
             super::status::ready_members(status),
             status.size,
             status.version.as_deref().unwrap_or("-"),
-            status.get(ConditionType::Ready).map_or("-", |member| member.reason.as_str())
+            status.get(ConditionType::Ready).map_or("-", |ready| ready.reason.as_str())
         ));
+        self.show_members(status);
+        self.show_operation(status);
+    }
+
+    fn show_members(&mut self, status: &ClusterStatus) {
         self.members.retain(|name, bar| {
             let stays = status.members.iter().any(|member| member.name == *name);
             if !stays {
@@ -54,6 +59,7 @@ impl LiveView {
             }
             stays
         });
+
         for member in &status.members {
             let bar = self
                 .members
@@ -61,6 +67,9 @@ impl LiveView {
                 .or_insert_with(|| self.lines.insert_before(&self.work, line("  {wide_msg}")));
             bar.set_message(describe(member));
         }
+    }
+
+    fn show_operation(&self, status: &ClusterStatus) {
         match &status.operation {
             Some(operation) => {
                 self.in_progress(format!("{}: {}", operation.kind, operation.reason));
@@ -68,17 +77,17 @@ impl LiveView {
             None => {
                 self.work.disable_steady_tick();
                 set_template(&self.work, IDLE_TEMPLATE);
-                let calm = status
+                let message = status
                     .get(ConditionType::Progressing)
-                    .map_or("", |member| member.message.as_str());
-                self.work.set_message(calm.to_owned());
+                    .map_or("", |condition| condition.message.as_str());
+                self.work.set_message(message.to_owned());
             }
         }
     }
 
     /// Shows the operation in progress, with a spinner.
     pub(super) fn in_progress(&self, description: String) {
-        set_template(&self.work, BUSY);
+        set_template(&self.work, BUSY_TEMPLATE);
         self.work.enable_steady_tick(Duration::from_millis(120));
         self.work.set_message(description);
     }
@@ -114,9 +123,14 @@ fn describe(member: &MemberStatus) -> String {
         None => member.client_url.clone(),
     };
     let text = format!("{mark} {:<24} {:<10} {detail}", member.name, member.role);
-    match (member.ready, table::use_colors(&stderr())) {
-        (_, false) => text,
-        (true, true) => text.replacen(mark, &table::green(mark), 1),
-        (false, true) => text.replacen(mark, &table::red(mark), 1),
+    if !table::use_colors(&stderr()) {
+        return text;
     }
+
+    let colored_mark = if member.ready {
+        table::green(mark)
+    } else {
+        table::red(mark)
+    };
+    text.replacen(mark, &colored_mark, 1)
 }

@@ -39,15 +39,18 @@ pub(super) fn show_changes(cluster: &str, changes: &[Change]) -> Result<(), Comm
 pub(super) fn validate(file: &Path, output: TextFormat) -> Result<(), CommandError> {
     let mut warnings = Vec::new();
     let name = check(file, &mut warnings);
+
     if output == TextFormat::Json {
         let errors = name.as_ref().err().map(ToString::to_string).unwrap_or_default();
-        let (errors, valid) = (Vec::from_iter(errors.lines()), name.is_ok());
+        let errors = Vec::from_iter(errors.lines());
+        let valid = name.is_ok();
         print_json(
             &json!({"valid": valid, "name": name.as_ref().ok(), "errors": errors, "warnings": warnings}),
         )?;
         return name.map(drop);
     }
-    warnings.iter().for_each(|warning| note(warning, file));
+
+    print_warnings(&warnings, file);
     exit::print(&format!("{}: etcdcluster {} is valid\n", file.display(), name?))
 }
 
@@ -57,12 +60,14 @@ fn check(file: &Path, warnings: &mut Vec<String>) -> Result<String, CommandError
     let manifest = parse(&text, file)?;
     warnings.extend(manifest::warnings(&text, &manifest));
     check_new(&text, &manifest, file)?;
+
     if let Some((hosts, settings)) = hosts(&text, file)? {
         added_fields(&text, file)?;
         manifest::hosts::check_size(manifest.spec.size, hosts.len())
             .and(changes::check_manifest(&manifest, &settings, None))
             .map_err(|error| CommandError::refused(&[error]))?;
     }
+
     warnings.extend(risks(&manifest.name, &manifest.spec));
     warnings.extend(render::not_applied(&manifest.spec));
     warnings.extend(render::warnings(&manifest.spec));
@@ -74,25 +79,17 @@ fn check(file: &Path, warnings: &mut Vec<String>) -> Result<String, CommandError
 pub(super) fn read(file: &Path) -> Result<(String, Manifest), CommandError> {
     let text = text(file)?;
     let manifest = parse(&text, file)?;
-    manifest::warnings(&text, &manifest)
-        .iter()
-        .for_each(|warning| note(warning, file));
+    print_warnings(&manifest::warnings(&text, &manifest), file);
     Ok((text, manifest))
 }
 
 /// Reads the text of a manifest.
 pub(super) fn text(file: &Path) -> Result<String, CommandError> {
     let path = file.display();
-    let read = |source: &mut dyn Read| {
-        let mut bytes = Vec::new();
-        source
-            .take(manifest::MAX_SIZE as u64 + 1)
-            .read_to_end(&mut bytes)
-            .map(|_| bytes)
-    };
-    let bytes = match file == Path::new("-") {
-        true => read(&mut std::io::stdin()),
-        false => std::fs::File::open(file).and_then(|mut file| read(&mut file)),
+    let bytes = if file == Path::new("-") {
+        read_limited(std::io::stdin())
+    } else {
+        std::fs::File::open(file).and_then(read_limited)
     };
     let bytes = bytes.map_err(|error| match error.kind() {
         ErrorKind::NotFound => {
@@ -102,9 +99,17 @@ pub(super) fn text(file: &Path) -> Result<String, CommandError> {
         }
         _ => CommandError::failed(format!("cannot read {path}: {error}")),
     })?;
+
     manifest::check_size(bytes.len())
         .map_err(|error| CommandError::refused(&[format!("{path}: {error}")]))?;
     yaml::decode(&bytes).map_err(|error| CommandError::new(ExitCode::Refused, format!("{path}: {error}")))
+}
+
+/// Reads one byte more than a manifest may have, so that the caller notices a larger one.
+fn read_limited(source: impl Read) -> std::io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    source.take(manifest::MAX_SIZE as u64 + 1).read_to_end(&mut bytes)?;
+    Ok(bytes)
 }
 
 /// Parses and validates the text of a manifest.
@@ -125,8 +130,9 @@ pub(super) fn hosts(text: &str, file: &Path) -> Result<Option<(Vec<HostSpec>, Ho
 
 /// Returns the added fields of all documents of the manifest.
 pub(super) fn added_fields(text: &str, file: &Path) -> Result<added::Manifest, CommandError> {
-    let refused = |error| CommandError::new(ExitCode::Refused, format!("{}: {error}", file.display()));
-    Ok(manifest::read_extended(text).map_err(refused)?.1)
+    let (_, added) = manifest::read_extended(text)
+        .map_err(|error| CommandError::new(ExitCode::Refused, format!("{}: {error}", file.display())))?;
+    Ok(added)
 }
 
 /// Rejects settings that an existing cluster may keep but a new cluster may not use.
@@ -142,16 +148,20 @@ pub(super) fn check_new(text: &str, manifest: &Manifest, file: &Path) -> Result<
 /// Returns an error that lists each validation problem with its position in the file.
 pub(super) fn refused(text: &str, file: &Path, problems: &[validate::Problem]) -> CommandError {
     let file = file.display();
-    let placed = |problem: &validate::Problem| match manifest::position(text, &problem.field) {
-        Some(at) => format!("{file}: {at}: {problem}"),
-        None => format!("{file}: {problem}"),
-    };
-    CommandError::refused(&problems.iter().take(manifest::MAX_REPORTED).map(placed).collect::<Vec<_>>())
+    let lines: Vec<_> = problems
+        .iter()
+        .take(manifest::MAX_REPORTED)
+        .map(|problem| match manifest::position(text, &problem.field) {
+            Some(at) => format!("{file}: {at}: {problem}"),
+            None => format!("{file}: {problem}"),
+        })
+        .collect();
+    CommandError::refused(&lines)
 }
 
 /// Warns about the [`risks`] of the spec in `file`, which is completed with the version that the cluster runs.
 pub(super) fn warn(name: &str, spec: &EtcdClusterSpec, file: &Path) {
-    risks(name, spec).iter().for_each(|warning| note(warning, file));
+    print_warnings(&risks(name, spec), file);
 }
 
 /// Describes the settings in a valid manifest that would prevent members from serving, or that the etcd version
@@ -160,8 +170,11 @@ pub(super) fn risks(name: &str, spec: &EtcdClusterSpec) -> Vec<String> {
     let Ok(desired) = validate::check(name, spec) else {
         return Vec::new();
     };
+
     let mut risks = member::incompatibilities(&desired.options, desired.version);
-    if let Some(reason) = server_only::refusal(desired.version).filter(|_| desired.server_only) {
+    if desired.server_only
+        && let Some(reason) = server_only::refusal(desired.version)
+    {
         risks.push(format!(
             "{reason}; it is not turned on, and a cluster that already has it is open to anyone"
         ));
@@ -170,7 +183,9 @@ pub(super) fn risks(name: &str, spec: &EtcdClusterSpec) -> Vec<String> {
     risks
 }
 
-/// Prints a warning to standard error, so that standard output stays machine-readable.
-fn note(warning: &str, file: &Path) {
-    exit::note(&format!("warning: {}: {warning}", file.display()));
+/// Prints warnings to standard error, so that standard output stays machine-readable.
+fn print_warnings(warnings: &[String], file: &Path) {
+    for warning in warnings {
+        exit::note(&format!("warning: {}: {warning}", file.display()));
+    }
 }

@@ -12,12 +12,14 @@ pub(super) fn page(name: &str) -> Result<String, String> {
     let mut cli = Cli::command().disable_help_subcommand(true);
     // Building gives each subcommand its full name, which its parent's page refers to.
     cli.build();
+
     let full_name = if name.starts_with("quorate") {
         name.to_owned()
     } else {
         format!("quorate-{name}")
     };
     let command = find(&cli, &full_name).ok_or("unknown command")?;
+
     let mut page = Vec::new();
     clap_mangen::Man::new(command.clone())
         .render(&mut page)
@@ -27,10 +29,10 @@ pub(super) fn page(name: &str) -> Result<String, String> {
 }
 
 fn find<'a>(command: &'a clap::Command, name: &str) -> Option<&'a clap::Command> {
-    match command.get_display_name().unwrap_or(command.get_name()) == name {
-        true => Some(command),
-        false => command.get_subcommands().find_map(|below| find(below, name)),
+    if command.get_display_name().unwrap_or(command.get_name()) == name {
+        return Some(command);
     }
+    command.get_subcommands().find_map(|subcommand| find(subcommand, name))
 }
 
 #[cfg(test)]

@@ -26,8 +26,10 @@ pub(super) async fn serve(
             }
             Err(cause) => cause,
         };
+
         let failure = format!("cannot serve metrics: {cause}");
-        if failures.set(OptionalPart::Metrics, "", Some(failure.clone())) {
+        let is_new = failures.set(OptionalPart::Metrics, "", Some(failure.clone()));
+        if is_new {
             warn!("{failure}");
         }
         sleep(RETRY_INTERVAL).await;

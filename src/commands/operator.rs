@@ -77,18 +77,12 @@ pub(super) async fn run(args: OperatorArgs, format: LogFormat) -> Result<(), Com
     logs::init(format, LogWriter(None));
     let open_files = environment::raise_open_file_limit();
     let mut signals = StopSignals::listen()?;
+
     let metrics = Arc::new(Metrics::of_operator());
     let health = Arc::new(Health::default());
-    let addresses = args
-        .http
-        .map_or(http::wildcard_addresses(PORT).to_vec(), |address| vec![address]);
-    let listener = TcpListener::bind(&*addresses).await.map_err(|error| {
-        let requested = args.http.map_or(format!("port {PORT}"), |address| format!("--http {address}"));
-        CommandError::failed(format!(
-            "cannot listen on {requested}: {error}; choose another address with --http"
-        ))
-    })?;
+    let listener = listen(args.http).await?;
     let serving = http::serve(listener, (Arc::clone(&metrics), Arc::clone(&health)));
+
     let client = client::connect(Arc::clone(&metrics)).await?;
     let lease = (!args.no_leader_election).then(|| (args.lease_namespace.clone(), args.lease_name.clone()));
     let lease_key = lease.as_ref().map(|(namespace, name)| format!("{namespace}/{name}"));
@@ -99,6 +93,7 @@ pub(super) async fn run(args: OperatorArgs, format: LogFormat) -> Result<(), Com
         let elector = Elector::new(context.client.clone(), &namespace, &name, &context.identity, metrics);
         leader_election::reporting(elector, Arc::clone(&context.health))
     });
+
     info!(
         version = env!("CARGO_PKG_VERSION"),
         identity = context.identity,
@@ -108,10 +103,24 @@ pub(super) async fn run(args: OperatorArgs, format: LogFormat) -> Result<(), Com
         "starting the operator"
     );
     tokio::select! {
-        result = work(context, image_pull, lease_key, elector, signals.received()) => result,
+        result = run_controllers(context, image_pull, lease_key, elector, signals.received()) => result,
         // Exit if the HTTP server does, because its failure would otherwise go unnoticed.
         result = serving => Err(CommandError::failed(format!("the HTTP server exited unexpectedly: {result:?}"))),
     }
+}
+
+/// Binds the address of `--http`, or else the default port on all addresses.
+async fn listen(address: Option<SocketAddr>) -> Result<TcpListener, CommandError> {
+    let (addresses, requested) = match address {
+        Some(address) => (vec![address], format!("--http {address}")),
+        None => (http::wildcard_addresses(PORT).to_vec(), format!("port {PORT}")),
+    };
+
+    TcpListener::bind(&*addresses).await.map_err(|error| {
+        CommandError::failed(format!(
+            "cannot listen on {requested}: {error}; choose another address with --http"
+        ))
+    })
 }
 
 fn context(args: OperatorArgs, client: kube::Client, metrics: Arc<Metrics>, health: Arc<Health>) -> Context {
@@ -123,6 +132,7 @@ fn context(args: OperatorArgs, client: kube::Client, metrics: Arc<Metrics>, heal
         .collect();
     namespaces.sort_unstable();
     namespaces.dedup();
+
     Context {
         client,
         namespaces,
@@ -141,14 +151,15 @@ fn context(args: OperatorArgs, client: kube::Client, metrics: Arc<Metrics>, heal
 /// Runs the controllers until a stop signal arrives.
 ///
 /// With leader election, they run only while this replica holds the Lease, which is released on shutdown.
-async fn work(
+async fn run_controllers(
     context: Context,
     image_pull: ImagePull,
     lease: Option<String>,
     mut elector: Option<Elector>,
     stop_signal: impl Future<Output = ()>,
 ) -> Result<(), CommandError> {
-    let (metrics, health) = (Arc::clone(&context.metrics), Arc::clone(&context.health));
+    let metrics = Arc::clone(&context.metrics);
+    let health = Arc::clone(&context.health);
     let work = async {
         let controllers = run_with_lease(context, image_pull, lease);
         let Some(elector) = &mut elector else {
@@ -156,11 +167,13 @@ async fn work(
             health.stage(Stage::Reading);
             return Ok(controllers.await);
         };
+
         health.stage(Stage::Standby);
         elector.acquire().await;
         health.stage(Stage::Reading);
         elector.lead(controllers).await
     };
+
     // The controllers are dropped, and so stopped, before the Lease is released.
     let result = tokio::select! {
         outcome = work => Some(outcome?),
@@ -169,9 +182,11 @@ async fn work(
     if result.is_none() {
         info!("stopping the operator; etcd members keep running");
     }
+
     if let Some(elector) = &mut elector {
         elector.release().await;
     }
+
     match result {
         None => Ok(()),
         Some(Ok(())) => Err(CommandError::failed("the controllers exited unexpectedly")),

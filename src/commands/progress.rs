@@ -47,11 +47,14 @@ impl Progress {
 
     /// Shows `text` unless it is already shown.
     pub(super) fn set_message(&self, text: String) {
-        if std::mem::replace(&mut *self.last_text.lock(), text.clone()) != text {
-            match &self.line {
-                Some(line) => line.set_message(text),
-                None => exit::note(&text),
-            }
+        let previous = std::mem::replace(&mut *self.last_text.lock(), text.clone());
+        if previous == text {
+            return;
+        }
+
+        match &self.line {
+            Some(line) => line.set_message(text),
+            None => exit::note(&text),
         }
     }
 }
@@ -77,6 +80,7 @@ impl WaitNotice {
             Location::Hosts(_) => "the hosts to respond".to_owned(),
             Location::Kubernetes => "the API server to respond".to_owned(),
         };
+
         let (cancel, canceled) = mpsc::channel();
         // Without a thread, the command only waits silently.
         let _ = std::thread::Builder::new().spawn(move || {
@@ -101,12 +105,13 @@ pub(super) async fn stoppable_until<T>(
     deadline: Deadline,
     work: impl Future<Output = Result<T, CommandError>>,
 ) -> Result<T, CommandError> {
-    let canceled =
-        |_| Err(deadline.error("so the operation was canceled; the cluster's data was not changed"));
     stoppable(async {
-        tokio::time::timeout(deadline.remaining(), Box::pin(work))
-            .await
-            .unwrap_or_else(canceled)
+        match tokio::time::timeout(deadline.remaining(), Box::pin(work)).await {
+            Ok(result) => result,
+            Err(_) => {
+                Err(deadline.error("so the operation was canceled; the cluster's data was not changed"))
+            }
+        }
     })
     .await
 }
@@ -123,7 +128,9 @@ pub(super) async fn until_signal<T>(
     work: impl Future<Output = Result<T, CommandError>>,
     message: impl FnOnce() -> String,
 ) -> Result<T, CommandError> {
-    let (mut stop, mut abort) = (StopSignals::listen()?, AbortSignals::listen()?);
+    let mut stop = StopSignals::listen()?;
+    let mut abort = AbortSignals::listen()?;
+
     tokio::select! {
         done = work => return done,
         () = stop.received() => {}

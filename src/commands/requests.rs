@@ -41,13 +41,18 @@ pub(super) async fn run(
     else {
         return exit::print("nothing to do: the migration has already ended as requested\n");
     };
+
     let receipt = Receipt { rotated, baseline, ..client.submit(&request, args).await? };
     drop(notice);
+
     exit::print(&format!("{}\n", confirmation(&request, &receipt, args.wait)))?;
-    let warnings = warnings.iter().map(|warning| format!("warning: {warning}"));
-    for line in receipt.note.clone().into_iter().chain(warnings) {
-        exit::print(&format!("{line}\n"))?;
+    if let Some(note) = &receipt.note {
+        exit::print(&format!("{note}\n"))?;
     }
+    for warning in &warnings {
+        exit::print(&format!("warning: {warning}\n"))?;
+    }
+
     let Some(deadline) = args.deadline() else {
         return Ok(());
     };
@@ -70,13 +75,16 @@ async fn check(
     waits: bool,
 ) -> Result<Option<Accepted>, CommandError> {
     client.check_actor(waits).await?;
+
     // A migration ends only once, so a request may be unnecessary or too late.
     if let Request::Join(_) = request {
-        let unsent = Receipt::default();
-        if Goal::Request(request, &unsent).outcome(&client.poll(request, &unsent).await?)? == Outcome::Done {
+        let receipt = Receipt::default();
+        let poll = client.poll(request, &receipt).await?;
+        if Goal::Request(request, &receipt).outcome(&poll)? == Outcome::Done {
             return Ok(None);
         }
     }
+
     match client.situation(request).await {
         Ok(situation) => {
             let warnings = situation.check(request).map_err(|error| CommandError::refused(&[error]))?;

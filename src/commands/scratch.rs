@@ -30,15 +30,14 @@ pub(super) fn temporary() -> Result<WorkDir, CommandError> {
 
 /// Deletes what this user's killed commands have left in `TMPDIR` and in the cluster directory.
 pub(super) fn clear(target: &Target) {
-    let temporary = std::path::absolute(std::env::temp_dir()).and_then(fs::read_dir);
-    for entry in temporary
-        .into_iter()
-        .flatten()
-        .flatten()
-        .filter(|entry| is_used_temporary(&entry.path()))
-    {
-        WorkDir::clear_if_abandoned(entry.path());
+    if let Ok(entries) = std::path::absolute(std::env::temp_dir()).and_then(fs::read_dir) {
+        for entry in entries.flatten() {
+            if is_used_temporary(&entry.path()) {
+                WorkDir::clear_if_abandoned(entry.path());
+            }
+        }
     }
+
     match target.location() {
         Location::Local(dir) => clear_abandoned(&dir),
         Location::Hosts(dir) => clear_scratch(dir.scratch()),
@@ -49,10 +48,21 @@ pub(super) fn clear(target: &Target) {
 /// Returns whether `path` is a directory that [`temporary`] created and a command has used. An empty one may be about
 /// to be locked. Symbolic links are not followed.
 fn is_used_temporary(path: &Path) -> bool {
-    let id = path.file_name().and_then(|name| name.to_str()?.strip_prefix(PREFIX));
-    id.is_some_and(|id| Uuid::try_parse(id).is_ok_and(|uuid| uuid.simple().to_string() == id))
-        && fs::symlink_metadata(path).is_ok_and(|found| {
-            found.is_dir() && found.uid() == rustix::process::geteuid().as_raw() && found.mode() & 0o077 == 0
-        })
+    has_temporary_name(path)
+        && is_own_private_dir(path)
         && fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_some())
+}
+
+fn has_temporary_name(path: &Path) -> bool {
+    let Some(id) = path.file_name().and_then(|name| name.to_str()?.strip_prefix(PREFIX)) else {
+        return false;
+    };
+    Uuid::try_parse(id).is_ok_and(|uuid| uuid.simple().to_string() == id)
+}
+
+fn is_own_private_dir(path: &Path) -> bool {
+    let Ok(metadata) = fs::symlink_metadata(path) else {
+        return false;
+    };
+    metadata.is_dir() && metadata.uid() == rustix::process::geteuid().as_raw() && metadata.mode() & 0o077 == 0
 }

@@ -37,6 +37,7 @@ pub(super) fn list_text(status: &ClusterStatus, output: ListOutput) -> Result<St
         status.members.iter().filter(|member| member.id.is_some()).collect();
     // etcdctl sorts by numeric ID. For hex strings without padding, that is by length and then by text.
     members.sort_by_key(|member| member.id.as_ref().map(|id| (id.len(), id)));
+
     let rows: Vec<Vec<String>> = members.iter().map(|member| etcdctl_row(member)).collect();
     Ok(match output {
         ListOutput::Simple => rows.iter().map(|row| row.join(", ") + "\n").collect(),
@@ -53,37 +54,41 @@ pub(super) fn list_text(status: &ClusterStatus, output: ListOutput) -> Result<St
 /// Like [`read`], but shows the status as unobserved if a running `quorate up` has stopped confirming it.
 pub(super) fn current(dir: &ClusterDir) -> Result<ClusterStatus, CommandError> {
     let status = read(dir)?;
-    let Some(age) = heartbeat::age(dir).filter(|age| *age > MAX_AGE && Lock::is_held(dir)) else {
-        return Ok(status);
-    };
-    let cause = heartbeat::obstacle(dir).unwrap_or("`quorate up` makes no progress; check its log".into());
-    Ok(unobserved(Some(&status), &with_age(&cause, age), Timestamp::now()))
+    if let Some(age) = heartbeat::age(dir)
+        && age > MAX_AGE
+        && Lock::is_held(dir)
+    {
+        let cause =
+            heartbeat::obstacle(dir).unwrap_or("`quorate up` makes no progress; check its log".into());
+        return Ok(unobserved(Some(&status), &with_age(&cause, age), Timestamp::now()));
+    }
+    Ok(status)
 }
 
 /// Reads the status that `quorate up` last wrote.
 pub(super) fn read(dir: &ClusterDir) -> Result<ClusterStatus, CommandError> {
-    let status = files::read_yaml(&dir.status())?;
-    status.ok_or_else(|| {
-        let root = quorate_util::subprocess::quoted(dir.root().display());
-        if Lock::is_held(dir) {
-            return CommandError::failed(match heartbeat::obstacle(dir) {
-                Some(obstacle) => format!("there is no status, because {obstacle}"),
-                None => format!(
-                    "`quorate up` is running in {root} but has not written a status yet; if this persists, check its log"
-                ),
-            });
-        }
-        if super::cluster_dir::is_unused(dir) {
-            return CommandError::no_cluster(dir);
-        }
-        CommandError::new(
-            ExitCode::NotFound,
-            format!(
-                "no cluster status found in {root}; start the cluster with `quorate up --dir {root}`, or specify \
-                 another directory with --dir"
+    files::read_yaml(&dir.status())?.ok_or_else(|| missing_status_error(dir))
+}
+
+fn missing_status_error(dir: &ClusterDir) -> CommandError {
+    let root = quorate_util::subprocess::quoted(dir.root().display());
+    if Lock::is_held(dir) {
+        return CommandError::failed(match heartbeat::obstacle(dir) {
+            Some(obstacle) => format!("there is no status, because {obstacle}"),
+            None => format!(
+                "`quorate up` is running in {root} but has not written a status yet; if this persists, check its log"
             ),
-        )
-    })
+        });
+    }
+    if super::cluster_dir::is_unused(dir) {
+        return CommandError::no_cluster(dir);
+    }
+
+    let message = format!(
+        "no cluster status found in {root}; start the cluster with `quorate up --dir {root}`, or specify \
+         another directory with --dir"
+    );
+    CommandError::new(ExitCode::NotFound, message)
 }
 
 fn etcdctl_row(member: &MemberStatus) -> Vec<String> {
@@ -136,26 +141,30 @@ struct EtcdctlMember<'a> {
 }
 
 fn etcdctl_list<'a>(status: &'a ClusterStatus, members: &[&'a MemberStatus]) -> EtcdctlList<'a> {
-    let number = |id: Option<&String>| id.and_then(|id| u64::from_str_radix(id, 16).ok());
     let leader = status.members.iter().find(|member| member.role() == Some(Role::Leader));
-    let member = |member: &&'a MemberStatus| {
-        let started = member.role() != Some(Role::Unstarted);
-        EtcdctlMember {
-            id: number(member.id.as_ref()),
-            name: if started { &member.name } else { "" },
-            peer_urls: [&member.peer_url],
-            client_urls: started.then_some([&member.client_url]),
-            is_learner: member.role() == Some(Role::Learner),
-        }
-    };
     EtcdctlList {
         header: EtcdctlHeader {
-            cluster_id: number(status.cluster_id.as_ref()),
-            member_id: number(leader.and_then(|member| member.id.as_ref())),
+            cluster_id: parse_id(status.cluster_id.as_deref()),
+            member_id: parse_id(leader.and_then(|member| member.id.as_deref())),
             raft_term: status.term,
         },
-        members: members.iter().map(member).collect(),
+        members: members.iter().copied().map(etcdctl_member).collect(),
     }
+}
+
+fn etcdctl_member(member: &MemberStatus) -> EtcdctlMember<'_> {
+    let has_started = member.role() != Some(Role::Unstarted);
+    EtcdctlMember {
+        id: parse_id(member.id.as_deref()),
+        name: if has_started { &member.name } else { "" },
+        peer_urls: [&member.peer_url],
+        client_urls: has_started.then_some([&member.client_url]),
+        is_learner: member.role() == Some(Role::Learner),
+    }
+}
+
+fn parse_id(id: Option<&str>) -> Option<u64> {
+    u64::from_str_radix(id?, 16).ok()
 }
 
 /// Returns the number of ready members, or `?` if the cluster could not be observed.
@@ -167,16 +176,27 @@ pub(super) fn ready_members(status: &ClusterStatus) -> String {
 }
 
 fn status_table(status: &ClusterStatus, wide: bool) -> String {
-    let dash = || "-".to_owned();
-    let mut text = format!(
-        "cluster {}  version {}  ready {}/{}  leader {}  term {}\n\n",
+    let mut sections = vec![headline(status), members_table(&status.members, wide)];
+    sections.extend(certificates_table(status));
+    sections.extend(restorable_table(status));
+    sections.push(conditions_table(&status.conditions));
+    sections.extend(operation_line(status));
+    sections.join("\n")
+}
+
+fn headline(status: &ClusterStatus) -> String {
+    format!(
+        "cluster {}  version {}  ready {}/{}  leader {}  term {}\n",
         status.cluster_id.as_deref().unwrap_or("(forming)"),
         status.version.as_deref().unwrap_or("-"),
         ready_members(status),
         status.size,
         status.leader.as_deref().unwrap_or("-"),
-        status.term.map_or_else(dash, |term| term.to_string()),
-    );
+        table::or_dash(status.term),
+    )
+}
+
+fn members_table(members: &[MemberStatus], wide: bool) -> String {
     let mut header = vec![
         "NAME",
         "ID",
@@ -192,63 +212,75 @@ fn status_table(status: &ClusterStatus, wide: bool) -> String {
     if wide {
         header.extend(["IN USE", "NODE", "MESSAGE"]);
     }
-    let rows: Vec<_> = status.members.iter().map(|member| row(member, wide)).collect();
-    text.push_str(&table::columns(&header, &rows));
-    if let Some(certificates) = &status.certificates {
-        let sides = [("peer", &certificates.peer), ("client", &certificates.client)].into_iter();
-        let rows: Vec<_> = sides
-            .filter_map(|(name, side)| Some(certificates_row(name, side.as_ref()?)))
-            .collect();
-        text.push('\n');
-        let header = ["CERTIFICATES", "SOURCE", "EXPIRES", "CA", "CA EXPIRES", "ROTATION"];
-        text.push_str(&table::columns(&header, &rows));
+
+    let rows: Vec<_> = members.iter().map(|member| member_row(member, wide)).collect();
+    table::columns(&header, &rows)
+}
+
+fn certificates_table(status: &ClusterStatus) -> Option<String> {
+    let certificates = status.certificates.as_ref()?;
+
+    let mut rows = Vec::new();
+    if let Some(side) = &certificates.peer {
+        rows.push(certificates_row("peer", side));
     }
-    if let Some(range) = status.backup.as_ref().and_then(|backup| backup.restorable.as_deref()) {
-        let Restorable { timeline, from, until, from_revision, until_revision, checked, .. } = range.clone();
-        let row = vec![timeline, from, until, format!("{from_revision}-{until_revision}"), checked];
-        text.push('\n');
-        text.push_str(&table::columns(
-            &["TIMELINE", "RESTORABLE FROM", "UNTIL", "REVISIONS", "CHECKED"],
-            &[row],
-        ));
+    if let Some(side) = &certificates.client {
+        rows.push(certificates_row("client", side));
     }
-    text.push('\n');
-    let row = |condition: &Condition| {
-        let Condition { status, reason, message, .. } = condition;
-        vec![colored(condition), status.clone(), reason.clone(), message.clone()]
-    };
-    let rows: Vec<_> = status.conditions.iter().map(row).collect();
-    text.push_str(&table::columns(&["CONDITION", "STATUS", "REASON", "MESSAGE"], &rows));
-    if let Some(operation) = &status.operation {
-        let member = operation.member.as_deref().unwrap_or("-");
-        let since = operation
-            .since
-            .as_deref()
-            .map(|since| format!(" since {since}"))
-            .unwrap_or_default();
-        text.push_str(&format!("\noperation {} of {member}{since}: {}\n", operation.kind, operation.reason));
-    }
-    text
+
+    let header = ["CERTIFICATES", "SOURCE", "EXPIRES", "CA", "CA EXPIRES", "ROTATION"];
+    Some(table::columns(&header, &rows))
+}
+
+fn restorable_table(status: &ClusterStatus) -> Option<String> {
+    let range = status.backup.as_ref()?.restorable.as_deref()?;
+    let Restorable { timeline, from, until, from_revision, until_revision, checked, .. } = range.clone();
+
+    let header = ["TIMELINE", "RESTORABLE FROM", "UNTIL", "REVISIONS", "CHECKED"];
+    let row = vec![timeline, from, until, format!("{from_revision}-{until_revision}"), checked];
+    Some(table::columns(&header, &[row]))
+}
+
+fn conditions_table(conditions: &[Condition]) -> String {
+    let rows: Vec<_> = conditions
+        .iter()
+        .map(|condition| {
+            let Condition { status, reason, message, .. } = condition;
+            vec![colored(condition), status.clone(), reason.clone(), message.clone()]
+        })
+        .collect();
+    table::columns(&["CONDITION", "STATUS", "REASON", "MESSAGE"], &rows)
+}
+
+fn operation_line(status: &ClusterStatus) -> Option<String> {
+    let operation = status.operation.as_ref()?;
+    let member = operation.member.as_deref().unwrap_or("-");
+    let since = operation
+        .since
+        .as_deref()
+        .map(|since| format!(" since {since}"))
+        .unwrap_or_default();
+    Some(format!("operation {} of {member}{since}: {}\n", operation.kind, operation.reason))
 }
 
 fn certificates_row(name: &str, side: &SideStatus) -> Vec<String> {
-    let or_dash = |text: &Option<String>| text.clone().unwrap_or_else(|| "-".to_owned());
     vec![
         name.to_owned(),
         side.source.clone(),
-        or_dash(&side.expires),
-        or_dash(&side.authority),
-        or_dash(&side.authority_expires),
-        or_dash(&side.step),
+        table::or_dash(side.expires.as_ref()),
+        table::or_dash(side.authority.as_ref()),
+        table::or_dash(side.authority_expires.as_ref()),
+        table::or_dash(side.step.as_ref()),
     ]
 }
 
-fn row(member: &MemberStatus, wide: bool) -> Vec<String> {
+fn member_row(member: &MemberStatus, wide: bool) -> Vec<String> {
     let dash = || "-".to_owned();
     let bytes = |size: Option<i64>| {
         size.and_then(|size| u64::try_from(size).ok())
             .map_or_else(dash, |size| HumanBytes(size).to_string())
     };
+
     let mut cells = vec![
         member.name.clone(),
         member.id.clone().unwrap_or_else(dash),
@@ -265,6 +297,7 @@ fn row(member: &MemberStatus, wide: bool) -> Vec<String> {
             member.alarms.join(",")
         },
     ];
+
     if wide {
         cells.push(bytes(member.db_size_in_use));
         cells.push(if member.node.is_empty() {
@@ -285,10 +318,15 @@ fn colored(condition: &Condition) -> String {
     if !table::use_colors(&stdout()) {
         return kind.to_owned();
     }
-    let good = match condition.kind() {
+
+    let is_healthy = match condition.kind() {
         Some(ConditionType::Progressing | ConditionType::Paused) => true,
         Some(ConditionType::Degraded | ConditionType::QuorumLost) => condition.is_false(),
         _ => condition.is_true(),
     };
-    if good { table::green(kind) } else { table::red(kind) }
+    if is_healthy {
+        table::green(kind)
+    } else {
+        table::red(kind)
+    }
 }

@@ -6,15 +6,17 @@ use std::io::IsTerminal;
 pub(super) fn columns(header: &[&str], rows: &[Vec<String>]) -> String {
     let header: Vec<String> = header.iter().map(|title| (*title).to_owned()).collect();
     let widths = widths(&header, rows);
-    let line = |cells: &Vec<String>| {
+
+    let mut text = String::new();
+    for cells in std::iter::once(&header).chain(rows) {
         let padded: Vec<_> = cells
             .iter()
             .zip(&widths)
             .map(|(cell, width)| format!("{cell:<width$}"))
             .collect();
-        format!("{}\n", padded.join("  ").trim_end())
-    };
-    std::iter::once(&header).chain(rows).map(line).collect()
+        text += &format!("{}\n", padded.join("  ").trim_end());
+    }
+    text
 }
 
 /// Formats a cell whose value may be missing.
@@ -26,6 +28,7 @@ pub(super) fn or_dash(value: Option<impl ToString>) -> String {
 pub(super) fn framed(header: &[&str], rows: &[Vec<String>]) -> String {
     let header: Vec<String> = header.iter().map(|title| (*title).to_owned()).collect();
     let widths = widths(&header, rows);
+
     let rule: String = widths.iter().map(|width| format!("+{}", "-".repeat(width + 2))).collect();
     let rule = format!("{rule}+\n");
     let titles: String = header
@@ -33,15 +36,15 @@ pub(super) fn framed(header: &[&str], rows: &[Vec<String>]) -> String {
         .zip(&widths)
         .map(|(title, width)| format!("| {title:^width$} "))
         .collect();
-    let line = |cells: &Vec<String>| {
-        let cells: String = cells
-            .iter()
-            .zip(&widths)
-            .map(|(cell, width)| format!("| {cell:>width$} "))
-            .collect();
-        format!("{cells}|\n")
-    };
-    let lines: String = rows.iter().map(line).collect();
+
+    let mut lines = String::new();
+    for row in rows {
+        for (cell, width) in row.iter().zip(&widths) {
+            lines += &format!("| {cell:>width$} ");
+        }
+        lines += "|\n";
+    }
+
     format!("{rule}{titles}|\n{rule}{lines}{rule}")
 }
 

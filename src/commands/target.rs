@@ -58,10 +58,18 @@ impl Dir {
     /// If the default directory does not exist, the agent's directory is tried, so that commands work on a
     /// host.
     pub(super) fn location(&self) -> Location {
-        let unnamed =
+        let is_missing_default =
             self.dir == Path::new(DEFAULT_DIR) && matches!(quorate_util::files::is_dir(&self.dir), Ok(false));
-        HostDir::at(if unnamed { Path::new(AGENT) } else { &self.dir })
-            .map_or_else(|| Location::Local(ClusterDir::new(&self.dir)), Location::Hosts)
+        let path = if is_missing_default {
+            Path::new(AGENT)
+        } else {
+            &self.dir
+        };
+
+        match HostDir::at(path) {
+            Some(dir) => Location::Hosts(dir),
+            None => Location::Local(ClusterDir::new(&self.dir)),
+        }
     }
 }
 
@@ -77,8 +85,12 @@ impl Target {
 
     /// Returns a client for the API server that the flags select. Makes no API call.
     pub(super) async fn server(&self) -> Result<Server, CommandError> {
-        let (kubeconfig, context) = (self.kubeconfig.as_deref(), self.context.as_deref());
-        Ok(Server::connect(Connection { kubeconfig, context, namespace: self.namespace.as_deref() }).await?)
+        let connection = Connection {
+            kubeconfig: self.kubeconfig.as_deref(),
+            context: self.context.as_deref(),
+            namespace: self.namespace.as_deref(),
+        };
+        Ok(Server::connect(connection).await?)
     }
 
     fn has_flags(&self) -> bool {
@@ -95,36 +107,44 @@ impl Cli {
     pub fn of(words: impl IntoIterator<Item = OsString>) -> Result<Self, clap::Error> {
         let words = with_target_flags_last(words.into_iter().collect());
         let binary = words.first().and_then(|binary| Path::new(binary).file_stem());
-        let plugin = binary.is_some_and(|name| name == PLUGIN);
-        let definition = || {
-            if plugin {
-                as_plugin(Self::command())
-            } else {
-                Self::command()
-            }
+        let is_plugin = binary.is_some_and(|name| name == PLUGIN);
+
+        let mut command = definition(is_plugin);
+        let matches = match command.try_get_matches_from_mut(&words) {
+            Ok(matches) => matches,
+            Err(error) => match with_scale_name(definition(is_plugin)).try_get_matches_from(&words) {
+                Ok(matches) => matches,
+                Err(retry_error) if retry_error.kind() == ErrorKind::ValueValidation => {
+                    return Err(retry_error);
+                }
+                Err(_) => return Err(error),
+            },
         };
-        let mut command = definition();
-        let matches =
-            command
-                .try_get_matches_from_mut(&words)
-                .or_else(|error| match with_scale_name(definition()).try_get_matches_from(&words) {
-                    Err(other) if other.kind() != ErrorKind::ValueValidation => Err(error),
-                    named => named,
-                })?;
+
         let mut cli = Self::from_arg_matches(&matches).map_err(|error| error.format(&mut command))?;
-        choose(&mut cli.command, plugin, &matches)
+        select_platform(&mut cli.command, is_plugin, &matches)
             .map_err(|error| command.error(ErrorKind::ArgumentConflict, error))?;
         Ok(cli)
+    }
+}
+
+fn definition(is_plugin: bool) -> clap::Command {
+    if is_plugin {
+        as_plugin(Cli::command())
+    } else {
+        Cli::command()
     }
 }
 
 /// Moves the Kubernetes flags that precede the command behind it, because kubectl accepts them in both places.
 fn with_target_flags_last(mut words: Vec<OsString>) -> Vec<OsString> {
     const FLAGS: [&str; 4] = ["-n", "--namespace", "--context", "--kubeconfig"];
+
     let end = words.iter().position(|word| word == "--").unwrap_or(words.len());
     let Some(arguments) = words.get_mut(1..end) else {
         return words;
     };
+
     let mut leading = 0;
     while let Some(word) = arguments.get(leading).and_then(|word| word.to_str()) {
         leading += match word.split_once('=') {
@@ -134,6 +154,7 @@ fn with_target_flags_last(mut words: Vec<OsString>) -> Vec<OsString> {
             _ => break,
         };
     }
+
     if leading < arguments.len() {
         arguments.rotate_left(leading);
     }
@@ -144,14 +165,13 @@ fn with_target_flags_last(mut words: Vec<OsString>) -> Vec<OsString> {
 /// flag for the size.
 fn with_scale_name(command: clap::Command) -> clap::Command {
     command.mut_subcommand("scale", |scale| {
-        let require = |arg: clap::Arg| {
+        scale.allow_missing_positional(false).mut_args(|arg| {
             if arg.get_id() == "cluster" {
                 arg.required(true)
             } else {
                 arg
             }
-        };
-        scale.allow_missing_positional(false).mut_args(require)
+        })
     })
 }
 
@@ -171,13 +191,14 @@ fn hide_local_flags(command: clap::Command) -> clap::Command {
 }
 
 /// Decides whether the command acts on Kubernetes, and rejects arguments that contradict that.
-fn choose(command: &mut Command, plugin: bool, matches: &ArgMatches) -> Result<(), &'static str> {
+fn select_platform(command: &mut Command, is_plugin: bool, matches: &ArgMatches) -> Result<(), &'static str> {
     let mut innermost = matches;
     while let Some((_, inner)) = innermost.subcommand() {
         innermost = inner;
     }
+
     let has_file = matches!(command, Command::Restore(args) if args.file.is_some());
-    let (target, named) = match command {
+    let (target, has_name) = match command {
         Command::Status { which: cluster_args, all_namespaces, .. } => {
             cluster_args.target.on_kubernetes = *all_namespaces;
             (&mut cluster_args.target, cluster_args.cluster.is_some())
@@ -221,23 +242,27 @@ fn choose(command: &mut Command, plugin: bool, matches: &ArgMatches) -> Result<(
         | Command::Man { .. }
         | Command::Version { .. } => return Ok(()),
     };
-    target.on_kubernetes |= plugin || target.has_flags();
-    target.is_plugin = plugin;
+
+    target.on_kubernetes |= is_plugin || target.has_flags();
+    target.is_plugin = is_plugin;
+
     // QUORATE_DIR may be set for other commands in the same shell, so only an explicit --dir is a conflict.
-    let dir = innermost.value_source("dir") == Some(ValueSource::CommandLine);
-    match target.on_kubernetes {
-        true if has_file => {
-            Err("-f cannot be used on Kubernetes: set spec.bootstrap.from in the manifest, and apply it")
-        }
-        true if dir => Err(
+    let has_dir = innermost.value_source("dir") == Some(ValueSource::CommandLine);
+    if target.on_kubernetes && has_file {
+        return Err("-f cannot be used on Kubernetes: set spec.bootstrap.from in the manifest, and apply it");
+    }
+    if target.on_kubernetes && has_dir {
+        return Err(
             "--dir cannot be used for a cluster on Kubernetes: remove either --dir or the Kubernetes options",
-        ),
-        false if named => Err(
+        );
+    }
+    if !target.on_kubernetes && has_name {
+        return Err(
             "a cluster name is only valid on Kubernetes: add -n NAMESPACE, or omit the name and select the cluster \
              with --dir",
-        ),
-        _ => Ok(()),
+        );
     }
+    Ok(())
 }
 
 #[cfg(test)]

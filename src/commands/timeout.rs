@@ -39,14 +39,15 @@ pub(super) struct AlwaysWaits {
 
 /// Parses a duration such as `90s`, `5m` or `1h30m`, or a number of seconds.
 pub(super) fn duration(text: &str) -> Result<Duration, &'static str> {
-    let with_units = || {
-        let span: Span = text.parse().ok()?;
-        span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?.try_into().ok()
-    };
-    let seconds = text.parse().ok().map(Duration::from_secs);
-    seconds
-        .or_else(with_units)
-        .ok_or("expected a duration such as 90s, 5m or 1h30m, or a number of seconds")
+    if let Ok(seconds) = text.parse() {
+        return Ok(Duration::from_secs(seconds));
+    }
+    duration_with_units(text).ok_or("expected a duration such as 90s, 5m or 1h30m, or a number of seconds")
+}
+
+fn duration_with_units(text: &str) -> Option<Duration> {
+    let span: Span = text.parse().ok()?;
+    span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?.try_into().ok()
 }
 
 /// A timeout that has started.

@@ -52,15 +52,18 @@ pub(super) async fn run(
     if is_new {
         check_logins(&desired)?;
     }
+
     let (lock, mut record) = open(&dir, &desired, args.file.as_deref(), &args.etcd).await?;
     clear_abandoned(&dir);
+
     let (_, manifest) = desired;
     if manifest.spec.join().is_some() && record.record == Record::default() {
         record = Box::pin(begin_join(&args, &manifest, &dir)).await?;
     }
+
     let binaries = find_binaries(&args, &record).await?;
     let metrics = Metrics::default().of_cluster("", &manifest.name);
-    if let Some(address) = args.http.filter(|_| is_new) {
+    if is_new && let Some(address) = args.http {
         listen(address).await.map_err(CommandError::failed)?;
     }
 
@@ -68,48 +71,69 @@ pub(super) async fn run(
         try_spec(&dir, &binaries, &record)
             .await
             .map_err(CommandError::from_first_trial)?;
+        restore_first_data(&args, &dir, &record).await?;
     }
 
-    let from = record.spec.bootstrap.as_ref().and_then(|bootstrap| bootstrap.from.as_ref());
-    let cluster = Receiver { name: &record.name, spec: &record.spec, current: (None, None) };
-    if let Some(from) = from.filter(|_| record.record.cluster_id.is_none())
-        && let Some(origin) = restore::find_optional(from, cluster).await?
-    {
-        let cluster = Cluster { dir: &dir, record: &record, etcd: &args.etcd, port: Some(args.port) };
-        local_restorer::replace_data(cluster, &origin, Purpose::Bootstrap, Deadline::after(None)).await?;
-    }
-
-    let mut view = (std::io::stderr().is_terminal() && format == LogFormat::Text).then(LiveView::new);
+    let is_interactive = std::io::stderr().is_terminal() && format == LogFormat::Text;
+    let mut view = is_interactive.then(LiveView::new);
     logs::init(format, LogWriter(view.as_ref().map(LiveView::lines)));
     let mut show = move |update: Update<'_>| match (&mut view, update) {
         (Some(view), Update::Status(status)) => view.show(status),
         (Some(view), Update::Stopping) => view.in_progress("stopping the members".into()),
         (None, _) => {}
     };
-    let (mut signals, mut abort) = (StopSignals::listen()?, AbortSignals::listen()?);
+
+    let mut signals = StopSignals::listen()?;
+    let mut abort = AbortSignals::listen()?;
     let platform = ProcessPlatform::new(dir, binaries, args.port);
     let telemetry = (metrics, Arc::new(Health::default()));
-    let (failures, pages) = (platform.failures().clone(), telemetry.clone());
-    let pages = args
+    let failures = platform.failures().clone();
+    let pages = telemetry.clone();
+    let server = args
         .http
         .map(|address| metrics_server::serve(async move || listen(address).await, pages, &failures));
+
     tokio::select! {
         result = Box::pin(daemon::run(platform, lock, telemetry, signals.received(), &mut show)) => result?,
         // Exiting this way deletes the temporary data of a scheduled backup.
-        () = abort.received() => return Err(CommandError::failed("interrupted; the members keep running until you run `quorate down`")),
-        Some(never) = OptionFuture::from(pages) => match never {},
+        () = abort.received() => {
+            let message = "interrupted; the members keep running until you run `quorate down`";
+            return Err(CommandError::failed(message));
+        }
+        Some(never) = OptionFuture::from(server) => match never {},
     }
+
     // Clear the live view before the last line.
     drop(show);
     info!("stopped all members; run `quorate up` to start them again");
     Ok(())
 }
 
+/// Restores `spec.bootstrap.from` into a cluster that has not formed yet.
+async fn restore_first_data(
+    args: &UpArgs,
+    dir: &ClusterDir,
+    record: &RecordFile,
+) -> Result<(), CommandError> {
+    let Some(from) = record.spec.bootstrap.as_ref().and_then(|bootstrap| bootstrap.from.as_ref()) else {
+        return Ok(());
+    };
+    let receiver = Receiver { name: &record.name, spec: &record.spec, current: (None, None) };
+    let Some(origin) = restore::find_optional(from, receiver).await? else {
+        return Ok(());
+    };
+
+    let cluster = Cluster { dir, record, etcd: &args.etcd, port: Some(args.port) };
+    local_restorer::replace_data(cluster, &origin, Purpose::Bootstrap, Deadline::after(None)).await
+}
+
 /// Prints what `quorate up` would change, without creating or locking the directory.
 pub(super) fn dry_run(args: &UpArgs, manifest: &(String, Manifest)) -> Result<(), CommandError> {
     let logins = check_logins(manifest)?;
-    let ((text, desired), dir) = (manifest, ClusterDir::new(&args.dir.dir));
+    let (text, desired) = manifest;
+    let dir = ClusterDir::new(&args.dir.dir);
     let file = args.file.clone().unwrap_or_else(|| dir.manifest());
+
     match files::read_yaml::<RecordFile>(&dir.record())? {
         Some(record) => {
             let spec =
@@ -120,10 +144,13 @@ pub(super) fn dry_run(args: &UpArgs, manifest: &(String, Manifest)) -> Result<()
         }
         None => {
             manifest::check_new(text, desired, &file)?;
-            let (name, size, root) = (&desired.name, desired.spec.size, dir.root().display());
+            let name = &desired.name;
+            let size = desired.spec.size;
+            let root = dir.root().display();
             exit::print(&format!("creating cluster {name} with {size} members in {root}\n"))?;
         }
     }
+
     exit::print("dry run: nothing was changed\n")
 }
 
@@ -136,17 +163,18 @@ async fn begin_join(
     manifest: &Manifest,
     dir: &ClusterDir,
 ) -> Result<RecordFile, CommandError> {
-    let (joiner, old, access) = inspect_source(manifest, dir, true).await?;
+    let (joiner, source, access) = inspect_source(manifest, dir, true).await?;
     let binaries = Binaries::find(&args.etcd).await?;
-    let join = joiner.check(&old, &access)?.join;
-    binaries
-        .get(join.version)
-        .ok_or_else(|| CommandError::failed(binaries.missing(join.version)))?;
+    let join = joiner.check(&source, &access)?.join;
+
+    if binaries.get(join.version).is_none() {
+        return Err(CommandError::failed(binaries.missing(join.version)));
+    }
     try_spec(dir, &binaries, &RecordFile::of_join(manifest, join))
         .await
         .map_err(CommandError::from_first_trial)?;
 
-    let migration = joiner.begin(&old, &access).await?;
+    let migration = joiner.begin(&source, &access).await?;
     let record = RecordFile::of_join(manifest, migration.join);
     setup::record_join(dir, &migration.authorities, &record)?;
     Ok(record)
@@ -154,8 +182,9 @@ async fn begin_join(
 
 /// Binds the address of `--http`.
 async fn listen(address: SocketAddr) -> Result<TcpListener, String> {
-    let bound = TcpListener::bind(address).await;
-    bound.map_err(|error| format!("cannot listen on --http {address}: {error}; choose another address"))
+    TcpListener::bind(address)
+        .await
+        .map_err(|error| format!("cannot listen on --http {address}: {error}; choose another address"))
 }
 
 /// Finds the etcd binaries. A missing version is an error for a new cluster, whereas an existing cluster

@@ -19,7 +19,8 @@ impl Build {
     pub fn of(source: &'static str) -> Self {
         let commit = match source.split_once("/git/checkouts/") {
             Some((_, checkout)) => checkout.split('/').nth(1),
-            None => Some(source).filter(|source| !source.is_empty() && !source.contains('/')),
+            None if source.is_empty() || source.contains('/') => None,
+            None => Some(source),
         };
         Self { commit }
     }
@@ -30,6 +31,7 @@ pub(super) fn text(build: Build, output: VersionOutput) -> Result<String, Comman
     let version = env!("CARGO_PKG_VERSION");
     let commit = build.commit.unwrap_or("unknown");
     let etcd = Minor::ALL.map(|minor| minor.to_string());
+
     match output {
         VersionOutput::Text => Ok(format!(
             "quorate {version}\ncommit  {commit}\netcd    {} (default {DEFAULT_VERSION})\n",
@@ -37,7 +39,9 @@ pub(super) fn text(build: Build, output: VersionOutput) -> Result<String, Comman
         )),
         VersionOutput::Json => {
             let all = json!({
-                "version": version, "commit": commit, "etcd": { "supported": etcd, "default": DEFAULT_VERSION },
+                "version": version,
+                "commit": commit,
+                "etcd": { "supported": etcd, "default": DEFAULT_VERSION },
             });
             Ok(serde_json::to_string_pretty(&all)? + "\n")
         }

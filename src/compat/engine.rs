@@ -58,12 +58,8 @@ impl<P: Platform> Engine<P> {
         loop {
             let start = Instant::now();
             let turn = driver.begin(self).await;
-            if self
-                .0
-                .iterate(&mut DriverAdapter(driver), turn, start, &mut retries)
-                .await
-                .is_break()
-            {
+            let flow = self.0.iterate(&mut DriverAdapter(driver), turn, start, &mut retries).await;
+            if flow.is_break() {
                 return;
             }
         }
@@ -172,7 +168,9 @@ impl<P: Platform, D: Driver<P>> engine::Driver<Adapter<P>> for DriverAdapter<'_,
         platform: &Adapter<P>,
         result: Result<&engine::Pass, &ClusterStatus>,
     ) -> ControlFlow<()> {
-        self.0
-            .end(&platform.0, result.map(Pass::from).as_ref().map_err(|status| *status))
+        match result {
+            Ok(pass) => self.0.end(&platform.0, Ok(&Pass::from(pass))),
+            Err(status) => self.0.end(&platform.0, Err(status)),
+        }
     }
 }

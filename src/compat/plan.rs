@@ -42,10 +42,13 @@ pub fn has_server_only_member(world: &World) -> bool {
 
 /// Describes the first difference between two members' stored options.
 pub fn difference(running: &EtcdOptions, desired: &EtcdOptions) -> Option<String> {
-    let ((running, from), (desired, to)) =
-        (running.clone().split_server_only(), desired.clone().split_server_only());
-    plan::options::difference(&running, &desired)
-        .or_else(|| (from != to).then(|| format!("serverOnly: {from} → {to}")))
+    let (running, from) = running.clone().split_server_only();
+    let (desired, to) = desired.clone().split_server_only();
+
+    if let Some(difference) = plan::options::difference(&running, &desired) {
+        return Some(difference);
+    }
+    (from != to).then(|| format!("serverOnly: {from} → {to}"))
 }
 
 /// Returns the survivors and the lost voters of a cluster that can be recovered.

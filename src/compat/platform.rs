@@ -86,7 +86,7 @@ pub trait Platform {
         &self,
         name: &MemberName,
         serial: u64,
-        recipe: &MemberTemplate,
+        template: &MemberTemplate,
         admission: Option<&Admission>,
     ) -> impl Future<Output = Result<(), Self::Error>>;
     /// Creates a member on a volume left by a former cluster with this name.
@@ -100,7 +100,7 @@ pub trait Platform {
     fn recreate(
         &self,
         name: &MemberName,
-        recipe: &MemberTemplate,
+        template: &MemberTemplate,
     ) -> impl Future<Output = Result<(), Self::Error>>;
     /// Creates or repairs the cluster-wide resources. Returns the parts of the spec that were not applied.
     fn ensure(&self) -> impl Future<Output = Result<Vec<String>, Self::Error>>;
@@ -170,9 +170,13 @@ impl<P: Platform> engine::Platform for Adapter<P> {
     async fn observe(&self) -> Result<engine::Observed, Self::Error> {
         let mut observed = engine::Observed::from(&self.0.observe().await?);
         observed.desired.rotation_window = self.0.rotation_window();
+
         // A released platform withdraws such a request itself.
-        if let Some(member) = observed.successor.as_mut().and_then(|successor| successor.member.as_mut()) {
-            member.blocker.take_if(|blocker| matches!(blocker, Blocker::RestoreRefused(_)));
+        if let Some(successor) = &mut observed.successor
+            && let Some(member) = &mut successor.member
+            && matches!(member.blocker, Some(Blocker::RestoreRefused(_)))
+        {
+            member.blocker = None;
         }
         Ok(observed)
     }
@@ -215,10 +219,10 @@ macro_rules! implement_released {
                 &self,
                 name: &MemberName,
                 serial: u64,
-                recipe: &MemberTemplate,
+                template: &MemberTemplate,
                 admission: Option<&Admission>,
             ) -> Result<(), Self::Error> {
-                let config = compat::member_config(recipe.clone());
+                let config = compat::member_config(template.clone());
                 engine::Platform::reserve(self, name, serial, &config, admission).await
             }
 
@@ -231,8 +235,12 @@ macro_rules! implement_released {
                 $adopt(self, name, alone, transport).await
             }
 
-            async fn recreate(&self, name: &MemberName, recipe: &MemberTemplate) -> Result<(), Self::Error> {
-                engine::Platform::recreate(self, name, &compat::member_config(recipe.clone())).await
+            async fn recreate(
+                &self,
+                name: &MemberName,
+                template: &MemberTemplate,
+            ) -> Result<(), Self::Error> {
+                engine::Platform::recreate(self, name, &compat::member_config(template.clone())).await
             }
 
             async fn ensure(&self) -> Result<Vec<String>, Self::Error> {

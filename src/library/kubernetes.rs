@@ -58,7 +58,7 @@ pub mod cache {
     }
 }
 
-/// Manages a cluster's certificates and credentials, which are stored in these Secrets:.
+/// Manages a cluster's certificates and credentials, which are stored in Secrets.
 pub mod certificates {
     pub use quorate_kubernetes::certificates::{SecretView, Secrets};
 }

@@ -45,8 +45,8 @@ impl Direct for ClusterDir {
 impl Direct for Admin {
     async fn observed_and_shown(&self) -> Result<(Observed, Option<Status>), CommandError> {
         let survey = self.survey().await?;
-        let whole = admin::published_status(self, &survey).await.ok().flatten();
-        let reported = whole.or_else(|| Some(survey.engine.ok()?.1.into()));
+        let published = admin::published_status(self, &survey).await.ok().flatten();
+        let reported = published.or_else(|| survey.engine.ok().map(|(_, status)| status.into()));
         Ok((admin::probe(self, &survey.replica).await?, reported))
     }
 
@@ -55,8 +55,8 @@ impl Direct for Admin {
     }
 
     async fn flags_of(&self, member: &Incarnation) -> Result<Option<Vec<String>>, CommandError> {
-        Ok(self
-            .flags(self.survey().await?.replica.register.host(&member.node)?, &member.name)
-            .await)
+        let survey = self.survey().await?;
+        let host = survey.replica.register.host(&member.node)?;
+        Ok(self.flags(host, &member.name).await)
     }
 }

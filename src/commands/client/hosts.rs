@@ -42,6 +42,7 @@ impl Client for Admin {
             exit::note(&format!("{error}; showing the status as observed from this machine"));
         }
         let status = Admin::status(self, &survey).await?;
+
         // During a CA rotation, `quorate up` would return only after the old CA is gone.
         if survey.engine.is_ok()
             && status.joining().is_none()
@@ -49,6 +50,7 @@ impl Client for Admin {
         {
             exit::note(&format!("warning: cannot update the credentials of the users: {error}"));
         }
+
         Ok(status)
     }
 
@@ -64,13 +66,16 @@ impl Client for Admin {
 
     async fn situation(&mut self, request: &Request) -> Result<Situation, CommandError> {
         let survey = self.survey().await?;
-        let (mut status, state) = (Admin::status(self, &survey).await?, &survey.replica.register);
+        let mut status = Admin::status(self, &survey).await?;
+        let state = &survey.replica.register;
+
         if let Request::RotateCertificates = request {
             // The status can lag behind the loss of a host.
             let members = admin::observe(self, &survey.replica).await?.incarnations;
             let reports = members.iter().filter_map(|member| member.report.as_ref());
             status.ready_members = reports.map(|report| i64::from(report.ready)).sum();
         }
+
         let is_adopting = state.members.iter().any(|member| member.by_hand.is_some());
         Ok(Situation { is_adopting, ..Situation::new(state.cluster.spec.clone(), status) })
     }
@@ -80,14 +85,15 @@ impl Client for Admin {
         let StoredState { cluster, members, .. } = &survey.replica.register;
         let mut receipt =
             Receipt { resized: (cluster.name.clone(), cluster.spec.size), ..Receipt::default() };
+
         let change = match request {
             Request::Scale(size) => {
                 let size = spec_size(*size);
-                receipt.note = (size != cluster.spec.size).then(|| {
-                    format!(
+                if size != cluster.spec.size {
+                    receipt.note = Some(format!(
                         "set spec.size to {size} in your manifest too, or the next `quorate up -f` reverts it"
-                    )
-                });
+                    ));
+                }
                 ChangeRequest::Scale(size)
             }
             Request::Replace(name) => ChangeRequest::Replace(name.clone()),
@@ -104,6 +110,7 @@ impl Client for Admin {
             }
             Request::Join(request) => ChangeRequest::Join(*request),
         };
+
         self.request_change(change).await?;
         Ok(receipt)
     }
@@ -114,6 +121,7 @@ impl Client for Admin {
         if matches!(request, Request::RotateCertificates) && survey.engine.is_ok() {
             self.distribute_credentials(&survey.replica, &poll.status)?;
         }
+
         let members = &survey.replica.register.members;
         let pending = members
             .iter()
@@ -132,12 +140,12 @@ pub(in crate::commands) async fn check_leader(admin: &Admin) -> Result<(), Comma
 
 /// Returns the member on the host called `name`, unless a member has that name too.
 fn member_on_host(state: &StoredState, name: &MemberName) -> Option<MemberName> {
-    let member = state.member_on(state.host(&name.0).ok()?)?;
-    state
-        .members
-        .iter()
-        .all(|other| other.name != *name)
-        .then(|| member.name.clone())
+    if state.members.iter().any(|member| member.name == *name) {
+        return None;
+    }
+
+    let host = state.host(&name.0).ok()?;
+    state.member_on(host).map(|member| member.name.clone())
 }
 
 fn describe_rotation(admin: &Admin, state: &StoredState) -> Option<String> {
@@ -148,13 +156,16 @@ fn describe_rotation(admin: &Admin, state: &StoredState) -> Option<String> {
             admin.folder.root().display()
         );
     }
-    let own_ca = Side::ALL.into_iter().any(|side| state.trusts_own_ca(side)).then(|| {
-        "warning: CAs that Quorate manages replace your own CA, whose certificates stop working".to_owned()
-    });
-    let lines = rotation_note(&state.cluster.spec, Policy::hosts(), &files)
-        .into_iter()
-        .chain(own_ca);
-    lines.reduce(|text, line| format!("{text}\n{line}"))
+
+    let mut lines = Vec::from_iter(rotation_note(&state.cluster.spec, Policy::hosts(), &files));
+    if Side::ALL.into_iter().any(|side| state.trusts_own_ca(side)) {
+        lines.push(
+            "warning: CAs that Quorate manages replace your own CA, whose certificates stop working"
+                .to_owned(),
+        );
+    }
+
+    if lines.is_empty() { None } else { Some(lines.join("\n")) }
 }
 
 /// Waits for the outcome of a change that only exists on hosts. `pending` tells whether the cluster state has work left.
@@ -206,13 +217,17 @@ pub(in crate::commands) async fn until_observed(
 async fn read(admin: &Admin, timeout: Duration) -> Result<(Survey, Poll), CommandError> {
     let survey = admin.await_leader(timeout).await?;
     let status = admin.status(&survey).await?;
+
     let cluster = &survey.replica.register.cluster;
     let current = status.observed_generation == Some(cluster.generation)
         && status.cluster_id == cluster.record.cluster_id.map(|id| id.to_string());
-    let whole = match status.holds(ConditionType::Ready) {
-        true => None,
-        false => Box::pin(admin::published_status(admin, &survey)).await.ok().flatten(),
+
+    let published = if status.holds(ConditionType::Ready) {
+        None
+    } else {
+        Box::pin(admin::published_status(admin, &survey)).await.ok().flatten()
     };
-    let rejections = whole.unwrap_or_default().added.rejections;
+    let rejections = published.unwrap_or_default().added.rejections;
+
     Ok((survey, Poll { status, current, pending: false, rejections }))
 }

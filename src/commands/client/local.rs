@@ -39,17 +39,18 @@ impl Client for ClusterDir {
 
     async fn status(&mut self) -> Result<ClusterStatus, CommandError> {
         let status = status::current(self)?;
-        if !Lock::is_held(self) {
-            let root = self.root().display();
-            exit::note(&format!(
-                "`quorate up` is not running in {root}; showing the last status that it wrote"
-            ));
-            // A process that was killed leaves a healthy status behind.
-            if status.holds(ConditionType::Available) || status.holds(ConditionType::Recording) {
-                let cause = "`quorate up` is not running";
-                let reason = heartbeat::age(self).map_or(cause.into(), |age| with_age(cause, age));
-                return Ok(unobserved(Some(&status), &reason, Timestamp::now()));
-            }
+        if Lock::is_held(self) {
+            return Ok(status);
+        }
+
+        let root = self.root().display();
+        exit::note(&format!("`quorate up` is not running in {root}; showing the last status that it wrote"));
+
+        // A process that was killed leaves a healthy status behind.
+        if status.holds(ConditionType::Available) || status.holds(ConditionType::Recording) {
+            let cause = "`quorate up` is not running";
+            let reason = heartbeat::age(self).map_or(cause.into(), |age| with_age(cause, age));
+            return Ok(unobserved(Some(&status), &reason, Timestamp::now()));
         }
         Ok(status)
     }
@@ -57,7 +58,8 @@ impl Client for ClusterDir {
     async fn situation(&mut self, _: &Request) -> Result<Situation, CommandError> {
         let status = status::current(self)?;
         let record = files::read_yaml::<RecordFile>(&self.record())?;
-        Ok(Situation::new(record.ok_or_else(|| CommandError::no_cluster(self))?.spec, status))
+        let record = record.ok_or_else(|| CommandError::no_cluster(self))?;
+        Ok(Situation::new(record.spec, status))
     }
 
     async fn submit(&mut self, request: &Request, _: &WaitArgs) -> Result<Receipt, CommandError> {
@@ -83,6 +85,7 @@ impl Client for ClusterDir {
             }
             Request::Join(request) => files::write_yaml_for_owner(&self.join_request(), request)?,
         }
+
         if !Lock::is_held(self) {
             let description = if matches!(request, Request::Scale(_)) {
                 "the new size"
@@ -92,20 +95,23 @@ impl Client for ClusterDir {
             receipt.note =
                 Some(format!("`quorate up` is not running; {description} takes effect when it starts"));
         }
+
         Ok(receipt)
     }
 
     async fn poll(&mut self, _: &Request, receipt: &Receipt) -> Result<Poll, CommandError> {
         let pending = receipt.members.iter().any(|name| {
-            !matches!(files::is_dir(self.member(name).root()), Ok(false))
-                && !requests::restarted_since(self, name, receipt.requested_at)
+            let is_removed = matches!(files::is_dir(self.member(name).root()), Ok(false));
+            !is_removed && !requests::restarted_since(self, name, receipt.requested_at)
         });
+
         let status = status::current(self)?;
         // The status reports an unreadable cluster record.
         let record = files::read_yaml::<RecordFile>(&self.record()).ok().flatten();
         let current = record.is_some_and(|record| status.observed_generation >= Some(record.generation));
-        let whole = files::read_yaml::<Status>(&ClusterDir::status(self)).ok().flatten();
-        let rejections = whole.unwrap_or_default().added.rejections;
+
+        let published = files::read_yaml::<Status>(&ClusterDir::status(self)).ok().flatten();
+        let rejections = published.unwrap_or_default().added.rejections;
         Ok(Poll { status, current, pending, rejections })
     }
 }
@@ -118,6 +124,7 @@ pub(in crate::commands) fn check_running(dir: &ClusterDir) -> Result<(), Command
     if crate::commands::cluster_dir::is_unused(dir) {
         return Err(CommandError::no_cluster(dir));
     }
+
     let root = quorate_util::subprocess::quoted(dir.root().display());
     let message = format!("`quorate up` is not running in {root}; start it with `quorate up --dir {root}`");
     Err(CommandError::new(ExitCode::NotFound, message))
@@ -129,19 +136,22 @@ fn resize(dir: &ClusterDir, size: i64) -> Result<(String, i64), CommandError> {
     if !files::exists(&path)? {
         return Err(CommandError::no_cluster(dir));
     }
+
     let text = manifest_file::text(&path)?;
     let edited = manifest::with_size(&text, size)
         .map_err(|error| CommandError::new(ExitCode::Refused, format!("{}: {error}", path.display())))?;
     // The manifest may be unreadable precisely because of its old size.
-    let before = manifest::read(&text).map_or(size, |before| before.spec.size);
+    let previous_size = manifest::read(&text).map_or(size, |previous| previous.spec.size);
+
     // Validate the whole file: if it contains another edit that is rejected, the new size would not apply
     // either.
     let requested = manifest_file::parse(&edited, &path)?;
     if let Some(record) = files::read_yaml::<RecordFile>(&dir.record())? {
         follow(&record, &requested).map_err(|problems| manifest_file::refused(&edited, &path, &problems))?;
     }
+
     files::write_for_owner(&path, &edited)?;
-    Ok((requested.name, before))
+    Ok((requested.name, previous_size))
 }
 
 /// Returns the member called `named`, which must exist, or else all members.

@@ -114,13 +114,15 @@ fn certificates(status: &ClusterStatus, side: Side) -> Option<&SideStatus> {
 
 /// Says how long clients have to load their new `files` during a CA rotation, unless they use no certificates.
 fn rotation_note(spec: &EtcdClusterSpec, policy: Policy, files: &str) -> Option<String> {
+    if Tls::requested_source(spec.tls.as_ref(), Side::Client) == Some(Source::None) {
+        return None;
+    }
+
     let window = Tls::rotation_window(spec.tls.as_ref()).unwrap_or(policy.spread).as_secs();
-    (Tls::requested_source(spec.tls.as_ref(), Side::Client) != Some(Source::None)).then(|| {
-        format!(
-            "clients have {window} s (spec.tls.rotationWindow) to load the new CA, and then {window} s to load \
-             their new certificates\nthe new files appear in {files}"
-        )
-    })
+    Some(format!(
+        "clients have {window} s (spec.tls.rotationWindow) to load the new CA, and then {window} s to load \
+         their new certificates\nthe new files appear in {files}"
+    ))
 }
 
 /// Returns the value of `spec.size` for a size.

@@ -50,14 +50,30 @@ impl Baseline {
         Self { size, down: down.map(|member| member.name.clone()).collect() }
     }
 
+    /// Returns the outcome of a change of the members that the status already shows.
+    fn outcome(&self, size: i64, status: &ClusterStatus) -> Outcome {
+        if status.members_are_ready() {
+            Outcome::Done
+        } else if self.is_regained(size, status) {
+            Outcome::DoneDespiteFault
+        } else {
+            Outcome::Pending
+        }
+    }
+
     /// Returns whether the cluster has `size` voters, and waits for nothing but the members that were down anyway.
     fn is_regained(&self, size: i64, status: &ClusterStatus) -> bool {
-        let is_excused =
-            |member: &MemberStatus| member.role() == Some(Role::Voter) && self.down.contains(&member.name);
         status.holds(ConditionType::Available)
             && status.size == size
             && is_idle(status)
-            && status.members.iter().all(|member| member.ready || is_excused(member))
+            && status
+                .members
+                .iter()
+                .all(|member| member.ready || self.is_known_down_voter(member))
+    }
+
+    fn is_known_down_voter(&self, member: &MemberStatus) -> bool {
+        member.role() == Some(Role::Voter) && self.down.contains(&member.name)
     }
 }
 
@@ -84,107 +100,139 @@ pub(in crate::commands) enum Goal<'a> {
 impl Goal<'_> {
     /// Returns what `poll` says about the change. Fails if it is too late for the change.
     pub fn outcome(self, poll: &Poll) -> Result<Outcome, CommandError> {
+        // The end of a migration is final, and an abandoned cluster may have no reconciler left.
+        if let Self::Request(Request::Join(request), _) = self
+            && has_finished(&poll.status, *request)?
+        {
+            return Ok(Outcome::Done);
+        }
+        if !poll.current {
+            return Ok(Outcome::Pending);
+        }
+
+        let outcome = self.outcome_in_status(poll);
+        if !poll.pending && outcome != Outcome::Pending {
+            return Ok(outcome);
+        }
+
+        let obstacle = self.rejection(poll).or_else(|| self.hold(&poll.status));
+        Ok(obstacle.map_or(Outcome::Pending, Outcome::Blocked))
+    }
+
+    /// Returns what a current status says about the change, unless it is a migration that has ended.
+    fn outcome_in_status(self, poll: &Poll) -> Outcome {
         let status = &poll.status;
-        let members = |shown: bool, baseline: &Baseline, size| match shown {
-            true if status.members_are_ready() => Outcome::Done,
-            true if baseline.is_regained(size, status) => Outcome::DoneDespiteFault,
-            _ => Outcome::Pending,
-        };
-        let shown = match self {
-            // The end of a migration is final, and an abandoned cluster may have no reconciler left.
-            Self::Request(Request::Join(request), _) => match has_finished(status, *request)? {
-                true => return Ok(Outcome::Done),
-                false => Outcome::Pending,
-            },
-            Self::Request(Request::Scale(size), Receipt { baseline, .. }) => {
-                members(status.size == spec_size(*size), baseline, spec_size(*size))
-            }
-            Self::Request(Request::Replace(name), Receipt { baseline, .. }) => {
-                members(status.members.iter().all(|member| member.name != name.0), baseline, baseline.size)
-            }
-            Self::Request(Request::Restart(_), receipt) => status
-                .members
-                .iter()
-                .all(|member| member.ready || !restarts(receipt, &member.name))
-                .into(),
-            // If an earlier rotation was in progress, the status shows the requested one as soon as that has ended.
-            Self::Request(Request::RotateCertificates, Receipt { rotated, baseline, .. }) => {
-                let is_replaced = |(side, before): &(Side, Option<String>)| {
-                    certificates(status, *side)
-                        .is_some_and(|now| now.authority != *before && now.step.is_none())
-                };
-                members(rotated.iter().all(is_replaced) && is_idle(status), baseline, baseline.size)
-            }
-            Self::HostRemoval(baseline) => members(true, baseline, baseline.size),
+        match self {
+            Self::Request(request, receipt) => request_outcome(request, receipt, status),
+            Self::HostRemoval(baseline) => baseline.outcome(baseline.size, status),
             Self::Undrain(host) => {
                 status.members.iter().all(|member| member.node != host || member.ready).into()
             }
             Self::Spec { .. } if status.holds(ConditionType::Ready) => Outcome::Done,
             Self::Spec { baseline, is_partial, .. } => {
+                let are_all_updated = status.updated_members >= baseline.size;
                 let is_applied = status.holds(ConditionType::SpecApplied)
-                    || is_partial
-                        && status.updated_members >= baseline.size
-                        && self.rejection(poll).is_none();
+                    || (is_partial && are_all_updated && self.rejection(poll).is_none());
                 let is_sized = status.size == baseline.size || status.joining().is_some();
-                members(is_applied && is_sized && !changes_access(status), baseline, baseline.size)
+                if !is_applied || !is_sized || changes_access(status) {
+                    return Outcome::Pending;
+                }
+                baseline.outcome(baseline.size, status)
             }
             Self::Users => {
                 refused_users(status).map_or(Outcome::Done, |users| Outcome::Blocked(users.message.clone()))
             }
-        };
-        Ok(if !poll.current {
-            Outcome::Pending
-        } else if poll.pending || shown == Outcome::Pending {
-            self.rejection(poll)
-                .or_else(|| self.hold(status))
-                .map_or(Outcome::Pending, Outcome::Blocked)
-        } else {
-            shown
-        })
+        }
     }
 
     /// Returns why the reconciler rejects this change.
     fn rejection(self, poll: &Poll) -> Option<String> {
-        let concerns = |rejection: &&Rejection| match (self, rejection.kind()) {
-            (
-                Self::Spec { .. },
-                Some(RejectionKind::Version | RejectionKind::Update | RejectionKind::Setting),
-            )
-            | (
-                Self::Spec { .. }
-                | Self::HostRemoval(_)
-                | Self::Request(Request::Scale(_) | Request::Replace(_), _),
-                Some(RejectionKind::NewMember),
-            ) => true,
-            // A rotation proceeds beside a rejected edit.
-            (Self::Request(Request::RotateCertificates, _), Some(RejectionKind::Update)) => {
-                is_idle(&poll.status)
-            }
-            (Self::Request(Request::Restart(_), receipt), Some(RejectionKind::Restart)) => {
-                rejection.member.as_ref().is_some_and(|name| restarts(receipt, name))
-            }
-            _ => false,
+        poll.rejections
+            .iter()
+            .find(|rejection| self.is_blocked_by(rejection, &poll.status))
+            .map(|rejection| rejection.message.clone())
+    }
+
+    fn is_blocked_by(self, rejection: &Rejection, status: &ClusterStatus) -> bool {
+        let Some(kind) = rejection.kind() else {
+            return false;
         };
-        poll.rejections.iter().find(concerns).map(|rejection| rejection.message.clone())
+
+        match self {
+            Self::Spec { .. } => matches!(
+                kind,
+                RejectionKind::Version
+                    | RejectionKind::Update
+                    | RejectionKind::Setting
+                    | RejectionKind::NewMember
+            ),
+            Self::HostRemoval(_) | Self::Request(Request::Scale(_) | Request::Replace(_), _) => {
+                kind == RejectionKind::NewMember
+            }
+            // A rotation proceeds beside a rejected edit.
+            Self::Request(Request::RotateCertificates, _) => kind == RejectionKind::Update && is_idle(status),
+            Self::Request(Request::Restart(_), receipt) => {
+                kind == RejectionKind::Restart
+                    && rejection.member.as_ref().is_some_and(|name| restarts(receipt, name))
+            }
+            Self::Request(Request::Join(_), _) | Self::Users | Self::Undrain(_) => false,
+        }
     }
 
     /// Returns what an administrator has done that keeps the reconciler from making this change.
     fn hold(self, status: &ClusterStatus) -> Option<String> {
-        match self {
-            _ if status.holds(ConditionType::Paused) => {
-                Some("the cluster is paused; remove spec.paused".into())
+        if status.holds(ConditionType::Paused) {
+            return Some("the cluster is paused; remove spec.paused".into());
+        }
+        if status.holds(ConditionType::Asleep) {
+            return Some("the cluster is asleep; remove spec.asleep".into());
+        }
+        if let Self::Spec { drained: Some(name), .. } = self
+            && (is_idle(status) || status.updated_members < status.size)
+        {
+            return Some(format!("host {name} is drained; run `quorate host undrain {name}`"));
+        }
+        None
+    }
+}
+
+fn request_outcome(request: &Request, receipt: &Receipt, status: &ClusterStatus) -> Outcome {
+    let baseline = &receipt.baseline;
+    match request {
+        Request::Join(_) => Outcome::Pending,
+        Request::Scale(size) => {
+            let size = spec_size(*size);
+            if status.size != size {
+                return Outcome::Pending;
             }
-            _ if status.holds(ConditionType::Asleep) => {
-                Some("the cluster is asleep; remove spec.asleep".into())
+            baseline.outcome(size, status)
+        }
+        Request::Replace(name) => {
+            if status.members.iter().any(|member| member.name == name.0) {
+                return Outcome::Pending;
             }
-            Self::Spec { drained: Some(name), .. }
-                if is_idle(status) || status.updated_members < status.size =>
-            {
-                Some(format!("host {name} is drained; run `quorate host undrain {name}`"))
+            baseline.outcome(baseline.size, status)
+        }
+        Request::Restart(_) => status
+            .members
+            .iter()
+            .all(|member| member.ready || !restarts(receipt, &member.name))
+            .into(),
+        // If an earlier rotation was in progress, the status shows the requested one as soon as that has ended.
+        Request::RotateCertificates => {
+            if !are_cas_replaced(receipt, status) || !is_idle(status) {
+                return Outcome::Pending;
             }
-            _ => None,
+            baseline.outcome(baseline.size, status)
         }
     }
+}
+
+fn are_cas_replaced(receipt: &Receipt, status: &ClusterStatus) -> bool {
+    receipt.rotated.iter().all(|(side, old_ca)| {
+        certificates(status, *side)
+            .is_some_and(|current| current.authority != *old_ca && current.step.is_none())
+    })
 }
 
 /// Returns `AuthReady` if a user cannot be created as it is defined.
@@ -207,12 +255,15 @@ pub(super) fn is_idle(status: &ClusterStatus) -> bool {
 
 /// Returns whether a change of the users or of a CA may be unfinished, which `SpecApplied` does not show.
 fn changes_access(status: &ClusterStatus) -> bool {
-    let users = status.reason(ConditionType::AuthReady);
-    matches!(users, Some(Reason::Changing | Reason::EndingWatches | Reason::NotRead | Reason::RoleMissing))
-        || Side::ALL
-            .into_iter()
-            .filter_map(|side| certificates(status, side))
-            .any(|side| side.step.is_some())
+    let are_users_changing = matches!(
+        status.reason(ConditionType::AuthReady),
+        Some(Reason::Changing | Reason::EndingWatches | Reason::NotRead | Reason::RoleMissing)
+    );
+    let is_rotating = Side::ALL
+        .into_iter()
+        .filter_map(|side| certificates(status, side))
+        .any(|side| side.step.is_some());
+    are_users_changing || is_rotating
 }
 
 fn has_finished(status: &ClusterStatus, request: JoinRequest) -> Result<bool, CommandError> {
@@ -220,6 +271,7 @@ fn has_finished(status: &ClusterStatus, request: JoinRequest) -> Result<bool, Co
     let joined = status
         .get(ConditionType::Joined)
         .ok_or_else(|| refused("no migration has been started for this cluster".into()))?;
+
     match (request, joined.reason()) {
         (JoinRequest::Finish, Some(Reason::Finished)) | (JoinRequest::Abandon, Some(Reason::Abandoned)) => {
             Ok(true)

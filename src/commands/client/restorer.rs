@@ -29,12 +29,12 @@ pub(in crate::commands) fn serves_clients(status: &ClusterStatus) -> bool {
 
 /// Fails if the cluster is paused, because the planner then creates no member for the new data.
 pub(in crate::commands) fn check_not_paused(is_paused: bool) -> Result<(), CommandError> {
-    match is_paused {
-        true => Err(CommandError::failed(
+    if is_paused {
+        return Err(CommandError::failed(
             "cannot replace the data: the cluster is paused; remove spec.paused first",
-        )),
-        false => Ok(()),
+        ));
     }
+    Ok(())
 }
 
 /// Replaces the data of one cluster.
@@ -108,6 +108,8 @@ impl Bootstrap {
         let Some(from) = manifest.spec.bootstrap.as_ref().and_then(|bootstrap| bootstrap.from.clone()) else {
             return Ok(None);
         };
-        Ok(Some(Self { from, drill: added_fields(text, file)?.spec.bootstrap.from.drill, is_new }))
+
+        let drill = added_fields(text, file)?.spec.bootstrap.from.drill;
+        Ok(Some(Self { from, drill, is_new }))
     }
 }

@@ -26,17 +26,20 @@ impl Situation {
 
     /// Returns the warnings for a request, or the reason why it is refused.
     pub fn check(&self, request: &Request) -> Result<Vec<String>, String> {
-        let is_abandoned = self.status.reason(ConditionType::Joined) == Some(Reason::Abandoned);
-        match request {
-            Request::Join(_) if is_abandoned => Ok(Vec::new()),
-            _ if is_abandoned => {
-                Err("the migration was abandoned, so Quorate no longer manages this cluster".into())
-            }
-            Request::RotateCertificates => self.check_rotation(),
-            _ => Ok(Vec::from_iter(self.pause_reason().map(|(state, field)| {
-                format!("the cluster is {state}, so the request waits until you remove {field}")
-            }))),
+        if self.status.reason(ConditionType::Joined) == Some(Reason::Abandoned) {
+            return match request {
+                Request::Join(_) => Ok(Vec::new()),
+                _ => Err("the migration was abandoned, so Quorate no longer manages this cluster".into()),
+            };
         }
+        if let Request::RotateCertificates = request {
+            return self.check_rotation();
+        }
+
+        let Some((state, field)) = self.pause_reason() else {
+            return Ok(Vec::new());
+        };
+        Ok(vec![format!("the cluster is {state}, so the request waits until you remove {field}")])
     }
 
     /// Returns the sides whose CA a rotation replaces, each with the fingerprint of that CA.
@@ -44,58 +47,78 @@ impl Situation {
         let ca = |side| certificates(&self.status, side)?.authority.clone();
         Side::ALL
             .into_iter()
-            .filter(|side| self.unrotated(*side).is_none())
+            .filter(|side| self.skip_reason(*side).is_none())
             .map(|side| (side, ca(side)))
             .collect()
     }
 
     /// Returns the state in which the reconciler changes nothing, and the field that causes it.
     fn pause_reason(&self) -> Option<(&'static str, &'static str)> {
-        let asleep = self.status.holds(ConditionType::Asleep).then_some(("asleep", "spec.asleep"));
-        self.spec.paused.then_some(("paused", "spec.paused")).or(asleep)
+        if self.spec.paused {
+            Some(("paused", "spec.paused"))
+        } else if self.status.holds(ConditionType::Asleep) {
+            Some(("asleep", "spec.asleep"))
+        } else {
+            None
+        }
     }
 
     /// A rotation answers a leaked key, so it is refused instead of postponed for an unknown time.
     fn check_rotation(&self) -> Result<Vec<String>, String> {
-        let skipped =
-            |side| Some(format!("the {side} certificates are not rotated: {}", self.unrotated(side)?));
-        let mut warnings: Vec<_> = Side::ALL.into_iter().filter_map(skipped).collect();
+        let mut warnings = Vec::new();
+        for side in Side::ALL {
+            if let Some(reason) = self.skip_reason(side) {
+                warnings.push(format!("the {side} certificates are not rotated: {reason}"));
+            }
+        }
+
         if self.rotated().is_empty() {
             return Err(format!(
                 "cannot rotate certificates: Quorate manages no CA\n{}",
                 warnings.join("\n")
             ));
         }
-        let obstacle = match self.pause_reason() {
-            Some((state, field)) => Some(format!("the cluster is {state}: remove {field}")),
-            None if self.status.joining().is_some() => {
-                Some("a migration is in progress: complete it with `quorate join finish --wait`".into())
-            }
-            None => self
-                .is_adopting
-                .then(|| "manually started members remain: wait until they have been replaced".into()),
-        };
-        if let Some(obstacle) = obstacle {
+        if let Some(obstacle) = self.rotation_obstacle() {
             return Err(format!("cannot rotate certificates while {obstacle}, and run this command again"));
         }
-        let (ready, size) = (self.status.ready_members, self.spec.size);
+
+        let ready = self.status.ready_members;
+        let size = self.spec.size;
         if ready < size {
             warnings.push(format!(
                 "the rotation does not start until all {size} members are ready ({ready} are now), and the old \
                  certificates stay valid"
             ));
         }
-        let blocked = self.status.get(ConditionType::CertificatesReady).filter(|condition| {
-            matches!(condition.reason(), Some(Reason::AuthorityLost | Reason::NotUsable | Reason::Untrusted))
-        });
-        warnings.extend(blocked.map(|condition| {
-            format!("the affected CA is not rotated until this is fixed: {}", condition.message)
-        }));
+
+        if let Some(condition) = self.status.get(ConditionType::CertificatesReady)
+            && matches!(
+                condition.reason(),
+                Some(Reason::AuthorityLost | Reason::NotUsable | Reason::Untrusted)
+            )
+        {
+            warnings
+                .push(format!("the affected CA is not rotated until this is fixed: {}", condition.message));
+        }
+
         Ok(warnings)
     }
 
+    fn rotation_obstacle(&self) -> Option<String> {
+        if let Some((state, field)) = self.pause_reason() {
+            return Some(format!("the cluster is {state}: remove {field}"));
+        }
+        if self.status.joining().is_some() {
+            return Some("a migration is in progress: complete it with `quorate join finish --wait`".into());
+        }
+        if self.is_adopting {
+            return Some("manually started members remain: wait until they have been replaced".into());
+        }
+        None
+    }
+
     /// Returns why Quorate cannot replace the CA of `side`, and what to do instead.
-    fn unrotated(&self, side: Side) -> Option<String> {
+    fn skip_reason(&self, side: Side) -> Option<String> {
         let tls = self.spec.tls.as_ref();
         let is_in_use = certificates(&self.status, side).is_some();
         let is_disabled = match Tls::requested_source(tls, side) {
@@ -104,7 +127,13 @@ impl Situation {
             // An existing cluster keeps its mode.
             Some(Source::Given) | None => self.status.cluster_id.is_some() && !is_in_use,
         };
-        match Tls::external_source(tls, side).filter(|_| self.has_secrets) {
+
+        let external = if self.has_secrets {
+            Tls::external_source(tls, side)
+        } else {
+            None
+        };
+        match external {
             Some(ExternalCertificates::Secrets { members, .. }) => Some(format!(
                 "they come from the Secret {members}; put a new CA and its certificates there \
                  (see docs/guides/tls.md)"
@@ -114,9 +143,10 @@ impl Situation {
                  valid until you replace the issuer's CA (see docs/guides/tls.md)",
                 issuer.name
             )),
-            None => is_disabled.then(|| {
-                format!("{side} TLS is disabled; to enable it, set spec.tls.{side}.mode to Managed")
-            }),
+            None if is_disabled => {
+                Some(format!("{side} TLS is disabled; to enable it, set spec.tls.{side}.mode to Managed"))
+            }
+            None => None,
         }
     }
 }

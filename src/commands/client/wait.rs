@@ -50,12 +50,13 @@ pub(in crate::commands) async fn follow<O: Into<Outcome>>(
     if let Some(fault) = other_fault(&status) {
         exit::warn(fault);
     }
-    let grows = status
+
+    let is_growing = status
         .operation
         .as_ref()
-        .is_some_and(|item| item.kind() == Some(OperationKind::ScaleOut));
+        .is_some_and(|operation| operation.kind() == Some(OperationKind::ScaleOut));
     // A restore or a migration is done before all members are ready, and a count would look like a failure.
-    if status.holds(ConditionType::Available) && (grows || status.ready_members < status.size) {
+    if status.holds(ConditionType::Available) && (is_growing || status.ready_members < status.size) {
         return exit::print(
             "done: the cluster is available; follow the other members with `quorate status`\n",
         );
@@ -73,13 +74,17 @@ pub(super) async fn show_progress<O: Into<Outcome>>(
 ) -> Result<ClusterStatus, CommandError> {
     let mut view = std::io::stderr().is_terminal().then(LiveView::new);
     let mut last_reason = String::new();
-    let (mut last_kind, mut since) = (discriminant(&Outcome::Pending), Instant::now());
+    let mut last_kind = discriminant(&Outcome::Pending);
+    let mut since = Instant::now();
+
     poll_until(deadline, actor.poll_interval, async || {
         let (status, outcome) = poll().await?;
         let outcome: Outcome = outcome.into();
         if discriminant(&outcome) != last_kind {
-            (last_kind, since) = (discriminant(&outcome), Instant::now());
+            last_kind = discriminant(&outcome);
+            since = Instant::now();
         }
+
         let is_confirmed = since.elapsed() >= CONFIRMATION;
         match outcome {
             Outcome::Done => return Ok(ControlFlow::Break(status)),
@@ -89,6 +94,7 @@ pub(super) async fn show_progress<O: Into<Outcome>>(
             Outcome::Blocked(cause) if is_confirmed => return Err(not_in_effect(&cause)),
             _ => {}
         }
+
         let reason = reason(&status, actor);
         match &mut view {
             Some(view) => view.show(&status),
@@ -110,13 +116,14 @@ pub(in crate::commands) fn not_in_effect(cause: &str) -> CommandError {
 
 /// Describes what is wrong with a cluster in which a change is complete.
 fn other_fault(status: &ClusterStatus) -> Option<&str> {
+    // Another operation, such as the growth of a restored cluster, is no fault.
+    if !is_idle(status) {
+        return None;
+    }
+
     let degraded = status.get(ConditionType::Degraded).filter(|condition| condition.is_true());
     let unready = status.get(ConditionType::Ready).filter(|condition| condition.is_false());
-    // Another operation, such as the growth of a restored cluster, is no fault.
-    degraded
-        .or(unready)
-        .filter(|_| is_idle(status))
-        .map(|condition| condition.message.as_str())
+    degraded.or(unready).map(|condition| condition.message.as_str())
 }
 
 /// Describes what the reconciler is doing or waiting for.

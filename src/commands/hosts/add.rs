@@ -5,7 +5,7 @@ use std::{net::IpAddr, path::PathBuf};
 use clap::Args;
 use quorate_api::manifest::hosts::{self, HostSpec};
 use quorate_hosts::hosts::{
-    ChangeRequest,
+    ChangeRequest, HostsError,
     admin::{
         Admin, Installation,
         setup::{self, Install},
@@ -54,18 +54,22 @@ impl AddArgs {
     fn host(&self, state: &StoredState) -> Result<HostSpec, String> {
         let cluster: Vec<_> = state.hosts.iter().map(|host| host.spec.clone()).collect();
         let known = cluster.iter().find(|known| known.name == self.host.name);
-        let same_ssh = known.filter(|known| known.host() == self.host.host()).unwrap_or(&self.host);
+
+        let known_at_same_address = known.filter(|known| known.host() == self.host.host());
+        let default_ssh = &known_at_same_address.unwrap_or(&self.host).ssh;
         let host = HostSpec {
             zone: self.zone.clone().or_else(|| known?.zone.clone()),
-            ssh: self.ssh.clone().or_else(|| same_ssh.ssh.clone()),
+            ssh: self.ssh.clone().or_else(|| default_ssh.clone()),
             listen: self.listen.iter().copied().collect(),
             ..self.host.clone()
         };
-        let host = host
-            .with_port(self.port.or_else(|| known.or(cluster.first())?.port))
-            .completed(&cluster)?;
-        let others = cluster.into_iter().filter(|other| other.name != host.name);
-        hosts::check(&others.chain([host.clone()]).collect::<Vec<_>>())?;
+        let port = self.port.or_else(|| known.or(cluster.first())?.port);
+        let host = host.with_port(port).completed(&cluster)?;
+
+        let mut all_hosts = cluster;
+        all_hosts.retain(|other| other.name != host.name);
+        all_hosts.push(host.clone());
+        hosts::check(&all_hosts)?;
         changes::check_hosts(state, std::slice::from_ref(&host), true)?;
         Ok(host)
     }
@@ -80,44 +84,22 @@ pub(super) async fn run(admin: &Admin, args: &AddArgs) -> Result<(), CommandErro
         std::slice::from_ref(&host),
         &state.cluster.spec,
     )?;
-    let enter = async |entries: Vec<HostEntry>| {
-        admin.check_ports(&state, &entries).await?;
-        admin.request_change(ChangeRequest::Apply(None, entries)).await.map(drop)
-    };
+
     let known = state.host(&host.name).ok();
-    let listens_alike = |known: &&HostEntry| {
-        Side::ALL
-            .into_iter()
-            .all(|side| known.spec.listens_on(side) == host.listens_on(side))
-    };
-    match known.filter(listens_alike).map(|known| HostEntry {
-        spec: host.clone(),
-        leaving: false,
-        ..known.clone()
-    }) {
+    let updated_entry = known
+        .filter(|known| has_same_listeners(&known.spec, &host))
+        .map(|known| HostEntry { spec: host.clone(), leaving: false, ..known.clone() });
+    if let Some(entry) = updated_entry
+        && admin.responds(&entry).await
+    {
         // The agent is reachable at the new address, so SSH is not needed.
-        Some(known) if admin.responds(&known).await => enter(vec![known]).await?,
-        _ => {
-            let hosts = std::slice::from_ref(&host);
-            let installation = Installation::inspect(admin.folder.clone(), hosts).await?;
-            // The host must be reachable over SSH, even if it is already part of the cluster.
-            setup::check(&installation, None, &exit::note)?;
-            installation.check_listen(hosts).await?;
-            let install = Install {
-                hosts,
-                cluster: &state.cluster,
-                state: Some(&state),
-                credential_groups: None,
-                from_manifest: false,
-                binaries: &binaries(admin, &args.etcd).await?,
-            };
-            if let Err(error) = enter(install.run(&installation, &exit::note).await?).await {
-                installation.withdraw(&exit::note).await;
-                return Err(error.into());
-            }
-        }
+        submit(admin, &state, vec![entry]).await?;
+    } else {
+        install_and_submit(admin, &state, &host, &args.etcd).await?;
     }
-    let (name, address) = (&host.name, host.host());
+
+    let name = &host.name;
+    let address = host.host();
     exit::print(&format!("host {name} ({address}) is part of cluster {}\n", state.cluster.name))?;
     match known {
         Some(known) if known.spec == host => Ok(()),
@@ -126,4 +108,45 @@ pub(super) async fn run(admin: &Admin, args: &AddArgs) -> Result<(), CommandErro
         )),
         None => exit::print(&format!("add host {name} to the EtcdHosts document of your manifest too\n")),
     }
+}
+
+fn has_same_listeners(left: &HostSpec, right: &HostSpec) -> bool {
+    Side::ALL
+        .into_iter()
+        .all(|side| left.listens_on(side) == right.listens_on(side))
+}
+
+async fn install_and_submit(
+    admin: &Admin,
+    state: &StoredState,
+    host: &HostSpec,
+    etcd: &[PathBuf],
+) -> Result<(), CommandError> {
+    let hosts = std::slice::from_ref(host);
+    let installation = Installation::inspect(admin.folder.clone(), hosts).await?;
+    // The host must be reachable over SSH, even if it is already part of the cluster.
+    setup::check(&installation, None, &exit::note)?;
+    installation.check_listen(hosts).await?;
+
+    let install = Install {
+        hosts,
+        cluster: &state.cluster,
+        state: Some(state),
+        credential_groups: None,
+        from_manifest: false,
+        binaries: &binaries(admin, etcd).await?,
+    };
+    let entries = install.run(&installation, &exit::note).await?;
+
+    if let Err(error) = submit(admin, state, entries).await {
+        installation.withdraw(&exit::note).await;
+        return Err(error.into());
+    }
+    Ok(())
+}
+
+/// Tests the ports of the hosts, and asks the leading agent to store them.
+async fn submit(admin: &Admin, state: &StoredState, entries: Vec<HostEntry>) -> Result<(), HostsError> {
+    admin.check_ports(state, &entries).await?;
+    admin.request_change(ChangeRequest::Apply(None, entries)).await.map(drop)
 }

@@ -64,21 +64,27 @@ pub(super) async fn run(args: RunArgs, format: LogFormat) -> Result<(), CommandE
         info!("etcd is stopped");
         return Ok(());
     }
+
     let mut signals = StopSignals::listen()?;
     let agent = Agent::open(dir.clone(), ETCD_BINARY_DIR.into())?;
     let stopped = async {
         signals.received().await;
-        if args.stop_member
-            && !matches!(timeout(SAFE_STOP_TIMEOUT, stop_safely(&agent, &dir)).await, Ok(Ok(())))
-        {
+        if !args.stop_member {
+            return;
+        }
+
+        let result = timeout(SAFE_STOP_TIMEOUT, stop_safely(&agent, &dir)).await;
+        if !matches!(result, Ok(Ok(()))) {
             warn!("cannot stop the member safely, stopping it anyway");
         }
     };
+
     tokio::select! {
         Err(error) = agent.run_with_backups() => return Err(error.into()),
         never = serve_pages(args.http.as_deref(), &agent, &dir) => match never {},
         () = Box::pin(stopped) => {}
     }
+
     // If resigning fails, the lease expires on its own.
     let _ = timeout(RESIGN_TIMEOUT, agent.resign()).await;
     if args.stop_member {
@@ -92,6 +98,7 @@ async fn serve_pages(address: Option<&OsStr>, agent: &Agent, dir: &HostDir) -> I
     let Some(address) = address.filter(|address| !address.is_empty()) else {
         return pending().await;
     };
+
     let address = address.to_string_lossy();
     let listen = async || -> Result<TcpListener, Box<dyn std::error::Error>> {
         let address: SocketAddr = address.parse()?;
@@ -100,12 +107,14 @@ async fn serve_pages(address: Option<&OsStr>, agent: &Agent, dir: &HostDir) -> I
         }
         Ok(TcpListener::bind(address).await?)
     };
+
     let advice = "set QUORATE_HTTP to a free address such as 0.0.0.0:9180";
     let bind = async || {
         listen()
             .await
             .map_err(|error| format!("cannot listen on {address}: {error}; {advice}"))
     };
+
     metrics_server::serve(bind, Pages(Arc::clone(&agent.metrics)), agent.failures()).await
 }
 
@@ -115,6 +124,7 @@ async fn stop_safely(agent: &Agent, dir: &HostDir) -> Result<(), HostsError> {
     let Some(member) = agent.member() else {
         return Ok(());
     };
+
     let admin = Admin::open(dir.clone())?;
     tokio::select! {
         biased;

@@ -63,17 +63,20 @@ impl Creation<'_> {
         purpose: Purpose,
         deadline: Deadline,
     ) -> Result<(), CommandError> {
-        let (Inspected { installation, hosts, .. }, manifest) = (self.inspected, self.manifest);
+        let Inspected { installation, hosts, .. } = self.inspected;
+        let manifest = self.manifest;
         hosts::check_size(manifest.spec.size, hosts.len()).map_err(refused)?;
         changes::check_manifest(manifest, &self.settings(), None).map_err(refused)?;
         let access = Access::of_hosts(&self.settings())?;
         setup::check(installation, None, &exit::note)?;
+
         if manifest.spec.join().is_some() {
             return self.join().await;
         }
         if manifest.spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.adopt) {
             return self.adopt(&access).await;
         }
+
         let cluster = Receiver { name: &manifest.name, spec: &manifest.spec, current: (None, None) };
         let origin = match from {
             Some(from) => restore::find_optional(from, cluster).await?,
@@ -82,20 +85,25 @@ impl Creation<'_> {
         if origin.is_none() {
             installation.check_empty()?;
         }
+
         let binaries = binaries(self.admin(), self.etcd).await?;
         let cluster = RecordFile::new(manifest, defaults_among(default_version(installation, &binaries)));
         for warning in risks(&cluster.name, &cluster.spec) {
-            exit::note(&format!("warning: {warning}"));
+            exit::warn(&warning);
         }
+
         let mut replica = Replica::from(StoredState::new(cluster, Vec::new()));
         replica.import_cas(&access, Timestamp::now())?;
         check_issuers(&replica, &NewCas::default(), hosts, &manifest.spec)?;
-        if !self.announce("creating", hosts).await? {
+
+        self.announce("creating", hosts).await?;
+        if self.dry_run {
             if let Some(origin) = origin {
                 preview::run(origin, (None, None)).await?;
             }
             return self.install(hosts, &replica.register.cluster).await.map(drop);
         }
+
         replica.register.hosts = self.install(hosts, &replica.register.cluster).await?;
         // The users' passwords are sealed with the admin password, which the backup may replace.
         if let Some(origin) = &origin
@@ -104,58 +112,69 @@ impl Creation<'_> {
             self.admin().import(&mut replica, credentials)?;
         }
         self.prepare(&mut replica).await?;
+
         match origin {
             Some(origin) => {
-                let restorer = HostsRestorer(Cluster::new(self.admin(), replica, self.etcd), None);
+                let cluster = Cluster::new(self.admin(), replica, self.etcd);
+                let restorer = HostsRestorer { cluster, bootstrap: None };
                 restorer.replace(Data::Backup(origin), purpose, deadline).await
             }
-            None => self.found(&replica).await,
+            None => self.bootstrap(&replica).await,
         }
     }
 
     /// Takes over the members on the hosts. Nothing is written to their cluster until the hosts are ready.
     async fn adopt(&self, access: &Access) -> Result<(), CommandError> {
-        let hosts = &self.inspected.hosts;
-        let running = adopt_with(self.manifest, hosts, access).await?;
-        let (specified, hosts) = (hosts, running.keep_listen_addresses(hosts).await?);
+        let specified = &self.inspected.hosts;
+        let running = adopt_with(self.manifest, specified, access).await?;
+        let hosts = running.keep_listen_addresses(specified).await?;
         hosts::check(&hosts).map_err(refused)?;
+
         for warning in running.compare_urls(specified, &hosts).await? {
-            exit::note(&format!("warning: {warning}"));
+            exit::warn(&warning);
         }
         if running.has_optional_client_certificates() {
             changes::check_users(self.manifest, &self.settings()).map_err(refused)?;
         }
         check_successors(&running, &hosts, access).await?;
-        if !self.announce("adopting", &hosts).await? {
+
+        self.announce("adopting", &hosts).await?;
+        if self.dry_run {
             return self.install(&hosts, &running.cluster).await.map(drop);
         }
+
         let entries = self.install(&hosts, &running.cluster).await?;
         let mut replica = running.replica(entries, access)?;
         self.prepare(&mut replica).await?;
+
         running.admit_agents(self.admin(), access).await?;
-        self.found(&replica).await
+        self.bootstrap(&replica).await
     }
 
     /// Starts a migration. Nothing is written to the source cluster until the hosts are ready.
     async fn join(&self) -> Result<(), CommandError> {
         let hosts = &self.inspected.hosts;
-        if !self.announce("migrating to", hosts).await? {
+        self.announce("migrating to", hosts).await?;
+        if self.dry_run {
             return Ok(());
         }
-        let (joiner, old, access) = inspect_source(self.manifest, &self.admin().folder, false).await?;
-        let cluster = RecordFile::of_join(self.manifest, joiner.check(&old, &access)?.join);
+
+        let (joiner, source, access) = inspect_source(self.manifest, &self.admin().folder, false).await?;
+        let cluster = RecordFile::of_join(self.manifest, joiner.check(&source, &access)?.join);
         let entries = self.install(hosts, &cluster).await?;
         let mut replica = Replica::from(StoredState::new(cluster, entries));
         self.prepare(&mut replica).await?;
-        for (side, entries) in joiner.begin(&old, &access).await?.authorities {
+
+        for (side, entries) in joiner.begin(&source, &access).await?.authorities {
             replica.change_authorities(side, entries);
         }
-        self.found(&replica).await
+        self.bootstrap(&replica).await
     }
 
-    /// Checks the listen addresses, and prints what is about to happen. Returns whether to go ahead.
-    async fn announce(&self, action: &str, hosts: &[HostSpec]) -> Result<bool, CommandError> {
+    /// Checks the listen addresses, and prints what is about to happen.
+    async fn announce(&self, action: &str, hosts: &[HostSpec]) -> Result<(), CommandError> {
         self.inspected.installation.check_listen(hosts).await?;
+
         let Manifest { name, spec, .. } = self.manifest;
         let mut text = format!("{action} cluster {name} with {} members on these hosts:\n", spec.size);
         for host in hosts {
@@ -168,8 +187,7 @@ impl Creation<'_> {
             text +=
                 &format!("  {} at {}, listening on {listen}\n", host.name, host.socket(host.client_port()));
         }
-        exit::print(&text)?;
-        Ok(!self.dry_run)
+        exit::print(&text)
     }
 
     /// Installs the agents. A dry run only prints what it would install.
@@ -179,10 +197,11 @@ impl Creation<'_> {
         cluster: &RecordFile,
     ) -> Result<Vec<HostEntry>, CommandError> {
         let credential_groups = self.inspected.settings.as_ref().map(|settings| &settings.credential_groups);
-        let (installation, binaries) =
-            (&self.inspected.installation, &binaries(self.admin(), self.etcd).await?);
+        let installation = &self.inspected.installation;
+        let binaries = &binaries(self.admin(), self.etcd).await?;
         let install =
             Install { hosts, cluster, state: None, credential_groups, from_manifest: true, binaries };
+
         if self.dry_run {
             install.preview(installation, &exit::note).await?;
             return Ok(Vec::new());
@@ -194,18 +213,17 @@ impl Creation<'_> {
     async fn prepare(&self, Replica { register: state, .. }: &mut Replica) -> Result<(), CommandError> {
         state.apply_settings(&self.settings())?;
         state.set_added_fields(self.added.clone());
-        state.set_logins(self.logins.sealed(Some(&ensure_password(&self.admin().folder)?)));
+        let admin_password = ensure_password(&self.admin().folder)?;
+        state.set_logins(self.logins.sealed(Some(&admin_password)));
 
         self.admin().check_ports(state, &state.hosts).await?;
         try_spec(self.admin(), state).await.map_err(CommandError::from_first_trial)
     }
 
-    async fn found(&self, replica: &Replica) -> Result<(), CommandError> {
-        let first = replica
-            .register
-            .hosts
-            .first()
-            .ok_or_else(|| refused("the manifest lists no hosts"))?;
+    async fn bootstrap(&self, replica: &Replica) -> Result<(), CommandError> {
+        let Some(first) = replica.register.hosts.first() else {
+            return Err(refused("the manifest lists no hosts"));
+        };
         Ok(self.admin().found(replica, first).await?)
     }
 

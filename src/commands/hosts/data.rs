@@ -27,13 +27,18 @@ use crate::commands::{
     timeout::Deadline,
 };
 
-/// The [`Restorer`] for a cluster on hosts, with the `spec.bootstrap.from` of the manifest from `-f`.
-pub(in crate::commands) struct HostsRestorer<'a>(pub(super) Cluster<'a>, pub(super) Option<Bootstrap>);
+/// The [`Restorer`] for a cluster on hosts.
+pub(in crate::commands) struct HostsRestorer<'a> {
+    pub(super) cluster: Cluster<'a>,
+    /// The `spec.bootstrap.from` of the manifest from `-f`.
+    pub(super) bootstrap: Option<Bootstrap>,
+}
 
 impl<'a> HostsRestorer<'a> {
     /// Reads the cluster state. `etcd` holds the binaries from `--etcd`.
     pub async fn open(admin: &'a Admin, etcd: &'a [PathBuf]) -> Result<Self, CommandError> {
-        Ok(Self(Cluster::new(admin, admin.survey().await?.replica, etcd), None))
+        let replica = admin.survey().await?.replica;
+        Ok(Self { cluster: Cluster::new(admin, replica, etcd), bootstrap: None })
     }
 }
 
@@ -41,8 +46,8 @@ impl Restorer for HostsRestorer<'_> {
     type Data = Data;
 
     async fn describe(&mut self) -> Result<Subject, CommandError> {
-        let RecordFile { name, spec, record, .. } = &self.0.replica.register.cluster;
-        let unreachable = self.0.unreachable_hosts().await?;
+        let RecordFile { name, spec, record, .. } = &self.cluster.replica.register.cluster;
+        let unreachable = self.cluster.unreachable_hosts().await?;
         let warning = (!unreachable.is_empty()).then(|| {
             format!(
                 "warning: make sure that these unreachable hosts are powered OFF, not just disconnected, or they may \
@@ -50,6 +55,7 @@ impl Restorer for HostsRestorer<'_> {
                 unreachable.join(", ")
             )
         });
+
         Ok(Subject {
             owner: name.clone(),
             label: format!("cluster {name}"),
@@ -61,19 +67,18 @@ impl Restorer for HostsRestorer<'_> {
     }
 
     fn bootstrap(&self) -> Result<Option<Bootstrap>, CommandError> {
-        Ok(self.1.clone())
+        Ok(self.bootstrap.clone())
     }
 
     async fn find(&mut self, from: BackupSource) -> Result<(Data, String), CommandError> {
-        let RecordFile { name, spec, record, .. } = &self.0.replica.register.cluster;
-        self.0
-            .check_store(&from.store)
-            .await?
-            .iter()
-            .for_each(|warning| exit::warn(warning));
-        let current = (record.cluster_id, self.0.revision().await?);
-        let (origin, description) =
-            restore::find(&from, Receiver { name, spec, current }, self.0.version().await?).await?;
+        let RecordFile { name, spec, record, .. } = &self.cluster.replica.register.cluster;
+        if let Some(warning) = self.cluster.check_store(&from.store).await? {
+            exit::warn(&warning);
+        }
+
+        let current = (record.cluster_id, self.cluster.revision().await?);
+        let version = self.cluster.version().await?;
+        let (origin, description) = restore::find(&from, Receiver { name, spec, current }, version).await?;
         Ok((Data::Backup(origin), description))
     }
 
@@ -81,18 +86,20 @@ impl Restorer for HostsRestorer<'_> {
         let Data::Backup(origin) = data else {
             return Ok(());
         };
-        let note = self.0.check_member().await?;
-        preview::run(origin, (self.0.replica.register.cluster.record.cluster_id, self.0.revision().await?))
-            .await?;
+
+        let note = self.cluster.check_member().await?;
+        let cluster_id = self.cluster.replica.register.cluster.record.cluster_id;
+        let revision = self.cluster.revision().await?;
+        preview::run(origin, (cluster_id, revision)).await?;
         restore::print_notes(note.as_slice())
     }
 
     async fn survivors(&mut self, named: Option<&str>) -> Result<Survivors<Data>, CommandError> {
-        Ok(self.0.survivors(named, &note_unusable).await?)
+        Ok(self.cluster.survivors(named, &note_unusable).await?)
     }
 
     async fn replace(self, data: Data, purpose: Purpose, deadline: Deadline) -> Result<(), CommandError> {
-        let cluster = self.0;
+        let cluster = self.cluster;
         let progress = Progress::new();
         let on_progress = |stage, done, total| progress.show(stage, done, total);
         let loaded =
@@ -101,12 +108,14 @@ impl Restorer for HostsRestorer<'_> {
         if loaded.is_err() {
             cluster.discard_upload().await;
         }
+
         let mut restored = cluster.switch(loaded?).await?;
         restored.notes.push((
             "old data".into(),
             "moved to members/.removed on each host; delete it after you have checked the cluster".into(),
         ));
         restore::print_notes(&restored.notes)?;
+
         let cluster_id = Some(restored.cluster_id.to_string());
         detachable(until(cluster.admin, deadline.or(AVAILABLE_TIMEOUT), |_, status| {
             status.cluster_id == cluster_id && serves_clients(status)

@@ -13,21 +13,24 @@ use crate::commands::{
 /// mistaken for one that affects only that host.
 pub async fn down(admin: &Admin, wipe: bool, yes: bool) -> Result<(), CommandError> {
     let mut state = admin.survey().await?.replica.register;
+
     let description = if wipe {
         "stopped, and their data will be DELETED"
     } else {
         "stopped"
     };
-    let mut question =
+    let mut prompt =
         format!("the members of cluster {} on ALL hosts will be {description}", state.cluster.name);
     if state.cluster.record.open_join().is_some() {
-        question += &format!("\n{DURING_MIGRATION}");
+        prompt += &format!("\n{DURING_MIGRATION}");
     }
-    confirm(&question, yes)?;
+    confirm(&prompt, yes)?;
+
     if wipe {
         skip_unreachable_hosts(admin, &mut state).await?;
     }
     admin.down(&state, true).await?;
+
     if wipe {
         admin.wipe(&state).await?;
         return exit::print(
@@ -42,13 +45,14 @@ pub async fn down(admin: &Admin, wipe: bool, yes: bool) -> Result<(), CommandErr
 /// A host that misses the wipe would keep its data. Before the cluster forms, a host has no data and cannot
 /// be forgotten, so it is skipped.
 async fn skip_unreachable_hosts(admin: &Admin, state: &mut StoredState) -> Result<(), CommandError> {
-    let silent = join_all(
-        state
-            .hosts
-            .iter()
-            .map(async |host| (!admin.responds(host).await).then(|| host.spec.name.clone())),
-    );
-    let silent: Vec<_> = silent.await.into_iter().flatten().collect();
+    let responses = join_all(state.hosts.iter().map(|host| admin.responds(host))).await;
+    let mut silent = Vec::new();
+    for (host, responds) in state.hosts.iter().zip(responses) {
+        if !responds {
+            silent.push(host.spec.name.clone());
+        }
+    }
+
     for name in &silent {
         if state.cluster.record.cluster_id.is_some() {
             let reason = format!(
@@ -59,6 +63,7 @@ async fn skip_unreachable_hosts(admin: &Admin, state: &mut StoredState) -> Resul
         }
         exit::note(&format!("host {name} is unreachable; delete {AGENT} on it before you reuse it"));
     }
+
     state.hosts.retain(|host| !silent.contains(&host.spec.name));
     Ok(())
 }

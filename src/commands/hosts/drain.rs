@@ -38,11 +38,13 @@ pub(super) async fn drain(
     let state = admin.survey().await?.replica.register;
     let host = state.host(name)?;
     admin.drain(&state, host).await?;
+
     until_observed(admin, *timeout, async |survey| {
         let handed_over = survey.engine.as_ref().is_ok_and(|(leader, _)| leader.name != *name);
         handed_over && admin.has_stopped(host).await
     })
     .await?;
+
     exit::print(&format!(
         "host {name} is drained and can be rebooted; afterwards, run `quorate host undrain {name}`\n"
     ))
@@ -54,6 +56,7 @@ pub(super) async fn undrain(
 ) -> Result<(), CommandError> {
     admin.undrain(name).await?;
     exit::print(&format!("host {name} is no longer drained\n"))?;
+
     let Some(deadline) = wait.deadline() else {
         return Ok(());
     };

@@ -56,22 +56,29 @@ pub(super) async fn run(admin: &Admin, output: Format) -> Result<(), CommandErro
     if let Err(error) = &survey.engine {
         exit::warn(error);
     }
-    let (mut hosts, mut rows) = (Vec::new(), Vec::new());
-    for (host, seen) in stored_state.hosts.iter().zip(&observed.hosts) {
-        let member = status.members.iter().find(|member| member.node == seen.name);
+
+    let mut hosts = Vec::new();
+    let mut rows = Vec::new();
+    for (host, observed_host) in stored_state.hosts.iter().zip(&observed.hosts) {
+        let member = status.members.iter().find(|member| member.node == observed_host.name);
         // The agent's report is newer than the status.
-        let runs = observed
+        let is_running = observed
             .incarnations
             .iter()
-            .any(|member| member.node == seen.name && member.running());
-        let (state, message) = state(seen, member, runs, stored_state.is_drained(&seen.name));
+            .any(|member| member.node == observed_host.name && member.running());
+        let (state, message) =
+            state(observed_host, member, is_running, stored_state.is_drained(&observed_host.name));
+
         let listed = ListedHost {
-            name: seen.name.clone(),
+            name: observed_host.name.clone(),
             address: host.spec.host(),
             port: host.spec.client_port(),
             zone: host.spec.zone.clone(),
             member: stored_state.member_on(host).map(|member| member.name.0.clone()),
-            leading: survey.engine.as_ref().is_ok_and(|(engine, _)| engine.name == seen.name),
+            leading: survey
+                .engine
+                .as_ref()
+                .is_ok_and(|(engine, _)| engine.name == observed_host.name),
             state,
             message,
         };
@@ -85,6 +92,7 @@ pub(super) async fn run(admin: &Admin, output: Format) -> Result<(), CommandErro
         ]);
         hosts.push(listed);
     }
+
     match output {
         Format::Json => print_json(&json!({"hosts": hosts})),
         Format::Table => {
@@ -93,14 +101,28 @@ pub(super) async fn run(admin: &Admin, output: Format) -> Result<(), CommandErro
     }
 }
 
-fn state(host: &Host, member: Option<&MemberStatus>, runs: bool, drained: bool) -> (State, Option<String>) {
-    match &host.trouble {
-        Some(problem) => (State::Unusable, Some(problem.clone())),
-        None if host.leaving => (State::Leaving, None),
-        None if drained => (if runs { State::Draining } else { State::Drained }, None),
-        None if !host.occupied => (State::Spare, None),
-        None if runs && member.is_some_and(|member| member.ready) => (State::Healthy, None),
-        None => (State::NotReady, member.and_then(|member| member.message.clone())),
+fn state(
+    host: &Host,
+    member: Option<&MemberStatus>,
+    is_running: bool,
+    is_drained: bool,
+) -> (State, Option<String>) {
+    if let Some(problem) = &host.trouble {
+        return (State::Unusable, Some(problem.clone()));
+    }
+
+    if host.leaving {
+        (State::Leaving, None)
+    } else if is_drained && is_running {
+        (State::Draining, None)
+    } else if is_drained {
+        (State::Drained, None)
+    } else if !host.occupied {
+        (State::Spare, None)
+    } else if is_running && member.is_some_and(|member| member.ready) {
+        (State::Healthy, None)
+    } else {
+        (State::NotReady, member.and_then(|member| member.message.clone()))
     }
 }
 

@@ -163,30 +163,34 @@ fn refused(reason: impl Into<String>) -> CommandError {
 async fn remove_host(
     admin: &Admin,
     HostArgs { name, wait, .. }: &HostArgs,
-    dead: bool,
+    is_dead: bool,
 ) -> Result<(), CommandError> {
     let survey = admin.survey().await?;
     let baseline = Baseline::of(survey.replica.register.cluster.spec.size, &admin.status(&survey).await?);
     let replica = survey.replica;
     let host = replica.register.host(name)?;
-    let refused = |reason: String| Err(refused(reason));
-    let request = match (dead, admin.responds(host).await) {
-        (true, false) => ChangeRequest::ForgetHost(name.clone()),
-        (false, true) => ChangeRequest::RemoveHost(name.clone()),
-        (true, true) => {
-            return refused(format!(
-                "cannot forget host {name}: it is still reachable; use `quorate host remove {name}` instead"
-            ));
-        }
-        (false, false) => {
-            return refused(format!(
-                "cannot remove host {name}: it is unreachable; wait for it to return, run \
-                 `quorate host add {name}=ADDRESS` if its address has changed, or run \
-                 `quorate host forget {name}` if it has failed permanently"
-            ));
-        }
+
+    let is_reachable = admin.responds(host).await;
+    if is_dead && is_reachable {
+        return Err(refused(format!(
+            "cannot forget host {name}: it is still reachable; use `quorate host remove {name}` instead"
+        )));
+    }
+    if !is_dead && !is_reachable {
+        return Err(refused(format!(
+            "cannot remove host {name}: it is unreachable; wait for it to return, run \
+             `quorate host add {name}=ADDRESS` if its address has changed, or run \
+             `quorate host forget {name}` if it has failed permanently"
+        )));
+    }
+
+    let request = if is_dead {
+        ChangeRequest::ForgetHost(name.clone())
+    } else {
+        ChangeRequest::RemoveHost(name.clone())
     };
     admin.request_change(request).await?;
+
     let hosts = admin::probe(admin, &replica).await?.hosts;
     let member = replica.register.member_on(host).map(|member| match choose(&hosts) {
         Ok(_) => format!("; member {} will be replaced on a spare host", member.name),
@@ -196,6 +200,7 @@ async fn remove_host(
         "host {name} will be removed{}\ndelete it from your manifest too, or the next `quorate up -f` adds it again\n",
         member.unwrap_or_default()
     ))?;
+
     let Some(deadline) = wait.deadline() else {
         return Ok(());
     };

@@ -35,15 +35,8 @@ pub struct RotatePasswordArgs {
 
 pub(super) async fn run(admin: &Admin, args: &RotatePasswordArgs) -> Result<(), CommandError> {
     let generation = admin.rotate_password().await?.cluster.generation;
-    let is_done = async |Survey { replica, engine }: &Survey| {
-        engine.as_ref().is_ok_and(|(_, status)| {
-            let users = status.reason(ConditionType::AuthReady);
-            !replica.register.is_password_pending()
-                && status.observed_generation >= Some(generation)
-                && !matches!(users, Some(Reason::Changing | Reason::NotRead | Reason::RoleMissing))
-        })
-    };
-    until_observed(admin, args.timeout, is_done).await?;
+    until_observed(admin, args.timeout, async |survey| is_rotated(survey, generation)).await?;
+
     let survey = admin.survey_with_retries().await?;
     admin.distribute_credentials(&survey.replica, &admin.status(&survey).await?)?;
     exit::print(&format!(
@@ -51,4 +44,15 @@ pub(super) async fn run(admin: &Admin, args: &RotatePasswordArgs) -> Result<(), 
          generated user passwords have changed too; passwords from password.file have not\n",
         admin.folder.login().join("password").display()
     ))
+}
+
+fn is_rotated(Survey { replica, engine }: &Survey, generation: i64) -> bool {
+    let Ok((_, status)) = engine else {
+        return false;
+    };
+
+    let users = status.reason(ConditionType::AuthReady);
+    !replica.register.is_password_pending()
+        && status.observed_generation >= Some(generation)
+        && !matches!(users, Some(Reason::Changing | Reason::NotRead | Reason::RoleMissing))
 }

@@ -32,10 +32,15 @@ pub(super) fn host_dir(dir: &Dir) -> Result<HostDir, CommandError> {
 /// Inspects the hosts in the manifest, or else the hosts of the existing cluster.
 pub(super) async fn inspect(dir: &Dir, desired: Option<(&str, &Path)>) -> Result<Inspected, CommandError> {
     let host_dir = host_dir(dir)?;
-    let (hosts, settings) =
-        match desired.map(|(text, file)| manifest::hosts(text, file)).transpose()?.flatten() {
-            Some((hosts, settings)) => (hosts, Some(settings)),
-            None => (Admin::open(host_dir.clone())?.hosts().await, None),
-        };
-    Ok(Inspected { installation: Installation::inspect(host_dir, &hosts).await?, hosts, settings })
+    let listed = match desired {
+        Some((text, file)) => manifest::hosts(text, file)?,
+        None => None,
+    };
+    let (hosts, settings) = match listed {
+        Some((hosts, settings)) => (hosts, Some(settings)),
+        None => (Admin::open(host_dir.clone())?.hosts().await, None),
+    };
+
+    let installation = Installation::inspect(host_dir, &hosts).await?;
+    Ok(Inspected { installation, hosts, settings })
 }

@@ -42,22 +42,22 @@ pub struct UninstallArgs {
 impl UninstallArgs {
     async fn hosts(&self) -> Result<Vec<HostSpec>, CommandError> {
         if let Some(file) = &self.file {
-            let listed = manifest::hosts(&manifest::text(file)?, file)?.map(|(hosts, _)| hosts);
-            let listed = listed.filter(|hosts| !hosts.is_empty());
-            return listed.ok_or_else(|| refused(format!("{} lists no hosts", file.display())));
+            return match manifest::hosts(&manifest::text(file)?, file)? {
+                Some((hosts, _)) if !hosts.is_empty() => Ok(hosts),
+                _ => Err(refused(format!("{} lists no hosts", file.display()))),
+            };
         }
+
         let name = self.host.as_deref().unwrap_or_default();
-        let host: HostSpec = match name.contains('=') {
-            true => name.parse().map_err(refused)?,
-            false => open(&self.dir)?
-                .hosts()
-                .await
-                .into_iter()
-                .find(|host| host.name == name)
-                .ok_or_else(|| {
-                    refused(format!("host {name} is not in the cluster: specify it as {name}=ADDRESS"))
-                })?,
+        let host: HostSpec = if name.contains('=') {
+            name.parse().map_err(refused)?
+        } else {
+            let known = open(&self.dir)?.hosts().await;
+            known.into_iter().find(|host| host.name == name).ok_or_else(|| {
+                refused(format!("host {name} is not in the cluster: specify it as {name}=ADDRESS"))
+            })?
         };
+
         let hosts = vec![HostSpec { ssh: self.ssh.clone().or(host.ssh), ..host }];
         hosts::check(&hosts).map_err(refused)?;
         Ok(hosts)
@@ -68,22 +68,23 @@ pub(super) async fn run(args: &UninstallArgs) -> Result<(), CommandError> {
     let hosts = args.hosts().await?;
     let installation = Installation::inspect(setup::host_dir(&args.dir)?, &hosts).await?;
     let uninstall = Uninstall::plan(&installation, args.wipe).await?;
+
     let names = uninstall.names();
-    let mut question = format!(
+    let mut prompt = format!(
         "Quorate will be uninstalled from {names}, and all etcd data in {AGENT}/members will be DELETED"
     );
-    question.extend(
-        uninstall
-            .deleted_cluster
-            .as_ref()
-            .map(|name| format!("\nthis DELETES cluster {name}")),
-    );
-    confirm(&question, args.yes)?;
+    if let Some(name) = &uninstall.deleted_cluster {
+        prompt += &format!("\nthis DELETES cluster {name}");
+    }
+    confirm(&prompt, args.yes)?;
+
     let removed = uninstall.run(&exit::note).await?;
     exit::print(&format!("uninstalled Quorate from {names}\n"))?;
     for name in removed {
         exit::print(&format!("removed host {name} from the cluster; delete it from your manifest too\n"))?;
     }
-    uninstall.warnings.iter().for_each(|warning| exit::warn(warning));
+    for warning in &uninstall.warnings {
+        exit::warn(warning);
+    }
     Ok(())
 }

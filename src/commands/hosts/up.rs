@@ -61,25 +61,16 @@ pub async fn up(args: &UpArgs, desired: Option<(String, Manifest)>) -> Result<()
              QUORATE_HTTP for the agents",
         ));
     }
+
     let file = args.file.as_deref().unwrap_or(Path::new("cluster.yaml"));
     let inspected = inspect(&args.dir, desired.as_ref().map(|(text, _)| (&**text, file))).await?;
-    let (installation, admin) = (&inspected.installation, &inspected.installation.admin);
+    let installation = &inspected.installation;
+    let admin = &installation.admin;
     check_same_cluster(&inspected, file)?;
+
     let deadline = match &desired {
         Some((text, manifest)) if !installation.has_cluster() && admin.survey().await.is_err() => {
-            manifest::check_new(text, manifest, file)?;
-            let from = manifest.spec.bootstrap.as_ref().and_then(|bootstrap| bootstrap.from.as_ref());
-            let logins = Logins::of_manifest(text, &manifest.name).map_err(refused)?;
-            let added = manifest::added_fields(text, file)?;
-            let creation = Creation {
-                inspected: &inspected,
-                manifest,
-                added,
-                logins,
-                etcd: &args.etcd,
-                dry_run: args.dry_run,
-            };
-            Box::pin(creation.run(from, Purpose::Bootstrap, Deadline::after(None))).await?;
+            create(&inspected, text, manifest, file, args).await?;
             Deadline::after(args.timeout)
         }
         desired => Box::pin(update(&inspected, desired.as_ref(), file, args)).await?,
@@ -87,43 +78,74 @@ pub async fn up(args: &UpArgs, desired: Option<(String, Manifest)>) -> Result<()
     if args.dry_run {
         return exit::print("dry run: nothing was changed\n");
     }
+
     Box::pin(until_applied(admin, deadline)).await?;
     let (survey, status) = survey_with_users(admin).await?;
     let state = &survey.replica.register;
-    let of_spec = admin::probe(admin, &survey.replica).await?.desired.warnings;
-    warnings(state, &status, of_spec).iter().for_each(|warning| exit::warn(warning));
+    let spec_warnings = admin::probe(admin, &survey.replica).await?.desired.warnings;
+    print_warnings(state, &status, &spec_warnings);
+
     if let Some(joined) = status.joining() {
         exit::note(&joined.message);
-    } else {
-        admin.distribute_credentials(&survey.replica, &status)?;
-        let unconfirmed =
-            Box::pin(admin::credentials::write_on_hosts(admin, survey.replica.clone(), &status)).await;
-        unconfirmed.iter().for_each(|warning| exit::warn(warning));
-        // These checks come last, so that the other users get their credentials.
-        if let Some((_, Manifest { spec, .. })) = &desired {
-            if let Some(cause) =
-                spec.backup.as_ref().and_then(|policy| schedule::not_applied(&policy.schedule))
-            {
-                return Err(not_in_effect(&cause));
-            }
-            if refused_users(&status).is_some() {
-                Box::pin(until_reached(admin, deadline, Goal::Users, |_| false)).await?;
-            }
-            Box::pin(try_new_store(admin, state)).await?;
-        }
-        if desired.is_some_and(|(_, manifest)| manifest.spec.asleep) {
-            admin.down(state, true).await?;
-            return exit::print(
-                "the cluster is asleep; to wake it up, remove spec.asleep and run `quorate up -f FILE`\n",
-            );
-        }
+        return print_access(admin, state, &status);
     }
-    let mut access = EtcdctlAccess::of(&status, &admin.folder);
-    let by_certificate = access.uses_tls
-        && !state.has_optional_client_certificates()
-        && !Tls::server_only(state.cluster.spec.tls.as_ref());
+
+    admin.distribute_credentials(&survey.replica, &status)?;
+    let unconfirmed =
+        Box::pin(admin::credentials::write_on_hosts(admin, survey.replica.clone(), &status)).await;
+    for warning in &unconfirmed {
+        exit::warn(warning);
+    }
+
+    // These checks come last, so that the other users get their credentials.
+    if let Some((_, Manifest { spec, .. })) = &desired {
+        if let Some(policy) = &spec.backup
+            && let Some(cause) = schedule::not_applied(&policy.schedule)
+        {
+            return Err(not_in_effect(&cause));
+        }
+        if refused_users(&status).is_some() {
+            Box::pin(until_reached(admin, deadline, Goal::Users, |_| false)).await?;
+        }
+        Box::pin(try_new_store(admin, state)).await?;
+    }
+
+    if desired.is_some_and(|(_, manifest)| manifest.spec.asleep) {
+        admin.down(state, true).await?;
+        return exit::print(
+            "the cluster is asleep; to wake it up, remove spec.asleep and run `quorate up -f FILE`\n",
+        );
+    }
+    print_access(admin, state, &status)
+}
+
+async fn create(
+    inspected: &Inspected,
+    text: &str,
+    manifest: &Manifest,
+    file: &Path,
+    args: &UpArgs,
+) -> Result<(), CommandError> {
+    manifest::check_new(text, manifest, file)?;
+
+    let from = manifest.spec.bootstrap.as_ref().and_then(|bootstrap| bootstrap.from.as_ref());
+    let logins = Logins::of_manifest(text, &manifest.name).map_err(refused)?;
+    let added = manifest::added_fields(text, file)?;
+    let creation = Creation { inspected, manifest, added, logins, etcd: &args.etcd, dry_run: args.dry_run };
+    Box::pin(creation.run(from, Purpose::Bootstrap, Deadline::after(None))).await
+}
+
+/// Prints the cluster's health and the variables with which etcdctl connects.
+fn print_access(admin: &Admin, state: &StoredState, status: &ClusterStatus) -> Result<(), CommandError> {
+    let spec = &state.cluster.spec;
+    let mut access = EtcdctlAccess::of(status, &admin.folder);
+    let by_certificate =
+        access.uses_tls && !state.has_optional_client_certificates() && !Tls::server_only(spec.tls.as_ref());
     // If authentication was enabled before the adoption, no etcd user has the name in the certificate.
-    access.uses_password |= state.has_adopted_login() || state.cluster.spec.auth.is_some() && !by_certificate;
+    if state.has_adopted_login() || (spec.auth.is_some() && !by_certificate) {
+        access.uses_password = true;
+    }
+
     let health = if status.holds(ConditionType::Ready) {
         "ready"
     } else {
@@ -136,7 +158,9 @@ pub async fn up(args: &UpArgs, desired: Option<(String, Manifest)>) -> Result<()
 async fn try_new_store(admin: &Admin, state: &StoredState) -> Result<(), CommandError> {
     match admin::try_new_store(admin, state).await {
         Ok(warning) => {
-            warning.iter().for_each(|warning| exit::warn(warning));
+            if let Some(warning) = warning {
+                exit::warn(&warning);
+            }
             Ok(())
         }
         Err(TrialError::Rejected(cause)) => {
@@ -153,12 +177,14 @@ async fn try_new_store(admin: &Admin, state: &StoredState) -> Result<(), Command
 async fn until_applied(admin: &Admin, deadline: Deadline) -> Result<(), CommandError> {
     let replica = admin.survey_with_retries().await?.replica;
     let state = &replica.register;
+
     let mut baseline = Baseline { size: state.cluster.spec.size, down: Vec::new() };
     for (member, host) in state.placed() {
         if state.cluster.spec.paused || state.is_drained(&host.spec.name) || !admin.responds(host).await {
             baseline.down.push(member.name.0.clone());
         }
     }
+
     let is_partial = admin::probe(admin, &replica)
         .await
         .is_ok_and(|observed| !observed.desired.not_applied.is_empty());
@@ -175,6 +201,7 @@ async fn survey_with_users(admin: &Admin) -> Result<(Survey, ClusterStatus), Com
     loop {
         let survey = admin.survey_with_retries().await?;
         let status = admin.status(&survey).await?;
+
         let unready = status
             .get(ConditionType::AuthReady)
             .is_some_and(|condition| !condition.is_true());
@@ -193,14 +220,18 @@ fn drained(state: &StoredState) -> impl Iterator<Item = &String> {
         .filter(|name| state.is_drained(name))
 }
 
-/// Returns the warnings about a cluster.
-fn warnings(state: &StoredState, status: &ClusterStatus, of_spec: Vec<String>) -> Vec<String> {
-    let unready = status.get(ConditionType::AuthReady).filter(|condition| !condition.is_true());
-    let users =
-        unready.map(|condition| format!("cannot write the credentials of every user: {}", condition.message));
-    let drains = drained(state)
-        .map(|name| format!("no member is changed until you run `quorate host undrain {name}`"));
-    users.into_iter().chain(of_spec).chain(drains).collect()
+fn print_warnings(state: &StoredState, status: &ClusterStatus, spec_warnings: &[String]) {
+    if let Some(condition) = status.get(ConditionType::AuthReady)
+        && !condition.is_true()
+    {
+        exit::warn(&format!("cannot write the credentials of every user: {}", condition.message));
+    }
+    for warning in spec_warnings {
+        exit::warn(warning);
+    }
+    for name in drained(state) {
+        exit::warn(&format!("no member is changed until you run `quorate host undrain {name}`"));
+    }
 }
 
 /// Refuses a manifest that has no host in common with the cluster in the directory. A host whose address has
@@ -210,14 +241,17 @@ fn check_same_cluster(inspected: &Inspected, file: &Path) -> Result<(), CommandE
     let Some(known) = installation.admin.remembered()? else {
         return Ok(());
     };
+
     let is_known = |host: &HostSpec| known.hosts.iter().any(|other| other.spec.host() == host.host());
     if hosts.is_empty() || hosts.iter().any(is_known) {
         return Ok(());
     }
-    let unchecked = installation.check(None).err();
-    if installation.has_cluster() && unchecked.is_none() {
+
+    let check_error = installation.check(None).err();
+    if installation.has_cluster() && check_error.is_none() {
         return Ok(());
     }
+
     let names: Vec<_> = known
         .hosts
         .iter()
@@ -230,7 +264,7 @@ fn check_same_cluster(inspected: &Inspected, file: &Path) -> Result<(), CommandE
         known.cluster.name,
         installation.admin.folder.root().display(),
         names.join(", "),
-        unchecked.map(|error| format!("\n{error}")).unwrap_or_default()
+        check_error.map(|error| format!("\n{error}")).unwrap_or_default()
     )))
 }
 
@@ -245,7 +279,8 @@ pub async fn restore_with_manifest(
     if inspected.installation.has_cluster() {
         // A script that creates a cluster from a backup must not replace live data when it runs again.
         let survey = inspected.installation.admin.await_leader(ELECTION_TIME).await;
-        if !survey.is_ok_and(|survey| survey.engine.is_err()) {
+        let is_leaderless = survey.is_ok_and(|survey| survey.engine.is_err());
+        if !is_leaderless {
             return Err(refused(
                 "cannot create a cluster: these hosts already have one; to restore its data, run the command without \
                  -f, with its cluster directory or on one of the hosts",
@@ -258,16 +293,13 @@ pub async fn restore_with_manifest(
 
         let replica = update.into_restored_state().await?;
         let cluster = Cluster::new(&inspected.installation.admin, replica, &args.place.etcd);
-        return Box::pin(restore::run(HostsRestorer(cluster, Bootstrap::of(desired, file, false)?), args))
-            .await;
+        let bootstrap = Bootstrap::of(desired, file, false)?;
+        return Box::pin(restore::run(HostsRestorer { cluster, bootstrap }, args)).await;
     }
 
     manifest::check_new(text, manifest, file)?;
-    if manifest
-        .spec
-        .bootstrap
-        .as_ref()
-        .is_some_and(|bootstrap| bootstrap.adopt || bootstrap.join.is_some())
+    if let Some(bootstrap) = &manifest.spec.bootstrap
+        && (bootstrap.adopt || bootstrap.join.is_some())
     {
         return Err(refused(
             "cannot restore with spec.bootstrap.join or spec.bootstrap.adopt; remove the field",
@@ -277,11 +309,14 @@ pub async fn restore_with_manifest(
     if inspected.installation.admin.survey().await.is_ok() {
         check_same_cluster(&inspected, file)?;
     }
+
     let bootstrap = Bootstrap::of(desired, file, true)?;
     let (from, purpose) = args.request(&manifest.name, manifest.spec.backup.as_ref(), bootstrap.as_ref())?;
+
     let logins = Logins::of_manifest(text, &manifest.name).map_err(refused)?;
     let added = manifest::added_fields(text, file)?;
-    let (etcd, dry_run) = (&args.place.etcd, args.prefix.dry_run);
+    let etcd = &args.place.etcd;
+    let dry_run = args.prefix.dry_run;
     let creation = Creation { inspected: &inspected, manifest, added, logins, etcd, dry_run };
     Box::pin(creation.run(Some(&from), purpose, Deadline::after(args.timeout))).await?;
     if dry_run { exit::print(UNCHANGED) } else { Ok(()) }

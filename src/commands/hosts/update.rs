@@ -65,6 +65,7 @@ pub(super) async fn update(
     if let Some((_, Manifest { name, .. })) = desired {
         let changes = update.changes();
         manifest::show_changes(name, &changes)?;
+
         let mut risks: Vec<_> = changes.iter().filter_map(|change| change.risk).collect();
         risks.dedup();
         // Scripts keep working without --yes.

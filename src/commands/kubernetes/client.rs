@@ -65,6 +65,7 @@ impl Client for KubernetesClient {
         if let Request::Replace(name) | Request::Restart(Some(name)) = request {
             self.member(name).await?;
         }
+
         let Cluster { spec, status, .. } = self.cluster().await?;
         let situation = Situation::new(serde_json::from_value(spec)?, status.unwrap_or_default().released);
         Ok(Situation { has_secrets: true, ..situation })
@@ -75,8 +76,8 @@ impl Client for KubernetesClient {
         match request {
             Request::Scale(size) => {
                 let cluster = self.cluster().await?;
-                let before = cluster.spec.get("size").and_then(Value::as_i64).unwrap_or_default();
-                receipt.resized = (cluster.name_any(), before);
+                let previous_size = cluster.spec.get("size").and_then(Value::as_i64).unwrap_or_default();
+                receipt.resized = (cluster.name_any(), previous_size);
                 self.server.resize(&cluster, spec_size(*size)).await?;
             }
             Request::Replace(name) => {
@@ -114,6 +115,7 @@ impl Client for KubernetesClient {
             _ => false,
         };
         let pending = member_remains || self.restarts.are_pending(&self.server).await?;
+
         let cluster = self.cluster().await?;
         let mut rejections = added_status(&cluster).rejections;
         let mut status = cluster.status.unwrap_or_default().released;
@@ -121,6 +123,7 @@ impl Client for KubernetesClient {
             status = unobserved(Some(&status), &reason, jiff::Timestamp::now());
             rejections.clear();
         }
+
         Ok(Poll {
             current: status.observed_generation >= cluster.metadata.generation,
             status,
@@ -133,9 +136,13 @@ impl Client for KubernetesClient {
 impl KubernetesClient {
     /// Returns a client for the cluster called `name`. Makes no API call.
     pub(in crate::commands) async fn of(target: &Target, name: Option<&str>) -> Result<Self, CommandError> {
-        let server = target.server().await?;
-        let (restarts, operator) = (Restarts::default(), OperatorWatch::new());
-        Ok(Self { server, name: name.map(str::to_owned), uid: None, restarts, operator })
+        Ok(Self {
+            server: target.server().await?,
+            name: name.map(str::to_owned),
+            uid: None,
+            restarts: Restarts::default(),
+            operator: OperatorWatch::new(),
+        })
     }
 
     /// Reads the cluster. Fails if it was recreated under the same name since the first read.
@@ -146,7 +153,9 @@ impl KubernetesClient {
             let message = format!("stopped waiting: EtcdCluster {name} was deleted and recreated");
             return Err(CommandError::new(ExitCode::NotFound, message));
         }
-        (self.name, self.uid) = (Some(name), cluster.uid());
+
+        self.name = Some(name);
+        self.uid = cluster.uid();
         Ok(cluster)
     }
 
@@ -155,6 +164,7 @@ impl KubernetesClient {
         let member = self.server.member(&name.0).await?;
         let owner = &member.spec.cluster;
         self.name = Some(owner.clone());
+
         let cluster = self.cluster().await?;
         if cluster.uid().as_ref() != Some(&member.spec.cluster_uid) {
             let message =

@@ -23,12 +23,12 @@ pub(in crate::commands) async fn explain(
 ) -> Result<(), CommandError> {
     let server = target.server().await?;
     let cluster = server.cluster(name).await?;
+
     let operator = OperatorHealth::of(&server).await;
-    operator
-        .why_outdated(&cluster.metadata)
-        .or_else(|| operator.caveat())
-        .iter()
-        .for_each(|warning| exit::warn(warning));
+    if let Some(warning) = operator.why_outdated(&cluster.metadata).or_else(|| operator.caveat()) {
+        exit::warn(&warning);
+    }
+
     explained(&server, &cluster).await?.print(output)
 }
 
@@ -39,6 +39,7 @@ pub(in crate::commands) async fn explained(
 ) -> Result<Explanation, CommandError> {
     let status = current_status(cluster)?;
     let members = server.members(cluster).await?;
+
     let mut pods = BTreeMap::new();
     for object in &members {
         // Pods only determine the listen addresses, so a user who cannot read Pods still gets the flags.
@@ -50,6 +51,7 @@ pub(in crate::commands) async fn explained(
             }
         }
     }
+
     Ok(explanation(cluster, status, &members, &pods))
 }
 
@@ -59,13 +61,16 @@ fn explanation(
     members: &[EtcdMember],
     pods: &BTreeMap<String, Pod>,
 ) -> Explanation {
-    let member = |object: &EtcdMember| Member {
-        name: object.name_any(),
-        version: object.spec.version.to_string(),
-        flags: flags::of_member(object, status, pods.get(&object.name_any())),
-    };
-    let mut members: Vec<_> = members.iter().map(member).collect();
+    let mut members: Vec<_> = members
+        .iter()
+        .map(|object| Member {
+            name: object.name_any(),
+            version: object.spec.version.to_string(),
+            flags: flags::of_member(object, status, pods.get(&object.name_any())),
+        })
+        .collect();
     members.sort_by(|a, b| a.name.cmp(&b.name));
+
     let explanation =
         Explanation::new(cluster.name_any(), status, admin::added_status(cluster).decision, members);
     Explanation { as_of: Some(as_of(cluster)), ..explanation }

@@ -20,8 +20,10 @@ use crate::commands::{
 pub(in crate::commands) async fn export(target: &Target, name: Option<&str>) -> Result<Export, CommandError> {
     let server = target.server().await?;
     let cluster = server.cluster(name).await?;
-    let (name, status, members) =
-        (cluster.name_any(), current_status(&cluster)?, server.members(&cluster).await?);
+    let name = cluster.name_any();
+    let status = current_status(&cluster)?;
+    let members = server.members(&cluster).await?;
+
     if has_empty_dirs(&cluster) {
         return Err(CommandError::new(
             ExitCode::Refused,
@@ -31,25 +33,17 @@ pub(in crate::commands) async fn export(target: &Target, name: Option<&str>) -> 
             ),
         ));
     }
+
     let mut authorities = Sides::default();
     for side in Side::ALL {
-        *authorities.get_mut(side) =
-            Authorities::of(&server.secret(&labels::authority_secret(&name, side)).await?);
+        let secret = server.secret(&labels::authority_secret(&name, side)).await?;
+        *authorities.get_mut(side) = Authorities::of(&secret);
     }
     let login = server.secret(&labels::login_secret(&name)).await?;
     let password = Password::of_login(login.get("username"), login.get("password"));
     let mut export = Export::new(status, &authorities, password.as_ref())?;
-    let kubeconfig = target
-        .kubeconfig
-        .as_ref()
-        .and_then(|file| std::path::absolute(file).ok())
-        .map(|file| format!(" --kubeconfig {}", quoted(file.display())));
-    let context = target.context.as_ref().map(|context| format!(" --context {}", quoted(context)));
-    let kubectl = format!(
-        "kubectl{} --namespace {}",
-        kubeconfig.into_iter().chain(context).collect::<String>(),
-        server.namespace
-    );
+
+    let kubectl = kubectl_command(target, &server.namespace);
     let selector = format!("--selector {}={name}", labels::CLUSTER);
     export.step(
         "Detach the cluster from the operator. The members' Pods, PVCs, Secrets and Services are kept.",
@@ -59,14 +53,16 @@ pub(in crate::commands) async fn export(target: &Target, name: Option<&str>) -> 
             format!("{kubectl} delete pods --selector {}={name}", labels::RECORDS),
         ],
     );
+
     for name in export.order.clone() {
-        let (member, pod) =
-            (members.iter().find(|object| object.name_any() == name), server.pod(&name).await?);
-        let created = member.zip(pod).and_then(|(member, pod)| deployment(member, status, pod));
-        let created = created.ok_or_else(|| {
-            CommandError::failed(format!("member {name} changed during the export; try again"))
-        })?;
-        export.files.insert(format!("{name}.yaml"), yaml::to_string(&created)?);
+        let member = members.iter().find(|object| object.name_any() == name);
+        let pod = server.pod(&name).await?;
+        let Some(deployment) = member.zip(pod).and_then(|(member, pod)| deployment(member, status, pod))
+        else {
+            return Err(CommandError::failed(format!("member {name} changed during the export; try again")));
+        };
+        export.files.insert(format!("{name}.yaml"), yaml::to_string(&deployment)?);
+
         let commands = [
             format!("delete pod {name}"),
             format!("apply --filename {name}.yaml"),
@@ -77,5 +73,20 @@ pub(in crate::commands) async fn export(target: &Target, name: Option<&str>) -> 
             &commands.map(|args| format!("{kubectl} {args}")),
         );
     }
+
     Ok(export)
+}
+
+/// Returns `kubectl` with the flags that select the same API server from any directory.
+fn kubectl_command(target: &Target, namespace: &str) -> String {
+    let mut flags = String::new();
+    if let Some(file) = &target.kubeconfig
+        && let Ok(file) = std::path::absolute(file)
+    {
+        flags += &format!(" --kubeconfig {}", quoted(file.display()));
+    }
+    if let Some(context) = &target.context {
+        flags += &format!(" --context {}", quoted(context));
+    }
+    format!("kubectl{flags} --namespace {namespace}")
 }

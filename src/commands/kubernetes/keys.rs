@@ -53,20 +53,27 @@ impl<'s> KubernetesKeys<'s> {
     pub async fn open(server: &'s Server, cluster_args: &'s ClusterArgs) -> Result<Self, CommandError> {
         let cluster = server.cluster(cluster_args.cluster.as_deref()).await?;
         let forwarder = Forwarder::new(server);
-        let (listeners, pods) = Default::default();
-        Ok(Self { server, target: &cluster_args.target, cluster, forwarder, listeners, pods })
+        Ok(Self {
+            server,
+            target: &cluster_args.target,
+            cluster,
+            forwarder,
+            listeners: RefCell::default(),
+            pods: Mutex::default(),
+        })
     }
 
     fn restore_command(&self) -> Result<Vec<Vec<u8>>, CommandError> {
-        let mut words = Vec::from_iter(self.target.is_plugin.then(|| "kubectl".into()));
+        let mut words = Vec::new();
+        if self.target.is_plugin {
+            words.push("kubectl".into());
+        }
         let name = self.cluster.name_any();
         words.extend(["quorate", "restore", &name, "-n", &self.server.namespace].map(Vec::from));
-        words.extend(
-            self.target
-                .context
-                .iter()
-                .map(|context| format!("--context={context}").into_bytes()),
-        );
+
+        if let Some(context) = &self.target.context {
+            words.push(format!("--context={context}").into_bytes());
+        }
         if let Some(file) = &self.target.kubeconfig {
             words.extend(["--kubeconfig".into(), std::path::absolute(file)?.into_os_string().into_vec()]);
         }
@@ -81,28 +88,30 @@ impl<'s> KubernetesKeys<'s> {
         token: &Token,
     ) -> Result<DuplexStream, CommandError> {
         let deadline = Instant::now() + CONNECT_TIMEOUT;
-        loop {
-            let attempt = async {
-                let mut connection = self.forwarder.connect(name, PORT).await?;
-                token.send(&mut connection).await?;
-                // The Pod confirms the token with an empty message.
-                receive(&mut connection).await?;
-                Ok::<_, CommandError>(connection)
-            };
-            let error = match attempt.await {
+        let reason = loop {
+            let error = match self.try_connect(name, token).await {
                 Ok(connection) => return Ok(connection),
                 Err(error) => error,
             };
-            let reason = match pod.progress().await? {
-                PodProgress::Exited { message, .. } => format!("it exited: {}", message.trim()),
-                _ if Instant::now() > deadline => error.to_string(),
-                _ => {
-                    sleep(POLL_INTERVAL).await;
-                    continue;
-                }
-            };
-            return Err(CommandError::failed(format!("cannot read the backup through Pod {name}: {reason}")));
-        }
+
+            if let PodProgress::Exited { message, .. } = pod.progress().await? {
+                break format!("it exited: {}", message.trim());
+            }
+            if Instant::now() > deadline {
+                break error.to_string();
+            }
+            sleep(POLL_INTERVAL).await;
+        };
+
+        Err(CommandError::failed(format!("cannot read the backup through Pod {name}: {reason}")))
+    }
+
+    async fn try_connect(&self, name: &str, token: &Token) -> Result<DuplexStream, CommandError> {
+        let mut connection = self.forwarder.connect(name, PORT).await?;
+        token.send(&mut connection).await?;
+        // The Pod confirms the token with an empty message.
+        receive(&mut connection).await?;
+        Ok(connection)
     }
 }
 
@@ -110,13 +119,27 @@ async fn receive(connection: &mut DuplexStream) -> io::Result<Message> {
     timeout(SILENCE_TIMEOUT, transfer::receive(connection)).await?
 }
 
+/// Receives the next message of the Pod `name`, and converts a reported failure into an error.
+async fn next_message(connection: &mut DuplexStream, name: &str) -> Result<Message, CommandError> {
+    match receive(connection).await {
+        Ok(Message::Failed(Failed { code, message })) => Err(failure(code, message)),
+        Ok(message) => Ok(message),
+        Err(error) => Err(CommandError::failed(format!(
+            "lost the connection to Pod {name}, which reads the backup: {error}; if it ran out of memory or disk \
+             space, raise its resources in spec.backup.podTemplate"
+        ))),
+    }
+}
+
 impl KeyAccess for KubernetesKeys<'_> {
     async fn describe(&self) -> Result<Cluster, CommandError> {
         let quota_backend_bytes =
             self.cluster.spec.pointer("/etcd/quotaBackendBytes").and_then(Value::as_i64);
+
         let mut listeners = JoinSet::new();
         let clients = self.server.member_clients(&self.cluster, &mut listeners).await?;
         self.listeners.replace(listeners);
+
         // Asking the store takes a Pod, so the status decides whether that is necessary.
         let policy = backup_policy(&self.cluster);
         let may_share_store = match self.cluster.status.as_ref().and_then(|status| status.backup.as_ref()) {
@@ -126,6 +149,7 @@ impl KeyAccess for KubernetesKeys<'_> {
                 .is_some_and(|range| !range.other_timelines.is_empty()),
             None => policy.is_some(),
         };
+
         Ok(Cluster {
             may_share_store,
             owner: format!("{}/{}", self.server.namespace, self.cluster.name_any()),
@@ -144,8 +168,10 @@ impl KeyAccess for KubernetesKeys<'_> {
             return Err(CommandError::refused(&problems));
         }
         check_for_pod(identity.as_ref())?;
+
         let mounted = BackupStore { url: Some(query.source.store.address(VOLUME)), ..BackupStore::default() };
-        let (store, token) = (std::mem::replace(&mut query.source.store, mounted), Token::generate()?);
+        let store = std::mem::replace(&mut query.source.store, mounted);
+        let token = Token::generate()?;
         let arguments = &[
             "read-backup".to_owned(),
             format!("--query={}", serde_json::to_string(&query)?),
@@ -154,6 +180,7 @@ impl KeyAccess for KubernetesKeys<'_> {
         let status = self.cluster.status.as_deref();
         let task = StoreTask::Run { verb: "read", arguments, identity: identity.as_ref(), status };
         let template = backup_policy(&self.cluster).and_then(|policy| policy.pod_template);
+
         let mut pods = self.pods.lock().await;
         let pod = pods.push_mut(StorePod::new(self.server));
         let progress = Progress::new();
@@ -161,18 +188,11 @@ impl KeyAccess for KubernetesKeys<'_> {
             .start(&self.cluster, task, &store, template.as_ref(), &|text| progress.set_message(text))
             .await?;
         drop(progress);
+
         let connection = self.connect(pod, &name, &token).await?;
-        let messages = stream::try_unfold((connection, name), async |(mut connection, name)| match receive(
-            &mut connection,
-        )
-        .await
-        {
-            Ok(Message::Failed(Failed { code, message })) => Err(failure(code, message)),
-            Ok(message) => Ok(Some((message, (connection, name)))),
-            Err(error) => Err(CommandError::failed(format!(
-                "lost the connection to Pod {name}, which reads the backup: {error}; if it ran out of memory or disk \
-                     space, raise its resources in spec.backup.podTemplate"
-            ))),
+        let messages = stream::try_unfold((connection, name), async |(mut connection, name)| {
+            let message = next_message(&mut connection, &name).await?;
+            Ok(Some((message, (connection, name))))
         });
         Ok(messages.boxed_local())
     }

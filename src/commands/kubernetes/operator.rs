@@ -14,9 +14,9 @@ const GRACE_PERIOD: Duration = Duration::from_secs(60);
 /// Checks on the operator before a request, and while a command waits for it.
 pub(super) struct OperatorWatch {
     /// `None` until the wait begins.
-    checked: Option<Instant>,
+    checked_at: Option<Instant>,
     /// When there was last no reason to doubt that the operator works on the request.
-    trusted: Instant,
+    trusted_at: Instant,
     is_picked_up: bool,
     has_warned: bool,
     /// The result of the last check.
@@ -26,8 +26,8 @@ pub(super) struct OperatorWatch {
 impl OperatorWatch {
     pub fn new() -> Self {
         Self {
-            checked: None,
-            trusted: Instant::now(),
+            checked_at: None,
+            trusted_at: Instant::now(),
             is_picked_up: false,
             has_warned: false,
             health: OperatorState::Unknown.into(),
@@ -42,6 +42,7 @@ impl OperatorWatch {
         let Some(problem) = health.warning() else {
             return Ok(());
         };
+
         if waits && matches!(health.state, OperatorState::ScaledToZero(_)) {
             return Err(CommandError::new(ExitCode::NotFound, format!("{problem}\nnothing was changed")));
         }
@@ -53,27 +54,36 @@ impl OperatorWatch {
     /// request.
     pub async fn while_waiting(&mut self, server: &Server, is_picked_up: bool) -> Result<(), CommandError> {
         self.is_picked_up |= is_picked_up;
-        if self.checked.is_none() {
-            (self.checked, self.trusted) = (Some(Instant::now()), Instant::now());
+        if self.checked_at.is_none() {
+            self.checked_at = Some(Instant::now());
+            self.trusted_at = Instant::now();
         }
-        if self.checked.is_some_and(|at| at.elapsed() < CHECK_INTERVAL) {
+
+        if self.checked_at.is_some_and(|at| at.elapsed() < CHECK_INTERVAL) {
             return Ok(());
         }
-        self.checked = Some(Instant::now());
-        self.judge(&OperatorHealth::of(server).await)
+        self.checked_at = Some(Instant::now());
+
+        self.check_health(&OperatorHealth::of(server).await)
     }
 
-    fn judge(&mut self, health: &OperatorHealth) -> Result<(), CommandError> {
+    fn check_health(&mut self, health: &OperatorHealth) -> Result<(), CommandError> {
         self.health.clone_from(health);
-        let is_overdue = self.trusted.elapsed() >= GRACE_PERIOD;
+
+        let is_overdue = self.trusted_at.elapsed() >= GRACE_PERIOD;
         // An operator that picks up a request without a Deployment runs outside Kubernetes.
-        match if self.is_picked_up { health.outage() } else { health.warning() } {
+        let problem = if self.is_picked_up {
+            health.outage()
+        } else {
+            health.warning()
+        };
+        match problem {
             Some(problem) if is_overdue => {
                 let message = format!("{problem}\nstopped waiting; the request takes effect when an operator starts");
                 return Err(CommandError::new(ExitCode::NotFound, message));
             }
             Some(problem) => self.warn(&problem),
-            None if self.is_picked_up => self.trusted = Instant::now(),
+            None if self.is_picked_up => self.trusted_at = Instant::now(),
             None if is_overdue => self.warn(
                 "the operator has not picked up the request; check that it is running and watches this namespace",
             ),
@@ -83,7 +93,8 @@ impl OperatorWatch {
     }
 
     fn warn(&mut self, text: &str) {
-        if !std::mem::replace(&mut self.has_warned, true) {
+        if !self.has_warned {
+            self.has_warned = true;
             text.lines().for_each(exit::warn);
         }
     }
@@ -107,7 +118,7 @@ mod tests {
             let (mut watch, mut failure) = (OperatorWatch { is_picked_up, ..OperatorWatch::new() }, None);
             for state in &states {
                 tokio::time::sleep(GRACE_PERIOD / 2).await;
-                failure = failure.or(watch.judge(&state.clone().into()).err().map(|error| error.code));
+                failure = failure.or(watch.check_health(&state.clone().into()).err().map(|error| error.code));
             }
             assert_eq!(
                 (failure, watch.has_warned),

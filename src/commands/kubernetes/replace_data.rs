@@ -53,10 +53,12 @@ impl KubernetesRestorer {
         let server = cluster_args.target.server().await?;
         let cluster = server.cluster(cluster_args.cluster.as_deref()).await?;
         let status = cluster.status.clone().unwrap_or_default().released;
+
         // Check before the prompt. The status of a stopped operator is also no basis for a recovery.
         let mut operator = OperatorWatch::new();
         operator.before_request(&server, true).await?;
         check_not_paused(is_paused(&cluster))?;
+
         Ok(Self { server, cluster, status, operator })
     }
 
@@ -66,17 +68,20 @@ impl KubernetesRestorer {
         request: &RestoreRequest,
         deadline: Deadline,
     ) -> Result<ClusterStatus, CommandError> {
-        let (mut last_reason, mut refused_since) = (String::new(), None);
+        let mut last_reason = String::new();
+        let mut refused_since = None;
         poll_until(deadline, POLL_INTERVAL, async || {
-            let now = self.server.cluster(Some(&self.cluster.name_any())).await?;
-            let stage = replace_data::stage(&request.asked, &self.cluster, &now)?;
-            let is_held = is_paused(&now);
-            let status = now.status.unwrap_or_default().released;
+            let current = self.server.cluster(Some(&self.cluster.name_any())).await?;
+            let stage = replace_data::stage(&request.asked, &self.cluster, &current)?;
+            let is_held = is_paused(&current);
+            let status = current.status.unwrap_or_default().released;
             let operation = status.operation.as_ref();
+
             let reason = match stage {
                 Stage::Done => return Ok(ControlFlow::Break(status)),
                 Stage::Refused(reason) => {
-                    if refused_since.get_or_insert_with(Instant::now).elapsed() > WITHDRAWAL_TIMEOUT {
+                    let since = refused_since.get_or_insert_with(Instant::now);
+                    if since.elapsed() > WITHDRAWAL_TIMEOUT {
                         let message =
                             format!("{reason}\nthe request stays in place until another restore replaces it");
                         return Err(CommandError::new(ExitCode::Refused, message));
@@ -88,35 +93,64 @@ impl KubernetesRestorer {
                 }
                 Stage::InProgress => operation.map_or("", |operation| &operation.reason),
             };
+
             if !reason.is_empty() && reason != last_reason {
                 exit::note(reason);
                 reason.clone_into(&mut last_reason);
             }
+
             let is_picked_up =
                 operation.is_some_and(|operation| operation.kind() == Some(OperationKind::Restore));
             self.operator.while_waiting(&self.server, is_picked_up).await?;
-            Ok(ControlFlow::Continue(match last_reason.is_empty() {
-                true => "waiting for the operator to pick up the request".to_owned(),
-                false => last_reason.clone(),
-            }))
+
+            let activity = if last_reason.is_empty() {
+                "waiting for the operator to pick up the request"
+            } else {
+                &last_reason
+            };
+            Ok(ControlFlow::Continue(activity.to_owned()))
         })
         .await
     }
 
+    /// Explains how to cancel the request, if the error leaves it in place.
+    fn with_cancel_advice(&self, error: CommandError) -> CommandError {
+        if !matches!(error.code, ExitCode::TimedOut | ExitCode::NotFound) {
+            return error;
+        }
+
+        let namespace = &self.server.namespace;
+        let name = self.cluster.name_any();
+        let request = labels::REPLACE_DATA;
+        let advice = format!(
+            "to cancel the request, run `kubectl annotate -n {namespace} etcdcluster {name} {request}-`"
+        );
+        CommandError::new(error.code, format!("{error}\n{advice}"))
+    }
+
+    fn is_member_volume(&self, pvc: &str) -> bool {
+        self.status.members.iter().any(|member| member.name == pvc)
+    }
+
     /// Describes the restored cluster.
     fn summary(&self, from: &BackupSource, status: &ClusterStatus) -> String {
-        let (name, id) = (self.cluster.name_any(), status.cluster_id.as_deref().unwrap_or_default());
+        let name = self.cluster.name_any();
+        let id = status.cluster_id.as_deref().unwrap_or_default();
         let mut text = String::new();
+
         // The message names only the path at which the PVC was mounted.
         if let Some(pvc) = &from.store.claim_name {
-            let of_member = self.status.members.iter().any(|member| member.name == *pvc);
-            text += &format!("source    {} {pvc}\n", if of_member { "the volume of member" } else { "PVC" });
+            let kind = if self.is_member_volume(pvc) {
+                "the volume of member"
+            } else {
+                "PVC"
+            };
+            text += &format!("source    {kind} {pvc}\n");
         }
-        text.extend(
-            status
-                .get(ConditionType::Restored)
-                .map(|restored| labeled_lines(&restored.message)),
-        );
+        if let Some(restored) = status.get(ConditionType::Restored) {
+            text += &labeled_lines(&restored.message);
+        }
+
         let state = if status.members_are_ready() { "ready" } else { "asleep" };
         text += &format!("cluster   {name} is {state} with the restored data and the new cluster ID {id}\n");
         if !has_empty_dirs(&self.cluster) {
@@ -135,13 +169,14 @@ impl Restorer for KubernetesRestorer {
     type Data = BackupSource;
 
     async fn describe(&mut self) -> Result<Subject, CommandError> {
-        let (namespace, name) = (&self.server.namespace, self.cluster.name_any());
-        let current_data = match has_empty_dirs(&self.cluster) {
-            true => "the current data is in emptyDir volumes and will be DELETED",
-            false => {
-                "the current volumes will be kept, so the namespace needs capacity for twice as many PVCs"
-            }
+        let namespace = &self.server.namespace;
+        let name = self.cluster.name_any();
+        let current_data = if has_empty_dirs(&self.cluster) {
+            "the current data is in emptyDir volumes and will be DELETED"
+        } else {
+            "the current volumes will be kept, so the namespace needs capacity for twice as many PVCs"
         };
+
         Ok(Subject {
             owner: format!("{namespace}/{name}"),
             label: format!("EtcdCluster {name} in namespace {namespace}"),
@@ -158,6 +193,7 @@ impl Restorer for KubernetesRestorer {
         if !problems.is_empty() {
             return Err(CommandError::refused(&problems));
         }
+
         self.server
             .check_store(&from.store, self.cluster.spec.get("podTemplate"))
             .await?;
@@ -166,10 +202,10 @@ impl Restorer for KubernetesRestorer {
     }
 
     async fn preview(&self, from: BackupSource, deadline: Deadline) -> Result<(), CommandError> {
-        let is_member = |pvc: &&str| self.status.members.iter().any(|member| member.name == *pvc);
-        let Some(member) = from.store.claim_name.as_deref().filter(is_member) else {
+        let Some(member) = from.store.claim_name.as_deref().filter(|pvc| self.is_member_volume(pvc)) else {
             return preview_restore(&self.server, &self.cluster, from, deadline).await;
         };
+
         // The operator takes this request for a recovery.
         for survivor in replace_data::survivors(&self.cluster, Some(member))?.candidates {
             exit::print(&format!("backup    the volume of member {survivor}\n"))?;
@@ -180,7 +216,8 @@ impl Restorer for KubernetesRestorer {
     }
 
     async fn survivors(&mut self, named: Option<&str>) -> Result<Survivors<BackupSource>, CommandError> {
-        let (survivors, progress) = (replace_data::survivors(&self.cluster, named)?, Progress::new());
+        let survivors = replace_data::survivors(&self.cluster, named)?;
+        let progress = Progress::new();
         let backup =
             newest_backup(&self.server, &self.cluster, &|text| progress.set_message(text), &exit::warn).await;
         Ok(Survivors { backup, ..survivors })
@@ -200,17 +237,12 @@ impl Restorer for KubernetesRestorer {
         let request = RestoreRequest { asked: Timestamp::now().to_string(), from: from.into(), intent };
         self.server.request_data(&self.cluster, &request).await?;
         exit::note("sent the request to the operator, which continues if you interrupt this command");
-        let status = self.wait(&request, deadline).await.map_err(|error| match error.code {
-            ExitCode::TimedOut | ExitCode::NotFound => {
-                let (namespace, name, request) =
-                    (&self.server.namespace, self.cluster.name_any(), labels::REPLACE_DATA);
-                let advice = format!(
-                    "to cancel the request, run `kubectl annotate -n {namespace} etcdcluster {name} {request}-`"
-                );
-                CommandError::new(error.code, format!("{error}\n{advice}"))
-            }
-            _ => error,
-        })?;
+
+        let status = self
+            .wait(&request, deadline)
+            .await
+            .map_err(|error| self.with_cancel_advice(error))?;
+
         let restored = self.server.cluster(Some(&self.cluster.name_any())).await?;
         announce_restore(&self.server, &restored, &request.from.store, &exit::warn).await;
         exit::print(&self.summary(&request.from, &status))
@@ -223,26 +255,33 @@ fn is_paused(cluster: &Cluster) -> bool {
 
 /// Describes a restore for the prompt.
 fn describe_source(from: &BackupSource) -> String {
-    let mut text = from
-        .store
-        .address(&format!("PVC {}", from.store.claim_name.as_deref().unwrap_or_default()));
-    text.extend(from.cluster.as_ref().map(|cluster| format!("\n  backup of cluster: {cluster}")));
-    text.extend(from.timeline.as_ref().map(|timeline| format!("\n  timeline: {timeline}")));
+    let volume = format!("PVC {}", from.store.claim_name.as_deref().unwrap_or_default());
+    let mut text = from.store.address(&volume);
+    if let Some(cluster) = &from.cluster {
+        text += &format!("\n  backup of cluster: {cluster}");
+    }
+    if let Some(timeline) = &from.timeline {
+        text += &format!("\n  timeline: {timeline}");
+    }
+
     text += &format!("\n  restore to: {}", from.at.as_deref().unwrap_or("the latest data"));
     if from.nearest {
         text += ", or the closest earlier point in the store";
     }
+
     text + "\nthe cluster keeps serving its current data until a new member serves the restored data\n\
             if there is no capacity for one more Pod, set spec.asleep first"
 }
 
 /// Formats the message of the `Restored` condition as on the other platforms, with one labeled line for each note.
 fn labeled_lines(message: &str) -> String {
-    let line = |(label, note)| match label {
-        Some(label) => format!("{label:<9} {note}\n"),
-        None => format!("{note}\n"),
-    };
-    restore_notes(message).into_iter().map(line).collect()
+    restore_notes(message)
+        .into_iter()
+        .map(|(label, note)| match label {
+            Some(label) => format!("{label:<9} {note}\n"),
+            None => format!("{note}\n"),
+        })
+        .collect()
 }
 
 #[cfg(test)]

@@ -19,6 +19,7 @@ pub(in crate::commands) async fn status_of_all(target: &Target, output: Output) 
     let mut all = server.all().await?;
     with_operator(&server, &mut all).await;
     all.sort_by_key(|cluster| (cluster.namespace(), cluster.name_any()));
+
     let text = match output {
         Output::Json => serde_json::to_string_pretty(&list(&all))? + "\n",
         Output::Yaml => yaml::to_string(&list(&all))?,
@@ -34,16 +35,22 @@ pub(in crate::commands) async fn status_of_all(target: &Target, output: Output) 
 
 /// Returns the cluster's status, and warns on standard error if it does not reflect the latest spec.
 pub(super) fn current_status(cluster: &Cluster) -> Result<&ClusterStatus, CommandError> {
-    let (namespace, name) = (cluster.namespace().unwrap_or_default(), cluster.name_any());
     // The CRD gives a new cluster a status with the generation -1.
-    let status = cluster.status.as_deref().filter(|status| status.observed_generation != Some(-1)).ok_or_else(|| {
-        CommandError::failed(format!(
+    let Some(status) = cluster
+        .status
+        .as_deref()
+        .filter(|status| status.observed_generation != Some(-1))
+    else {
+        let namespace = cluster.namespace().unwrap_or_default();
+        let name = cluster.name_any();
+        return Err(CommandError::failed(format!(
             "EtcdCluster {name} in namespace {namespace} has no status yet; check that the operator is running with \
              `kubectl -n quorate-system get pods`"
-        ))
-    })?;
-    if let Some(error) = stale_status_warning(cluster, status) {
-        exit::note(&error);
+        )));
+    };
+
+    if let Some(warning) = stale_status_warning(cluster, status) {
+        exit::note(&warning);
     }
     Ok(status)
 }
@@ -52,13 +59,17 @@ pub(super) fn current_status(cluster: &Cluster) -> Result<&ClusterStatus, Comman
 pub(super) async fn with_operator(server: &Server, clusters: impl IntoIterator<Item = &mut Cluster>) {
     let operator = OperatorHealth::of(server).await;
     for cluster in clusters {
-        if let Some((status, reason)) = cluster.status.as_mut().zip(operator.why_outdated(&cluster.metadata))
+        if let Some(status) = &mut cluster.status
+            && let Some(reason) = operator.why_outdated(&cluster.metadata)
         {
             status.released = unobserved(Some(&status.released), &reason, Timestamp::now());
         }
     }
-    if operator.outage().is_none() {
-        operator.caveat().iter().for_each(|warning| exit::warn(warning));
+
+    if operator.outage().is_none()
+        && let Some(warning) = operator.caveat()
+    {
+        exit::warn(&warning);
     }
 }
 
@@ -66,18 +77,27 @@ pub(super) async fn with_operator(server: &Server, clusters: impl IntoIterator<I
 fn stale_status_warning(cluster: &Cluster, status: &ClusterStatus) -> Option<String> {
     let newest = cluster.metadata.generation?;
     let seen = status.observed_generation.unwrap_or_default();
-    (seen < newest).then(|| {
-        format!(
-            "the status may be out of date: the operator has not observed the latest spec of EtcdCluster {} yet \
-             (generation {newest}, observed {seen})",
-            cluster.name_any()
-        )
-    })
+    if seen >= newest {
+        return None;
+    }
+
+    Some(format!(
+        "the status may be out of date: the operator has not observed the latest spec of EtcdCluster {} yet \
+         (generation {newest}, observed {seen})",
+        cluster.name_any()
+    ))
 }
 
 fn list(all: &[Cluster]) -> Vec<Value> {
-    let entry = |cluster: &Cluster| json!({ "namespace": cluster.namespace(), "name": cluster.name_any(), "status": cluster.status.as_deref() });
-    all.iter().map(entry).collect()
+    all.iter().map(list_entry).collect()
+}
+
+fn list_entry(cluster: &Cluster) -> Value {
+    json!({
+        "namespace": cluster.namespace(),
+        "name": cluster.name_any(),
+        "status": cluster.status.as_deref(),
+    })
 }
 
 /// Formats clusters with the columns of `kubectl get etcdcluster -A`.
@@ -93,24 +113,18 @@ fn lines(all: &[Cluster], wide: bool, now: Timestamp) -> String {
 fn line(cluster: &Cluster, wide: bool, now: Timestamp) -> Vec<String> {
     let text = |text: Option<&str>| text.filter(|text| !text.is_empty()).unwrap_or("-").to_owned();
     let status = cluster.status.as_deref();
+    let reason = |kind| status?.get(kind).map(|condition| condition.reason.as_str());
     let created = cluster.metadata.creation_timestamp.as_ref().map(|time| time.0);
+
     let mut cells = vec![
         cluster.namespace().unwrap_or_default(),
         cluster.name_any(),
         text(status.map(|status| status.ready.as_str())),
         text(status.and_then(|status| status.version.as_deref())),
         text(status.and_then(|status| status.leader.as_deref())),
-        text(
-            status
-                .and_then(|status| status.get(ConditionType::Ready))
-                .map(|ready| ready.reason.as_str()),
-        ),
+        text(reason(ConditionType::Ready)),
         text(status.map(|status| status.db.as_str())),
-        text(
-            status
-                .and_then(|status| status.get(ConditionType::BackedUp))
-                .map(|condition| condition.reason.as_str()),
-        ),
+        text(reason(ConditionType::BackedUp)),
         created.map_or_else(|| "-".to_owned(), |created| age(now.as_second() - created.as_second())),
     ];
     if wide {

@@ -29,17 +29,21 @@ pub(in crate::commands) async fn list_backups(args: &ListArgs) -> Result<(), Com
     let server = args.which.target.server().await?;
     let cluster = server.cluster(args.which.cluster.as_deref()).await?;
     let store = args.store(backup_policy(&cluster).as_ref())?;
+
     let task = StoreTask::List { of: args.of.as_deref() };
     relay(&server, &cluster, task, &store, args.output, Deadline::after(None)).await
 }
 
 /// Runs `quorate backup verify`.
 pub(in crate::commands) async fn verify_backups(args: &VerifyArgs) -> Result<(), CommandError> {
-    let (deadline, identity) = (Deadline::after(args.timeout), args.identity.spec());
+    let deadline = Deadline::after(args.timeout);
+    let identity = args.identity.spec();
     check_for_pod(identity.as_ref())?;
+
     let server = args.which.target.server().await?;
     let cluster = server.cluster(args.which.cluster.as_deref()).await?;
     let store = args.store(backup_policy(&cluster).as_ref())?;
+
     let arguments = &args.in_pod(&store, &format!("{}/{}", server.namespace, cluster.name_any()));
     let task = StoreTask::Run {
         verb: "verify",
@@ -58,6 +62,7 @@ pub(in crate::commands) async fn set_hold(
     let server = args.which.target.server().await?;
     let cluster = server.cluster(args.which.cluster.as_deref()).await?;
     let store = args.store(backup_policy(&cluster).as_ref())?;
+
     let arguments = &args.in_pod(hold, &store, &format!("{}/{}", server.namespace, cluster.name_any()));
     let task = StoreTask::Run { verb: "keep", arguments, identity: None, status: None };
     relay(&server, &cluster, task, &store, Format::Table, Deadline::after(None)).await
@@ -68,6 +73,7 @@ pub(in crate::commands) async fn choose_timeline(args: &ChooseArgs) -> Result<()
     let server = args.which.target.server().await?;
     let cluster = server.cluster(args.which.cluster.as_deref()).await?;
     let store = args.store(backup_policy(&cluster).as_ref())?;
+
     let arguments = &args.in_pod(&store, &format!("{}/{}", server.namespace, cluster.name_any()));
     let task = StoreTask::Run { verb: "choose", arguments, identity: None, status: None };
     relay(&server, &cluster, task, &store, Format::Table, Deadline::after(None)).await?;
@@ -87,7 +93,9 @@ pub(super) async fn preview_restore(
 ) -> Result<(), CommandError> {
     // The Pod has the store and the keys as volumes.
     let mounted = BackupStore { url: Some(source.store.address(VOLUME)), ..BackupStore::default() };
-    let (store, identity) = (std::mem::replace(&mut source.store, mounted), source.identity.take());
+    let store = std::mem::replace(&mut source.store, mounted);
+    let identity = source.identity.take();
+
     let status = cluster.status.clone().unwrap_or_default().released;
     let version = cluster
         .spec
@@ -100,6 +108,7 @@ pub(super) async fn preview_restore(
         version: version.and_then(|version| version.parse().ok()),
         current: (status.cluster_id.as_deref().and_then(|id| cluster_id(id).ok()), status.revision),
     };
+
     let arguments = &["backup".to_owned(), preview::VERB.to_owned(), serde_json::to_string(&query)?];
     let task = StoreTask::Run { verb: preview::VERB, arguments, identity: identity.as_ref(), status: None };
     relay(server, cluster, task, &store, Format::Table, deadline).await
@@ -113,23 +122,28 @@ async fn relay(
     format: Format,
     deadline: Deadline,
 ) -> Result<(), CommandError> {
-    let (mut pod, template) =
-        (StorePod::new(server), backup_policy(cluster).and_then(|policy| policy.pod_template));
+    let template = backup_policy(cluster).and_then(|policy| policy.pod_template);
+    let mut pod = StorePod::new(server);
     pod.options = TaskOptions {
-        arguments: Vec::from_iter((format == Format::Json).then(|| "--output=json".to_owned())),
+        arguments: match format {
+            Format::Json => vec!["--output=json".to_owned()],
+            Format::Table => Vec::new(),
+        },
         cluster_id: cluster.status.as_ref().and_then(|status| status.cluster_id.clone()),
         writes: matches!(task, StoreTask::Run { verb, .. } if verb != preview::VERB),
     };
+
     let result = stoppable_until(deadline, async {
         let progress = Progress::new();
         let on_progress = |text| progress.set_message(text);
         let name = pod.start(cluster, task, store, template.as_ref(), &on_progress).await?;
         let finished = pod.wait_for_exit(&on_progress).await?;
         Ok((server.log(&name, labels::BACKUP_CONTAINER).await?, finished))
-    });
-    let finished = result.await;
+    })
+    .await;
     pod.delete(&exit::warn).await;
-    let (log, (code, message)) = finished?;
+
+    let (log, (code, message)) = result?;
     if code == USAGE_ERROR {
         let feature = if format == Format::Json {
             "-o json"
@@ -140,12 +154,18 @@ async fn relay(
             "the operator's image is too old for {feature}; upgrade the operator"
         )));
     }
+
     let (output, mut notes) = split(&log);
     exit::print(&output)?;
     if matches!(task, StoreTask::Run { .. }) {
         // All notes but an error were progress, which has been shown.
-        notes = notes.pop().filter(|_| (1..=5).contains(&code)).into_iter().collect();
+        let ends_with_error = (1..=5).contains(&code);
+        notes = match notes.last() {
+            Some(&error) if ends_with_error => vec![error],
+            _ => Vec::new(),
+        };
     }
+
     if code == 0 {
         notes.into_iter().for_each(exit::note);
         return Ok(());

@@ -15,12 +15,12 @@ pub(super) fn cluster_domain() -> String {
 
 /// Returns the part after `svc.` in the search list. As in the resolver, the last `search` line wins.
 fn domain(resolv_conf: &str) -> Option<&str> {
-    let list = resolv_conf.lines().rev().find_map(|line| {
-        let mut words = line.split_whitespace();
-        (words.next() == Some("search")).then_some(words)
-    });
-    let mut names = list?.map(|name| name.trim_end_matches('.'));
-    names
+    let search_line = resolv_conf
+        .lines()
+        .rfind(|line| line.split_whitespace().next() == Some("search"))?;
+    search_line
+        .split_whitespace()
+        .map(|name| name.trim_end_matches('.'))
         .find_map(|name| name.strip_prefix("svc."))
         .filter(|domain| !domain.is_empty())
 }

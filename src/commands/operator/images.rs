@@ -30,32 +30,43 @@ impl ImageArgs {
 
 /// Returns whether `text` has only lowercase letters and digits, with any of `separators` between them.
 fn is_word(text: &str, separators: &str) -> bool {
-    let plain = |character: char| character.is_ascii_lowercase() || character.is_ascii_digit();
-    text.starts_with(plain)
-        && text.ends_with(plain)
-        && text.chars().all(|character| plain(character) || separators.contains(character))
+    let is_alphanumeric = |character: char| character.is_ascii_lowercase() || character.is_ascii_digit();
+    text.starts_with(is_alphanumeric)
+        && text.ends_with(is_alphanumeric)
+        && text
+            .chars()
+            .all(|character| is_alphanumeric(character) || separators.contains(character))
+}
+
+fn is_registry(registry: &str) -> bool {
+    let (host, port) = registry.split_once(':').unwrap_or((registry, "443"));
+    is_word(&host.to_ascii_lowercase(), ".-_") && port.parse::<u16>().is_ok()
+}
+
+fn is_repository_path(path: &str) -> bool {
+    path.split('/').all(|part| is_word(part, ".-_"))
 }
 
 fn repository(text: &str) -> Result<String, &'static str> {
-    let (registry, path) = text.split_once('/').map_or((None, text), |(host, path)| (Some(host), path));
-    let is_registry = |registry: &str| {
-        let (host, port) = registry.split_once(':').unwrap_or((registry, "443"));
-        is_word(&host.to_ascii_lowercase(), ".-_") && port.parse::<u16>().is_ok()
+    let is_valid = match text.split_once('/') {
+        Some((registry, path)) => is_registry(registry) && is_repository_path(path),
+        None => is_repository_path(text),
     };
-    match registry.is_none_or(is_registry) && path.split('/').all(|part| is_word(part, ".-_")) {
-        true => Ok(text.to_owned()),
-        false => Err("expected an image repository without a scheme, tag or digest, such as \
-                      registry.example.com/coreos/etcd"),
+    if !is_valid {
+        return Err("expected an image repository without a scheme, tag or digest, such as \
+                    registry.example.com/coreos/etcd");
     }
+    Ok(text.to_owned())
 }
 
 fn secret(text: &str) -> Result<String, &'static str> {
-    match text.len() <= NAME_LENGTH && text.split('.').all(|part| is_word(part, "-")) {
-        true => Ok(text.to_owned()),
-        false => Err(
+    let is_valid = text.len() <= NAME_LENGTH && text.split('.').all(|part| is_word(part, "-"));
+    if !is_valid {
+        return Err(
             "expected the name of a Secret, without a namespace: lowercase letters, digits, dashes and dots",
-        ),
+        );
     }
+    Ok(text.to_owned())
 }
 
 #[cfg(test)]

@@ -28,8 +28,14 @@ pub(super) fn check_unused(path: &Path) -> Result<(), CommandError> {
 
 /// Creates an archive of `files`, given by name and text. Leaves no file behind if that fails.
 pub(super) fn write(path: &Path, files: &[(String, String)], now: Timestamp) -> Result<(), FileError> {
-    let file = File::options().write(true).create_new(true).mode(MODE).open(path);
-    pack(file.map_err(|error| FileError::io("creating", path, error))?, files, now).map_err(|error| {
+    let file = File::options()
+        .write(true)
+        .create_new(true)
+        .mode(MODE)
+        .open(path)
+        .map_err(|error| FileError::io("creating", path, error))?;
+
+    pack(file, files, now).map_err(|error| {
         let _ = fs::remove_file(path);
         FileError::io("writing", path, error)
     })

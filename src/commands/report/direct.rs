@@ -29,13 +29,15 @@ pub(super) async fn of_local(mut dir: ClusterDir) -> Result<Vec<Part>, CommandEr
     if ![dir.record(), dir.status(), dir.members()].iter().any(|path| path.exists()) {
         return Err(CommandError::no_cluster(&dir));
     }
-    let mut parts = state(&mut dir).await;
+
+    let mut parts = collect_state(&mut dir).await;
     parts.push(Part::new("reconciler.log", reconciler_log(&dir)));
+
     match files::names(&dir.members()) {
         Ok(names) => {
             // A leading dot marks a directory that is being created or deleted.
             let names = names.into_iter().filter(|name| !name.starts_with('.'));
-            let members = join_all(names.map(|name| of_member(&dir, MemberName(name)))).await;
+            let members = join_all(names.map(|name| collect_member(&dir, MemberName(name)))).await;
             parts.extend(members.into_iter().flatten());
         }
         Err(error) => parts.push(Part::new("members", Err(error.into()))),
@@ -49,8 +51,9 @@ pub(super) async fn of_hosts(dir: HostDir) -> Vec<Part> {
         Ok(admin) => admin,
         Err(error) => return vec![Part::new("hosts", Err(error.into()))],
     };
-    let mut parts = state(&mut admin).await;
-    let (name, state, current) = match with_deadline(admin.survey()).await {
+    let mut parts = collect_state(&mut admin).await;
+
+    let (name, state, is_current) = match with_deadline(admin.survey()).await {
         Ok(survey) => ("cluster-state.yaml", Some(survey.replica.register), true),
         // The hosts can still be reached over SSH.
         Err(_) => ("last-known-cluster-state.yaml", admin.remembered().ok().flatten(), false),
@@ -59,14 +62,18 @@ pub(super) async fn of_hosts(dir: HostDir) -> Vec<Part> {
         return parts;
     };
     parts.push(Part::new(name, Content::object(&state)));
-    let of_host = |host| of_host(&admin, host, !current || state.member_on(host).is_some());
-    parts.extend(join_all(state.hosts.iter().map(of_host)).await.into_iter().flatten());
+
+    let hosts = state.hosts.iter().map(|host| {
+        let may_have_member = !is_current || state.member_on(host).is_some();
+        collect_host(&admin, host, may_have_member)
+    });
+    parts.extend(join_all(hosts).await.into_iter().flatten());
     parts
 }
 
 /// Collects the spec, the status and the explanation. The members and agents have less than a second to respond,
 /// so nothing else runs at the same time.
-async fn state(cluster: &mut (impl Direct + Client)) -> Vec<Part> {
+async fn collect_state(cluster: &mut (impl Direct + Client)) -> Vec<Part> {
     vec![
         Part::collect("spec.yaml", async {
             Content::object(ClusterAccess::read_stored_record(cluster).await?)
@@ -80,9 +87,11 @@ async fn state(cluster: &mut (impl Direct + Client)) -> Vec<Part> {
 /// Reads the log of the running `quorate up`, which is its standard error.
 fn reconciler_log(dir: &ClusterDir) -> Result<Content, CommandError> {
     let holder = files::read(&dir.lock())?.and_then(|text| text.trim().parse::<u32>().ok());
-    let Some(pid) = holder.filter(|_| Lock::is_held(dir)) else {
-        return Err(CommandError::failed("`quorate up` is not running"));
+    let pid = match holder {
+        Some(pid) if Lock::is_held(dir) => pid,
+        _ => return Err(CommandError::failed("`quorate up` is not running")),
     };
+
     logs::tail(Path::new(&format!("/proc/{pid}/fd/2")))
         .map(Content::Log)
         .map_err(|error| {
@@ -90,38 +99,39 @@ fn reconciler_log(dir: &ClusterDir) -> Result<Content, CommandError> {
         })
 }
 
-async fn of_member(dir: &ClusterDir, name: MemberName) -> Vec<Part> {
+async fn collect_member(dir: &ClusterDir, name: MemberName) -> Vec<Part> {
     let member = dir.member(&name);
-    let log = |log: MemberLog| {
+    let mut parts = Vec::new();
+    for log in MemberLog::ALL {
         let text = log.read(&member).map(Content::Log).map_err(CommandError::from);
-        Part::new(format!("members/{name}/{}", log.file_name()), text)
-    };
+        parts.push(Part::new(format!("members/{name}/{}", log.file_name()), text));
+    }
+
     let scraped = async {
-        let file = files::read_yaml::<MemberFile>(&member.file())?;
-        let file =
-            file.ok_or_else(|| CommandError::failed(format!("{} is missing", member.file().display())))?;
+        let Some(file) = files::read_yaml::<MemberFile>(&member.file())? else {
+            return Err(CommandError::failed(format!("{} is missing", member.file().display())));
+        };
         metrics(&file.ports.metrics_url()).await
     };
-    let mut parts = Vec::from(MemberLog::ALL.map(log));
     parts.push(Part::collect(format!("members/{name}/metrics.txt"), scraped).await);
     parts
 }
 
-async fn of_host(admin: &Admin, host: &HostEntry, has_member: bool) -> Vec<Part> {
+async fn collect_host(admin: &Admin, host: &HostEntry, has_member: bool) -> Vec<Part> {
     let name = |file: &str| format!("hosts/{}/{file}", host.spec.name);
     let agent = Part::collect(name("agent.log"), async { Ok(Content::Log(admin.agent_log(host).await?)) });
     if !has_member {
         return vec![agent.await];
     }
-    let log = |log: MemberLog| {
-        Part::collect(
-            name(log.file_name()),
-            async move { Ok(Content::Log(admin.member_log(host, log).await?)) },
-        )
-    };
+
+    let logs = MemberLog::ALL.map(|log| {
+        let content = async move { Ok(Content::Log(admin.member_log(host, log).await?)) };
+        Part::collect(name(log.file_name()), content)
+    });
     let url = Admin::metrics_url(host);
     let scraped = Part::collect(name("metrics.txt"), metrics(&url));
-    let (agent, logs, scraped) = tokio::join!(agent, join_all(MemberLog::ALL.map(log)), scraped);
+
+    let (agent, logs, scraped) = tokio::join!(agent, join_all(logs), scraped);
     [agent].into_iter().chain(logs).chain([scraped]).collect()
 }
 
@@ -132,6 +142,7 @@ async fn metrics(base_url: &str) -> Result<Content, CommandError> {
         .get(&url, DEADLINE / 2)
         .await
         .map_err(|error| failed(error.to_string()))?;
+
     match reply.status {
         200 => Ok(Content::Verbatim(String::from_utf8_lossy(&reply.body).into_owned())),
         status => Err(failed(format!("status {status}"))),

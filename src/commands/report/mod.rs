@@ -39,21 +39,24 @@ pub(super) async fn run(
     build: Build,
 ) -> Result<(), CommandError> {
     let now = Timestamp::now();
-    let name = || format!("quorate-report-{}.tar.gz", now.strftime("%Y%m%dT%H%M%SZ")).into();
-    let path = to.clone().unwrap_or_else(name);
+    let path = match to {
+        Some(path) => path.clone(),
+        None => format!("quorate-report-{}.tar.gz", now.strftime("%Y%m%dT%H%M%SZ")).into(),
+    };
     archive::check_unused(&path)?;
-    let (platform, parts) = match cluster_args.target.location() {
+
+    let (platform, mut parts) = match cluster_args.target.location() {
         Location::Local(dir) => ("local mode", Box::pin(direct::of_local(dir)).await?),
         Location::Hosts(dir) => ("hosts", Box::pin(direct::of_hosts(dir)).await),
         Location::Kubernetes => ("Kubernetes", Box::pin(kubernetes::collect(cluster_args)).await?),
     };
     let about =
         format!("{}\nplatform: {platform}\ntime: {now:.0}\n", version::text(build, VersionOutput::Text)?);
-    let (mut files, mut missing) = (Vec::new(), String::new());
-    for part in [Part::new("version.txt", Ok(Content::Verbatim(about)))]
-        .into_iter()
-        .chain(parts)
-    {
+    parts.insert(0, Part::new("version.txt", Ok(Content::Verbatim(about))));
+
+    let mut files = Vec::new();
+    let mut missing = String::new();
+    for part in parts {
         match part.redacted() {
             (name, Ok(text)) => files.push((name, text)),
             (name, Err(error)) => {
@@ -62,12 +65,14 @@ pub(super) async fn run(
             }
         }
     }
-    let (collected, lacking) = (files.len(), missing.lines().count());
-    let mut summary = format!("wrote {} with {collected} files", path.display());
-    if lacking > 0 {
-        summary += &format!(", and a list of {lacking} that could not be collected");
+
+    let mut summary = format!("wrote {} with {} files", path.display(), files.len());
+    let missing_count = missing.lines().count();
+    if missing_count > 0 {
+        summary += &format!(", and a list of {missing_count} that could not be collected");
         files.push(("missing.txt".into(), missing));
     }
+
     archive::write(&path, &files, now)?;
     exit::print(&format!(
         "{summary}\nthe archive contains names and addresses; review it before you share it\n"

@@ -28,6 +28,15 @@ impl Content {
     pub fn object(value: impl Serialize) -> Result<Self, CommandError> {
         Ok(Self::Object(serde_json::to_value(value)?))
     }
+
+    fn redacted_text(self) -> Result<String, CommandError> {
+        Ok(match self {
+            Self::Object(value) => yaml::to_string(&redact::object(&value))?,
+            Self::Explanation(explanation) => redacted(explanation).text(ExplainOutput::Text),
+            Self::Log(text) => redact::log(&text, LIMIT),
+            Self::Verbatim(text) => text,
+        })
+    }
 }
 
 /// A file of the archive, or the reason why it is missing.
@@ -52,14 +61,7 @@ impl Part {
     pub fn redacted(self) -> (String, Result<String, String>) {
         // A name can come from a directory listing, and is printed to the terminal.
         let name = self.name.replace(char::is_control, "_");
-        let text = self.content.and_then(|content| {
-            Ok(match content {
-                Content::Object(value) => yaml::to_string(&redact::object(&value))?,
-                Content::Explanation(explanation) => redacted(explanation).text(ExplainOutput::Text),
-                Content::Log(text) => redact::log(&text, LIMIT),
-                Content::Verbatim(text) => text,
-            })
-        });
+        let text = self.content.and_then(Content::redacted_text);
         (name, text.map_err(|error| redact::message(&error.to_string())))
     }
 }
@@ -68,22 +70,20 @@ impl Part {
 pub(super) async fn with_deadline<T>(
     work: impl Future<Output = Result<T, impl Into<CommandError>>>,
 ) -> Result<T, CommandError> {
-    let late = |_| Err(CommandError::failed(format!("no response within {} s", DEADLINE.as_secs())));
-    tokio::time::timeout(DEADLINE, Box::pin(work))
-        .await
-        .map_or_else(late, |result| result.map_err(Into::into))
+    match tokio::time::timeout(DEADLINE, Box::pin(work)).await {
+        Ok(result) => result.map_err(Into::into),
+        Err(_) => Err(CommandError::failed(format!("no response within {} s", DEADLINE.as_secs()))),
+    }
 }
 
 fn redacted(mut explanation: Explanation) -> Explanation {
     for text in explanation.not_applied.iter_mut().chain([&mut explanation.reason]) {
         *text = redact::message(text);
     }
-    for flag in explanation
-        .members
-        .iter_mut()
-        .flat_map(|member| member.flags.iter_mut().flatten())
-    {
-        *flag = redact::flag(flag);
+    for member in &mut explanation.members {
+        for flag in member.flags.iter_mut().flatten() {
+            *flag = redact::flag(flag);
+        }
     }
     explanation
 }
