@@ -2,7 +2,7 @@
 
 use super::{
     Case,
-    Verdict::{Accepted, Malformed, Refused},
+    Verdict::{self, Accepted, Malformed, Refused},
     case,
 };
 
@@ -10,6 +10,13 @@ pub fn backups(cases: &mut Vec<Case>) {
     let mut create = |fields: &str, verdict| {
         cases.push(case("demo", None, &format!("{{size: 3, {fields}}}"), verdict));
     };
+
+    stores(&mut create);
+    sources(&mut create);
+    policies(&mut create);
+}
+
+fn stores(create: &mut impl FnMut(&str, Verdict)) {
     let no_store = "not a backup store URL";
     for (store, verdict) in [
         ("{url: \"s3://backups\"}", Accepted),
@@ -36,14 +43,19 @@ pub fn backups(cases: &mut Vec<Case>) {
         create(&format!("bootstrap: {{from: {{store: {store}}}}}"), verdict);
         create(&format!("backup: {{store: {store}, schedule: \"0 3 * * *\"}}"), verdict);
     }
+}
+
+fn sources(create: &mut impl FnMut(&str, Verdict)) {
     let mut from = |fields: &str, verdict| {
         create(&format!("bootstrap: {{from: {{store: {{claimName: a}}, {fields}}}}}"), verdict);
     };
+
     from("cluster: prod/demo", Accepted);
     from("cluster: _/demo", Accepted);
     for cluster in ["demo", "prod/", "a/b/c", "a/b c"] {
         from(&format!("cluster: {cluster}"), Refused("use NAMESPACE/NAME"));
     }
+
     from("at: \"4711\"", Accepted);
     from("at: 2026-12-19T10:00:00Z", Accepted);
     from("at: 2026-12-19T10:00:00.5+01:00", Accepted);
@@ -70,21 +82,27 @@ pub fn backups(cases: &mut Vec<Case>) {
     ] {
         from(&format!("at: \"{at}\""), Refused("with a time zone"));
     }
+
     for timeline in ["cdf818194e3a8c32", "cdf8-2", "cdf8-10", "1234", "12e4"] {
         from(&format!("timeline: \"{timeline}\""), Accepted);
     }
     for timeline in ["", "latest", "CDF8", "0cdf8", "cdf8-", "cdf8-1", "cdf8-02", "+1", "cdf818194e3a8c321"] {
         from(&format!("timeline: \"{timeline}\""), Refused("as `quorate backup list` shows it"));
     }
+
     from("identity: {secretName: key}", Accepted);
     from("identity: {files: [key.txt, /old/key.txt]}", Accepted);
     for identity in ["{}", "{files: []}", "{secretName: key, files: [key.txt]}"] {
         from(&format!("identity: {identity}"), Refused("exactly one of secretName and files"));
     }
     from("timeline: 1234", Malformed("write it in quotes"));
+}
+
+fn policies(create: &mut impl FnMut(&str, Verdict)) {
     let mut policy = |fields: &str, verdict| {
         create(&format!("backup: {{store: {{claimName: a}}, {fields}}}"), verdict);
     };
+
     let key = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p";
     let post_quantum = format!("age1pq1{}tn9x8d", "q".repeat(1946));
     let no_key = Refused("must be an age public key");
@@ -116,6 +134,7 @@ pub fn backups(cases: &mut Vec<Case>) {
         policy(&format!("schedule: \"0 3 * * *\", {fields}"), verdict);
     }
     policy("keep: 14d", Malformed("spec.backup.schedule: required field is missing"));
+
     for schedule in [
         "* * * * *",
         "0 3 * * *",
@@ -145,6 +164,7 @@ pub fn backups(cases: &mut Vec<Case>) {
     ] {
         policy(&format!("schedule: \"{schedule}\""), Refused("five fields"));
     }
+
     for keep in ["1h", "36h", "14d", "2w", "99999d"] {
         policy(&format!("schedule: \"0 3 * * *\", keep: {keep}"), Accepted);
     }

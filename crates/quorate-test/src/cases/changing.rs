@@ -2,7 +2,7 @@
 
 use super::{
     Case, TOO_OLD,
-    Verdict::{Accepted, Refused},
+    Verdict::{self, Accepted, Refused},
     case, pvc,
 };
 
@@ -15,6 +15,15 @@ pub fn changing(cases: &mut Vec<Case>) {
             verdict,
         ));
     };
+
+    versions(&mut change);
+    tokens(&mut change);
+    volumes(&mut change);
+    tls_modes(&mut change);
+    mutable_fields(&mut change);
+}
+
+fn versions(change: &mut impl FnMut(&str, &str, Verdict)) {
     let version = |version: &str| format!("version: {version}");
     for (from, to) in [
         ("3.5.36", "3.5.37"),
@@ -25,6 +34,7 @@ pub fn changing(cases: &mut Vec<Case>) {
     ] {
         change(&version(from), &version(to), Accepted);
     }
+
     change(&version("3.5.37"), &version("3.7.5"), Refused("go through 3.6 first"));
     change(&version("3.7.5"), &version("3.5.37"), Refused("go through 3.6 first"));
     for (from, to) in [("3.5.31", "3.6.18"), ("3.5.11", "3.6.18"), ("3.6.18", "3.5.19")] {
@@ -37,7 +47,9 @@ pub fn changing(cases: &mut Vec<Case>) {
     for (from, to) in [("3.5.32", "3.6.0"), ("3.6.11", "3.7.0"), ("3.6.18", "3.5.37"), ("3.7.5", "3.6.100")] {
         change(&version(from), &version(to), Accepted);
     }
+}
 
+fn tokens(change: &mut impl FnMut(&str, &str, Verdict)) {
     let token = |token: &str| format!("bootstrap: {{token: {token}}}");
     change(&token("a"), &token("a"), Accepted);
     change("bootstrap: {}", "", Accepted);
@@ -50,7 +62,9 @@ pub fn changing(cases: &mut Vec<Case>) {
     ] {
         change(&before, &after, Refused("cannot be changed, added or removed after creation"));
     }
+}
 
+fn volumes(change: &mut impl FnMut(&str, &str, Verdict)) {
     let storage = |storage: &str| format!("storage: {storage}");
     for (from, to) in [("1Gi", "1Gi"), ("1Gi", "2Gi"), ("1Gi", "1073741824"), ("1G", "1Gi"), ("1", "2")] {
         change(&storage(&pvc(from)), &storage(&pvc(to)), Accepted);
@@ -58,6 +72,7 @@ pub fn changing(cases: &mut Vec<Case>) {
     for (from, to) in [("1Gi", "1G"), ("10Gi", "9.9Gi"), ("1073741825", "1Gi"), ("2", "1")] {
         change(&storage(&pvc(from)), &storage(&pvc(to)), Refused("a volume cannot shrink"));
     }
+
     change(&storage("{emptyDir: {sizeLimit: 2Gi}}"), &storage("{emptyDir: {sizeLimit: 1Gi}}"), Accepted);
     change(
         &storage("{emptyDir: {}}"),
@@ -71,16 +86,20 @@ pub fn changing(cases: &mut Vec<Case>) {
     );
     change("", &storage("{emptyDir: {}}"), Refused("cannot switch between volumeClaimTemplate and emptyDir"));
     change(&storage("{emptyDir: {}}"), "", Refused("cannot switch between volumeClaimTemplate and emptyDir"));
+
     // Without the field, each member has a PVC of 10Gi.
     change("", &storage(&pvc("10Gi")), Accepted);
     change("", &storage(&pvc("1Gi")), Refused("a volume cannot shrink"));
     change(&storage(&pvc("10Gi")), "paused: true, storage: null", Accepted);
     change(&storage(&pvc("20Gi")), "", Refused("a volume cannot shrink"));
+
     let replacing = |size| storage(&pvc(size).replacen('{', "{resizePolicy: Replace, ", 1));
     change("", &replacing("1Gi"), Accepted);
     change(&storage(&pvc("2Gi")), &replacing("1Gi"), Accepted);
     change("paused: true", "etcd: {snapshotCount: 5}", Accepted);
+}
 
+fn tls_modes(change: &mut impl FnMut(&str, &str, Verdict)) {
     let secret = "mode: Secret, secretName: mine";
     let issuer = "mode: CertManager, issuerRef: {name: ours}";
     for side in ["peer", "client"] {
@@ -103,6 +122,7 @@ pub fn changing(cases: &mut Vec<Case>) {
         for (from, to) in [(tls(secret), String::new()), (tls(issuer), "tls: {}".to_owned())] {
             change(&from, &to, Refused("Secret and CertManager cannot be removed"));
         }
+
         for (mode, fields, verdict) in [
             (issuer, "certificate: {keyType: RSA-3072, duration: 2160h, renewBefore: 90m}", Accepted),
             (issuer, "certificate: {keyType: RSA-1024}", Refused("RSA-4096 or Ed25519")),
@@ -114,7 +134,9 @@ pub fn changing(cases: &mut Vec<Case>) {
             change("", &tls(&format!("{mode}, {fields}")), verdict);
         }
     }
+}
 
+fn mutable_fields(change: &mut impl FnMut(&str, &str, Verdict)) {
     for (before, after) in [
         ("bootstrap: {adopt: true}", "bootstrap: {adopt: false}"),
         ("bootstrap: {adopt: true}", ""),

@@ -8,6 +8,7 @@ use super::{
 
 pub fn creating(cases: &mut Vec<Case>) {
     let mut create = |spec: &str, verdict| cases.push(case("demo", None, spec, verdict));
+
     for size in [3, 5, 7, 9] {
         create(&format!("{{size: {size}}}"), Accepted);
     }
@@ -23,6 +24,7 @@ pub fn creating(cases: &mut Vec<Case>) {
     for size in ["10", "11", "9223372036854775807"] {
         create(&format!("{{size: {size}}}"), Refused("more than 9 members make writes too slow"));
     }
+
     create("{}", Malformed("spec.size: required field is missing"));
     for size in ["three", "\"3\"", "3.5", "true", "null", "[3]", "{a: 3}"] {
         create(&format!("{{size: {size}}}"), Malformed("spec.size: "));
@@ -73,6 +75,7 @@ pub fn creating(cases: &mut Vec<Case>) {
         &format!("{{size: 3, bootstrap: {{token: {}}}}}", "t".repeat(65)),
         Malformed("a token must be 1 to 64 letters"),
     );
+
     create("{size: 3, bootstrap: {}}", Accepted);
     create("{size: 3, bootstrap: null, etcd: null, storage: null, paused: null}", Accepted);
     create("{size: 3, paused: true}", Accepted);

@@ -1,21 +1,23 @@
 //! Cases for the etcd options in `spec.etcd`.
 
 use quorate_plan::{
-    options::{AllowedValues, OPTIONS, REFUSED_FLAGS, typed_flags},
+    options::{AllowedValues, EtcdOption, OPTIONS, REFUSED_FLAGS, typed_flags},
     version::Minor,
 };
 
 use super::{
     Case,
-    Verdict::{Accepted, Dropped, Malformed, Refused},
+    Verdict::{self, Accepted, Dropped, Malformed, Refused},
     case,
 };
 
 pub fn options(cases: &mut Vec<Case>) {
     options_by_row(cases);
+
     let mut etcd = |fields: &str, verdict| {
         cases.push(case("demo", None, &format!("{{size: 3, etcd: {{{fields}}}}}"), verdict));
     };
+
     etcd("", Accepted);
     // A quota mistakenly given in gigabytes would block all writes.
     etcd("quotaBackendBytes: 8", Refused("0 for etcd's default or -1 for no limit"));
@@ -71,6 +73,7 @@ pub fn options(cases: &mut Vec<Case>) {
     for (flag, field) in typed_flags() {
         etcd(&format!("extraArgs: {{{flag}: x}}"), Refused(field));
     }
+
     etcd("extraArgs: {feature-gates: CompactHashCheck=true}", Accepted);
     for gates in ["InitialCorruptCheck=false", "\"CompactHashCheck=true, InitialCorruptCheck=true\""] {
         etcd(
@@ -78,6 +81,7 @@ pub fn options(cases: &mut Vec<Case>) {
             Refused("has a dedicated field: use spec.etcd.initialCorruptionCheck"),
         );
     }
+
     for flag in ["--max-txn-ops", "-x", "\"\"", "a=b", "\"a b\"", "Name", "a_b", "é"] {
         etcd(&format!("extraArgs: {{{flag}: x}}"), Refused("such as max-txn-ops"));
     }
@@ -96,6 +100,7 @@ pub fn options(cases: &mut Vec<Case>) {
         Dropped("extraArgs.max-txn-ops: expected a string, but the value is empty"),
     );
     etcd("extraArgs: [max-txn-ops]", Malformed("spec.etcd.extraArgs: expected an object"));
+
     let many = |count: usize| (0..count).map(|n| format!("f{n}: x")).collect::<Vec<_>>().join(", ");
     etcd(&format!("extraArgs: {{{}}}", many(64)), Accepted);
     etcd(&format!("extraArgs: {{{}}}", many(65)), Malformed("65 entries are too many"));
@@ -114,38 +119,11 @@ fn options_by_row(cases: &mut Vec<Case>) {
         let spec = format!("{{size: 3, version: {version}, etcd: {{{fields}}}}}");
         cases.push(case("demo", None, &spec, verdict));
     };
+
     for option in OPTIONS {
-        let hint = option.hint;
-        // A value in range can still conflict with the default of a related option.
-        let alone = !["heartbeatInterval", "electionTimeout", "autoCompactionMode"].contains(&option.field);
-        let mut values = vec![("null".to_owned(), Accepted), ("[1]".to_owned(), Malformed(option.field))];
-        match option.takes {
-            AllowedValues::Numbers(from, to, others) => {
-                let allowed = [from, to].into_iter().chain(others.iter().copied());
-                values.extend(allowed.filter(|_| alone).map(|number| (number.to_string(), Accepted)));
-                let beyond = [from.checked_sub(1), to.checked_add(1)].into_iter().flatten();
-                let refused = beyond.filter(|number| !others.contains(number));
-                values.extend(refused.map(|number| (number.to_string(), Refused(hint))));
-                values.push(("10Mi".to_owned(), Malformed("\"10Mi\" is not an integer")));
-            }
-            AllowedValues::Words(words) => {
-                let allowed = words.iter().filter(|_| alone);
-                values.extend(allowed.map(|word| ((*word).to_owned(), Accepted)));
-                values.extend(["\"\"", "something", "INFO"].map(|word| (word.to_owned(), Refused(hint))));
-                values.push(("longer-than-any-of-them".to_owned(), Malformed(hint)));
-            }
-            AllowedValues::Durations(from, to) => {
-                values.extend([from, to].map(|duration| (duration.to_owned(), Accepted)));
-                let refused = ["0s", "999999h", "\"5\"", "1.5s", "-1s", "1h30m", "\"\"", "soon"];
-                values.extend(refused.map(|duration| (duration.to_owned(), Refused(hint))));
-            }
-            AllowedValues::Text => {}
-            AllowedValues::Switch(_) => {
-                values.extend(["true", "false"].map(|value| (value.to_owned(), Accepted)));
-                values.push(("\"no\"".to_owned(), Malformed("\"no\" is not true or false")));
-            }
-        }
+        let values = boundary_values(option);
         let field = option.field;
+
         let sample = values.iter().find(|(value, verdict)| *verdict == Accepted && value != "null");
         if let Some((sample, _)) = sample {
             if option.flag_of(Minor::V3_5).is_none() {
@@ -157,10 +135,51 @@ fn options_by_row(cases: &mut Vec<Case>) {
                 create(NEWEST, &format!("{field}: {sample}, {extra}"), Refused("also set by its flag"));
             }
         }
+
         for (value, verdict) in values {
             create(NEWEST, &format!("{field}: {value}"), verdict);
         }
     }
+}
+
+fn boundary_values(option: &EtcdOption) -> Vec<(String, Verdict)> {
+    let hint = option.hint;
+    // A value in range can still conflict with the default of a related option.
+    let is_independent =
+        !["heartbeatInterval", "electionTimeout", "autoCompactionMode"].contains(&option.field);
+
+    let mut values = vec![("null".to_owned(), Accepted), ("[1]".to_owned(), Malformed(option.field))];
+    match option.takes {
+        AllowedValues::Numbers(from, to, others) => {
+            if is_independent {
+                let allowed = [from, to].into_iter().chain(others.iter().copied());
+                values.extend(allowed.map(|number| (number.to_string(), Accepted)));
+            }
+
+            let beyond = [from.checked_sub(1), to.checked_add(1)].into_iter().flatten();
+            let refused = beyond.filter(|number| !others.contains(number));
+            values.extend(refused.map(|number| (number.to_string(), Refused(hint))));
+            values.push(("10Mi".to_owned(), Malformed("\"10Mi\" is not an integer")));
+        }
+        AllowedValues::Words(words) => {
+            if is_independent {
+                values.extend(words.iter().map(|word| ((*word).to_owned(), Accepted)));
+            }
+            values.extend(["\"\"", "something", "INFO"].map(|word| (word.to_owned(), Refused(hint))));
+            values.push(("longer-than-any-of-them".to_owned(), Malformed(hint)));
+        }
+        AllowedValues::Durations(from, to) => {
+            values.extend([from, to].map(|duration| (duration.to_owned(), Accepted)));
+            let refused = ["0s", "999999h", "\"5\"", "1.5s", "-1s", "1h30m", "\"\"", "soon"];
+            values.extend(refused.map(|duration| (duration.to_owned(), Refused(hint))));
+        }
+        AllowedValues::Text => {}
+        AllowedValues::Switch(_) => {
+            values.extend(["true", "false"].map(|value| (value.to_owned(), Accepted)));
+            values.push(("\"no\"".to_owned(), Malformed("\"no\" is not true or false")));
+        }
+    }
+    values
 }
 
 /// An etcd version that supports every option.

@@ -10,6 +10,7 @@ pub fn storage(cases: &mut Vec<Case>) {
     let mut storage = |storage: &str, verdict| {
         cases.push(case("demo", None, &format!("{{size: 3, storage: {storage}}}"), verdict));
     };
+
     for size in ["10Gi", "1.5G", "\"1e9\"", "1073741824", "500M"] {
         storage(&pvc(size), Accepted);
     }
@@ -18,6 +19,7 @@ pub fn storage(cases: &mut Vec<Case>) {
     }
     storage(&pvc("[1]"), Malformed("spec.storage.volumeClaimTemplate.spec.resources.requests.storage"));
     storage(&pvc("1.5"), Malformed("spec.storage.volumeClaimTemplate.spec.resources.requests.storage"));
+
     storage(
         "{volumeClaimTemplate: {spec: {resources: {requests: {}}}}}",
         Malformed("requests.storage: required field is missing"),
@@ -32,6 +34,7 @@ pub fn storage(cases: &mut Vec<Case>) {
         "{volumeClaimTemplate: {spec: {resources: {limits: {}, requests: {storage: 1Gi}}}}}",
         Malformed("limits is not a field"),
     );
+
     for fields in [
         "storageClassName: fast, ",
         "storageClassName: \"\", ",
@@ -53,6 +56,7 @@ pub fn storage(cases: &mut Vec<Case>) {
         &pvc_with("accessModes: [ReadWriteOnce, ReadWriteOnce, ReadWriteOnce, ReadWriteOnce], ", "1Gi"),
         Malformed("at most 3 access modes"),
     );
+
     for dir in
         ["{}", "{medium: Memory}", "{medium: \"\"}", "{sizeLimit: 1Gi}", "{medium: Memory, sizeLimit: 5}"]
     {
@@ -64,6 +68,7 @@ pub fn storage(cases: &mut Vec<Case>) {
     for neither in ["{}", "{emptyDir: null}"] {
         storage(neither, Refused("exactly one of volumeClaimTemplate and emptyDir"));
     }
+
     for policy in ["Expand", "Replace", "null"] {
         storage(&pvc("1Gi").replacen('{', &format!("{{resizePolicy: {policy}, "), 1), Accepted);
         storage(&format!("{{emptyDir: {{}}, resizePolicy: {policy}}}"), Accepted);
@@ -81,6 +86,7 @@ pub fn tls(cases: &mut Vec<Case>) {
     let mut create = |fields: &str, verdict| {
         cases.push(case("demo", None, &format!("{{size: 3, tls: {fields}}}"), verdict));
     };
+
     for side in ["peer", "client"] {
         for mode in ["Managed", "Disabled", "null"] {
             create(&format!("{{{side}: {{mode: {mode}}}}}"), Accepted);
@@ -91,6 +97,7 @@ pub fn tls(cases: &mut Vec<Case>) {
             create(&format!("{{{side}: {{mode: {mode}}}}}"), Refused(modes));
         }
         create(&format!("{{{side}: {{mode: ManagedByTheOperator}}}}"), Malformed(modes));
+
         let no_secret = "secretName is required when mode is Secret";
         let no_issuer = "issuerRef is required when mode is CertManager";
         for (fields, verdict) in [
@@ -111,6 +118,7 @@ pub fn tls(cases: &mut Vec<Case>) {
         }
         create(&format!("{{{side}: Managed}}"), Malformed("spec.tls"));
     }
+
     for accepted in ["mode: Managed, plaintext: true", "plaintext: true", "mode: Disabled, plaintext: false"]
     {
         create(&format!("{{client: {{{accepted}}}}}"), Accepted);
@@ -118,6 +126,7 @@ pub fn tls(cases: &mut Vec<Case>) {
     create("{client: {mode: Disabled, plaintext: null}}", Accepted);
     create("{client: {mode: Disabled, plaintext: true}}", Refused("cannot be set when mode is Disabled"));
     create("{client: {plaintext: \"true\"}}", Malformed("is not true or false"));
+
     create("{client: {mode: Secret, secretName: a, clientSecretName: b}}", Accepted);
     create("{client: {mode: Managed, clientSecretName: b}}", Refused("only allowed when mode is Secret"));
     create(
@@ -131,6 +140,7 @@ pub fn pods(cases: &mut Vec<Case>) {
     let mut create = |fields: &str, verdict| {
         cases.push(case("demo", None, &format!("{{size: 3, {fields}}}"), verdict));
     };
+
     create("asleep: true, auth: {mode: Enabled}, maintenance: {defragment: Never}", Accepted);
     create("asleep: true, storage: {emptyDir: {}}", Refused("all data would be lost"));
     create("auth: {mode: Enabled}, tls: {client: {mode: Disabled}}", Accepted);
@@ -147,6 +157,7 @@ pub fn pods(cases: &mut Vec<Case>) {
     create("maintenance: {makeSpace: Daily}", Refused("use Automatic or Never"));
     create("tls: {client: {extraNames: ['*.example.org', 10.0.0.1, 'fd00::1']}}", Accepted);
     create("tls: {client: {extraNames: ['example.org:2379']}}", Refused("without a scheme or a port"));
+
     for image in
         ["etcd", "quay.io/coreos/etcd:v3.6.18", "a.b:5000/c/d@sha256:0123456789abcdef", "[::1]:5000/etcd"]
     {
@@ -161,6 +172,7 @@ pub fn pods(cases: &mut Vec<Case>) {
     }
     create(&format!("image: {}", "i".repeat(513)), Malformed("of at most 512 characters"));
     create("image: [etcd]", Malformed("spec.image"));
+
     for policy in ["Always", "IfNotPresent", "Never", "null"] {
         create(&format!("imagePullPolicy: {policy}"), Accepted);
     }
@@ -168,16 +180,19 @@ pub fn pods(cases: &mut Vec<Case>) {
         create(&format!("imagePullPolicy: {policy}"), Refused("use Always, IfNotPresent or Never"));
     }
     create("imagePullPolicy: WheneverItIsNeeded", Malformed("use Always, IfNotPresent or Never"));
+
     for policy in ["Retain", "Delete", "null"] {
         create(&format!("deletionPolicy: {policy}"), Accepted);
     }
     for policy in ["delete", "\"\"", "Recycle"] {
         create(&format!("deletionPolicy: {policy}"), Refused("use Retain or Delete"));
     }
+
     for policy in ["Evict", "Replace", "null"] {
         create(&format!("drainPolicy: {policy}"), Accepted);
     }
     create("drainPolicy: Move", Refused("use Evict or Replace"));
+
     create("bootstrap: {adopt: true}", Accepted);
     create(
         "bootstrap: {join: {endpoints: ['https://a.b:2379', 'https://[fd00::1]:2379'], tls: {secretName: a}}}",
@@ -202,6 +217,7 @@ pub fn pods(cases: &mut Vec<Case>) {
             };
             create(&fields, verdict);
         };
+
         for accepted in [
             "null",
             "{}",
@@ -213,6 +229,7 @@ pub fn pods(cases: &mut Vec<Case>) {
         ] {
             template(accepted, Accepted);
         }
+
         for (refused, expected) in [
             ("{containers: []}", "containers: unknown field: valid fields are metadata and spec"),
             ("{kind: Pod, spec: {}}", "kind: unknown field: valid fields are metadata and spec"),
@@ -233,6 +250,7 @@ pub fn pods(cases: &mut Vec<Case>) {
             template(refused, Malformed(expected));
         }
     }
+
     create("services: {}", Accepted);
     create("services: {peers: {}}", Malformed("spec.services.peers is not a field"));
 }

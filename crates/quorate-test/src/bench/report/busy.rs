@@ -3,21 +3,20 @@
 use std::{fs, time::Duration};
 
 /// The duration of the measurement.
-const WATCHED: Duration = Duration::from_secs(5);
+const SAMPLE_TIME: Duration = Duration::from_secs(5);
 
 /// Describes the current background load. Call it only while the benchmark itself is running nothing.
 pub fn busy() -> String {
     let before = ticks();
-    std::thread::sleep(WATCHED);
+    std::thread::sleep(SAMPLE_TIME);
     let after = ticks();
-    let share = |of: fn(&Ticks) -> u64| {
-        100.0 * (of(&after) - of(&before)) as f64 / (after.all - before.all).max(1) as f64
-    };
+
+    let percent = |ticks: u64| 100.0 * ticks as f64 / (after.all - before.all).max(1) as f64;
     let load: Vec<_> = read("/proc/loadavg").split(' ').take(3).map(str::to_owned).collect();
     format!(
         "other processes use {:.1} % of the CPU, steal time {:.1} %, load average {}",
-        share(|item| item.busy),
-        share(|item| item.stolen),
+        percent(after.busy - before.busy),
+        percent(after.stolen - before.stolen),
         load.join(" ")
     )
 }

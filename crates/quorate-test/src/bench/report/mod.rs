@@ -39,6 +39,7 @@ impl Report {
         let rule: Vec<_> = (0..head.len())
             .map(|n| if n == 0 { "---" } else { "---:" }.to_owned())
             .collect();
+
         let mut lines = vec![line(&head), line(&rule)];
         lines.extend(rows.iter().map(|row| line(row)));
         self.paragraph(&lines.join("\n"));

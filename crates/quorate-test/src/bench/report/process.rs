@@ -3,7 +3,7 @@
 use std::fs;
 
 /// Clock ticks per second in `/proc` (`USER_HZ`), which does not depend on the kernel's tick rate.
-const TICKS: f64 = 100.0;
+const TICKS_PER_SECOND: f64 = 100.0;
 
 /// Returns a process's peak resident memory.
 pub fn peak_kib(pid: u32) -> u64 {
@@ -39,17 +39,13 @@ pub fn cpu(pid: u32) -> f64 {
 /// Returns a process's CPU time in seconds, or `None` if the process has exited.
 pub fn try_cpu(pid: u32) -> Option<f64> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+
     // The command name is in parentheses and may contain any character. utime and stime are the 12th and 13th
     // fields after it.
     let (_, rest) = stat.rsplit_once(')').unwrap();
-    Some(
-        rest.split_whitespace()
-            .skip(11)
-            .take(2)
-            .map(|ticks| ticks.parse::<f64>().unwrap())
-            .sum::<f64>()
-            / TICKS,
-    )
+    let fields = rest.split_whitespace().skip(11).take(2);
+    let ticks: f64 = fields.map(|field| field.parse::<f64>().unwrap()).sum();
+    Some(ticks / TICKS_PER_SECOND)
 }
 
 /// Returns the number of files and connections that a process has open.
