@@ -20,10 +20,13 @@ use quorate_plan::{
     transport::AuthorityId,
     version::Minor,
 };
-use serde_json::json;
+use serde_json::{Value, json};
 use tracing::warn;
 
-use super::{cluster::KubernetesPlatform, compat, formed, idle::Facts, prepare::classify};
+use super::{
+    cluster::KubernetesPlatform, compat, formed, idle::Facts, parsed::ParsedCluster, prepare::classify,
+    velero::evidence,
+};
 use crate::{
     api_server::patch,
     cache::{
@@ -101,8 +104,8 @@ impl Platform for KubernetesPlatform {
         config: &MemberConfig,
     ) -> Result<(), KubernetesError> {
         let parsed = self.parsed()?;
-        let over = AdoptedVolume { template: config, pod: &self.pod_settings(config)?, is_sole_volume };
-        adopt(&self.objects, &self.shared.secrets, &parsed.cluster, name, over).await
+        let volume = AdoptedVolume { template: config, pod: &self.pod_settings(config)?, is_sole_volume };
+        adopt(&self.objects, &self.shared.secrets, &parsed.cluster, name, volume).await
     }
 
     async fn admit(&self, name: &MemberName, admission: &Admission) -> Result<(), KubernetesError> {
@@ -117,13 +120,15 @@ impl Platform for KubernetesPlatform {
             let transport = self.objects.pvc(&name.0).map(|pvc| pvc.transport.clone()).unwrap_or_default();
             return self.adopt(name, false, &self.released_adoption(&transport)?).await;
         };
+
         // The member controller creates a missing Pod.
         let Some(pod) = self.objects.pod(&name.0) else {
             return Ok(());
         };
+
         let response = self.shared.guards.query(&pod).await;
-        let waits = response.is_some_and(|(guard, _)| guard.phase == Phase::Waiting);
-        if let Some(admission) = member.object.spec.admission.as_ref().filter(|_| waits) {
+        let is_waiting = response.is_some_and(|(guard, _)| guard.phase == Phase::Waiting);
+        if is_waiting && let Some(admission) = &member.object.spec.admission {
             self.shared
                 .guards
                 .start(Some(&pod), &name.0, &member.identity.uid, admission)
@@ -143,14 +148,8 @@ impl Platform for KubernetesPlatform {
 
     /// Deletes the Pod. The member controller creates a new one from the same EtcdMember.
     async fn stop(&self, name: &MemberName) -> Result<(), KubernetesError> {
-        let pod = self
-            .objects
-            .pod(&self.objects.existing_member(name)?.identity.name)
-            .filter(|pod| !pod.identity.deleting);
-        match pod {
-            Some(pod) => Ok(self.objects.writer.delete::<Pod>(&pod.identity).await?),
-            None => Ok(()),
-        }
+        let member = self.objects.existing_member(name)?;
+        self.delete_pod(&member.identity.name).await
     }
 
     /// Updates the EtcdMember, then deletes the Pod. A crash or a lost response in between leaves a Pod whose
@@ -160,20 +159,10 @@ impl Platform for KubernetesPlatform {
         let member = self.objects.existing_member(name)?;
         let spec = &member.object.spec;
         let serial = spec.serial.cast_unsigned();
-        let fresh = render::new_member(&cluster, name, serial, config, &self.pod_settings(config)?, None);
-        let fields = |spec: &EtcdMemberSpec| {
-            json!({
-                "version": spec.version,
-                "image": spec.image,
-                "imagePullPolicy": spec.image_pull_policy,
-                "options": spec.options,
-                "transport": spec.transport,
-                "podTemplate": spec.pod_template,
-            })
-        };
-        let (old, new) = (fields(spec), fields(&fresh.spec));
-        let moves = spec.version != config.version || spec.transport != config.transport;
-        if let Some(pvc) = self.objects.pvc(&name.0).filter(|_| moves) {
+        let desired = render::new_member(&cluster, name, serial, config, &self.pod_settings(config)?, None);
+
+        let is_pvc_outdated = spec.version != config.version || spec.transport != config.transport;
+        if is_pvc_outdated && let Some(pvc) = self.objects.pvc(&name.0) {
             let transport = render::transport_annotation(&config.transport);
             let annotations = json!({ labels::VERSION: config.version, labels::TRANSPORT: transport });
             let change = json!({ "metadata": { "annotations": annotations } });
@@ -182,6 +171,9 @@ impl Platform for KubernetesPlatform {
                 .change::<PersistentVolumeClaim>(&pvc.identity, change)
                 .await?;
         }
+
+        let old = template_fields(spec);
+        let new = template_fields(&desired.spec);
         if old != new {
             // A merge patch keeps the fields that it omits, so removed fields are set to null.
             let mut change = patch::replacing(&old, new);
@@ -190,16 +182,19 @@ impl Platform for KubernetesPlatform {
             if let Some(fields) = change.as_object_mut() {
                 fields.insert("draining".to_owned(), json!(since));
             }
+
             self.objects
                 .writer
                 .change::<EtcdMember>(&member.identity, json!({ "spec": change }))
                 .await?;
         }
+
         self.stop(name).await
     }
 
     async fn update_in_place(&self, name: &MemberName) -> Result<(), KubernetesError> {
-        let (parsed, member) = (self.parsed()?, self.objects.existing_member(name)?);
+        let parsed = self.parsed()?;
+        let member = self.objects.existing_member(name)?;
         let context = self.shared.render_context(&self.objects.namespace);
         Box::pin(self.in_place.apply(&self.objects, &parsed.cluster, &context, &member)).await
     }
@@ -215,7 +210,9 @@ impl Platform for KubernetesPlatform {
         client: &MemberClient,
         stream: IdleStream,
     ) -> Result<(), Box<dyn Error + Send + Sync>> {
-        let (member, pod) = (self.objects.existing_member(name)?, self.objects.pod(&name.0));
+        let member = self.objects.existing_member(name)?;
+        let pod = self.objects.pod(&name.0);
+
         match self.shared.guards.reconnect(pod.as_deref(), &name.0, &member.identity.uid, stream).await {
             Err(GuardError::Older(_)) => Ok(stream.reopen(client).await.map_err(|error| {
                 format!(
@@ -244,10 +241,12 @@ impl Platform for KubernetesPlatform {
     async fn drain(&self, name: &MemberName, draining: bool) -> Result<(), KubernetesError> {
         let member = self.objects.existing_member(name)?;
         let now = format!("{:.3}", Timestamp::now());
-        let change = match draining {
-            true => json!({ "draining": now }),
-            false => json!({ "draining": null, "returned": now }),
+        let change = if draining {
+            json!({ "draining": now })
+        } else {
+            json!({ "draining": null, "returned": now })
         };
+
         Ok(self
             .objects
             .writer
@@ -259,31 +258,10 @@ impl Platform for KubernetesPlatform {
     /// last, because it causes the next pass to repeat this step.
     async fn discard(&self, name: &MemberName) -> Result<(), KubernetesError> {
         let parsed = self.parsed()?;
-        // Neither a member that is only reserved nor the new cluster's member has any of the former data.
-        let is_new = |member: Arc<MemberView>| {
-            let is_reserved = member.object.spec.admission.is_none() && !member.started();
-            is_reserved || render::succeeds(&member.object, &parsed.cluster)
-        };
-        // The observed request decides, so that the data is kept even if the request is canceled during the switch.
-        let replaced = parsed.record.cluster_id.is_some()
-            && parsed.cluster.annotations().contains_key(labels::REPLACE_DATA)
-            && !self.objects.member(name).is_some_and(is_new);
+        let keeps_data = self.has_replaced_data(&parsed, name);
+
         if let Some(member) = self.objects.member(name) {
-            // An earlier step of this pass may have raised the serial.
-            let cluster = self.objects.cluster()?;
-            let written = cluster
-                .annotations()
-                .get(labels::SERIAL)
-                .and_then(|text| text.parse::<i64>().ok());
-            let newest = self.objects.members().iter().map(|member| member.object.spec.serial).max()
-                == Some(member.object.spec.serial);
-            if newest && written < Some(member.object.spec.serial) {
-                let serial = member.object.spec.serial.to_string();
-                self.objects
-                    .writer
-                    .annotate_cluster(&Identity::of(&cluster.metadata), labels::SERIAL, &serial)
-                    .await?;
-            }
+            self.record_highest_serial(&member).await?;
             if !member.object.spec.discarded {
                 self.objects
                     .writer
@@ -291,17 +269,20 @@ impl Platform for KubernetesPlatform {
                     .await?;
             }
         }
-        if let Some(pvc) = self.objects.pvc(&name.0).filter(|pvc| {
-            pvc.cluster_uid.as_deref() == Some(self.objects.uid.as_str()) && !pvc.identity.deleting
-        }) {
-            match replaced {
-                true => self.objects.writer.detach_pvc(&pvc.identity, &self.objects.name).await?,
-                false => self.objects.writer.delete::<PersistentVolumeClaim>(&pvc.identity).await?,
+
+        if let Some(pvc) = self.objects.pvc(&name.0)
+            && pvc.cluster_uid.as_deref() == Some(self.objects.uid.as_str())
+            && !pvc.identity.deleting
+        {
+            if keeps_data {
+                self.objects.writer.detach_pvc(&pvc.identity, &self.objects.name).await?;
+            } else {
+                self.objects.writer.delete::<PersistentVolumeClaim>(&pvc.identity).await?;
             }
         }
-        if let Some(pod) = self.objects.pod(&name.0).filter(|pod| !pod.identity.deleting) {
-            self.objects.writer.delete::<Pod>(&pod.identity).await?;
-        }
+
+        self.delete_pod(&name.0).await?;
+
         if let Some(member) = self.objects.member(name) {
             self.objects.writer.delete::<EtcdMember>(&member.identity).await?;
         }
@@ -328,17 +309,21 @@ impl Platform for KubernetesPlatform {
         let cluster = &parsed.cluster;
         let formed = formed::annotation(&self.objects.uid, cluster_id);
         let mut annotations = BTreeMap::from([(labels::FORMED, Some(formed))]);
-        annotations.insert(super::velero::evidence::ORIGIN, Some(super::velero::evidence::origin(cluster)));
+        annotations.insert(evidence::ORIGIN, Some(evidence::origin(cluster)));
+
         // The first backup needs the lineage, so the cluster ID is never recorded without it.
         let (message, lineage) = Box::pin(self.restored_data(&parsed)).await?;
-        for (name, value) in
-            [(labels::RESTORED, message), (labels::LINEAGE, lineage.map(|item| json!(item).to_string()))]
-        {
-            annotations.extend(value.map(|value| (name, Some(format!("{cluster_id}/{value}")))));
+        if let Some(message) = message {
+            annotations.insert(labels::RESTORED, Some(format!("{cluster_id}/{message}")));
         }
+        if let Some(lineage) = lineage {
+            annotations.insert(labels::LINEAGE, Some(format!("{cluster_id}/{}", json!(lineage))));
+        }
+
         if self.end_request(annotations.clone()).await? {
             return Ok(());
         }
+
         let change = json!({ "metadata": { "annotations": annotations } });
         Ok(self
             .objects
@@ -359,36 +344,35 @@ impl Platform for KubernetesPlatform {
 
     async fn confirm(&self, step: &Step) -> Result<(), KubernetesError> {
         let member = step.member();
-        if member.is_empty()
-            || self
-                .objects
-                .writer
-                .refresh(&self.objects.namespace, &self.objects.name, member)
-                .await?
-        {
+        if member.is_empty() {
             return Ok(());
         }
-        Err(KubernetesError::Stale { member: member.to_owned() })
+
+        let is_current = self
+            .objects
+            .writer
+            .refresh(&self.objects.namespace, &self.objects.name, member)
+            .await?;
+        if !is_current {
+            return Err(KubernetesError::Stale { member: member.to_owned() });
+        }
+        Ok(())
     }
 
     async fn serve(&self, open: &[MemberName], closed: &[MemberName]) -> Result<(), KubernetesError> {
         // The planner has not decided about a Pod that was created since the observation.
-        let is_observed =
-            |name: &&MemberName| self.objects.pod(&name.0).is_some_and(|pod| self.was_observed(&pod));
-        self.set_gates(&Vec::from_iter(open.iter().filter(is_observed).cloned()), closed)
-            .await
+        let open: Vec<_> = open
+            .iter()
+            .filter(|name| self.objects.pod(&name.0).is_some_and(|pod| self.was_observed(&pod)))
+            .cloned()
+            .collect();
+
+        self.set_gates(&open, closed).await
     }
 
     /// Opens only readiness gates that were never set, so a drain in progress is not undone.
     async fn keep_serving(&self, voters: &[MemberName]) -> Result<(), KubernetesError> {
-        let is_recreated = |name: &&MemberName| {
-            let (Some(member), Some(pod)) = (self.objects.member(name), self.objects.pod(&name.0)) else {
-                return false;
-            };
-            let stays = member.votes() && member.object.spec.draining.is_none();
-            stays && pod.in_service.is_none() && pod.owner.as_ref() == Some(&member.identity.uid)
-        };
-        let recreated: Vec<_> = voters.iter().filter(is_recreated).cloned().collect();
+        let recreated: Vec<_> = voters.iter().filter(|name| self.is_recreated_voter(name)).cloned().collect();
         self.set_gates(&recreated, &[]).await
     }
 
@@ -403,6 +387,7 @@ impl Platform for KubernetesPlatform {
             .in_etcd
             .lock()
             .insert(self.objects.uid.clone(), Arc::clone(store));
+
         if !self.is_idle() && world.desired.users.as_ref().is_some_and(|users| !users.is_empty()) {
             self.shared.users.changed.notify_one();
         }
@@ -420,6 +405,7 @@ impl Platform for KubernetesPlatform {
         self.idleness.lock().end_pass(Facts::new(world, status, now), now);
         self.share_idleness(self.is_idle());
         self.set_missing_role(world.missing_role.clone());
+
         if let Err(error) = Box::pin(compat::annotate(&self.objects, status)).await
             && !error.is_caused_by_deletion()
         {
@@ -454,35 +440,105 @@ impl KubernetesPlatform {
         let cluster = &parsed.cluster;
         let pod = self.pod_settings(config)?;
         let mut member = render::new_member(cluster, name, serial, config, &pod, admission.cloned());
-        let restored_over = if member.spec.restores.is_some() {
-            parsed.record.cluster_id
-        } else {
-            None
-        };
-        for (annotation, value) in [
-            (labels::REPLACES, restored_over.map(|id| id.to_string())),
-            (labels::SUCCEEDS, predecessor.map(ToString::to_string)),
-            (labels::VOLUME_SIZE, Storage::volume_size(cluster.spec.storage.as_ref()).map(|size| size.0)),
-        ] {
+
+        if member.spec.restores.is_some()
+            && let Some(replaced_id) = parsed.record.cluster_id
+        {
             member
                 .annotations_mut()
-                .extend(value.map(|value| (annotation.to_owned(), value)));
+                .insert(labels::REPLACES.to_owned(), replaced_id.to_string());
         }
+        let annotations = member.annotations_mut();
+        if let Some(predecessor) = predecessor {
+            annotations.insert(labels::SUCCEEDS.to_owned(), predecessor.to_string());
+        }
+        if let Some(size) = Storage::volume_size(cluster.spec.storage.as_ref()) {
+            annotations.insert(labels::VOLUME_SIZE.to_owned(), size.0);
+        }
+
         self.objects.resource_defaults().mark(&mut member);
         let member = render::with_added_fields(member, cluster, &parsed.added);
+
         if admission.is_none() {
             Box::pin(self.try_reservation(&member, &pod)).await?;
         }
         Ok(self.objects.writer.create_member(&member).await?)
     }
 
+    async fn delete_pod(&self, name: &str) -> Result<(), KubernetesError> {
+        if let Some(pod) = self.objects.pod(name)
+            && !pod.identity.deleting
+        {
+            self.objects.writer.delete::<Pod>(&pod.identity).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether a member has data that a restore is replacing.
+    fn has_replaced_data(&self, parsed: &ParsedCluster, name: &MemberName) -> bool {
+        // The observed request decides, so that the data is kept even if the request is canceled during the switch.
+        let is_restoring = parsed.record.cluster_id.is_some()
+            && parsed.cluster.annotations().contains_key(labels::REPLACE_DATA);
+        if !is_restoring {
+            return false;
+        }
+        let Some(member) = self.objects.member(name) else {
+            return true;
+        };
+
+        // Neither a member that is only reserved nor the new cluster's member has any of the former data.
+        let is_reserved = member.object.spec.admission.is_none() && !member.started();
+        !is_reserved && !render::succeeds(&member.object, &parsed.cluster)
+    }
+
+    /// Copies the serial of the newest member to the EtcdCluster, so that it is not assigned again.
+    async fn record_highest_serial(&self, member: &MemberView) -> Result<(), KubernetesError> {
+        // An earlier step of this pass may have raised the serial.
+        let cluster = self.objects.cluster()?;
+        let recorded = cluster
+            .annotations()
+            .get(labels::SERIAL)
+            .and_then(|text| text.parse::<i64>().ok());
+        let highest = self.objects.members().iter().map(|member| member.object.spec.serial).max();
+
+        let serial = member.object.spec.serial;
+        if highest == Some(serial) && recorded < Some(serial) {
+            self.objects
+                .writer
+                .annotate_cluster(&Identity::of(&cluster.metadata), labels::SERIAL, &serial.to_string())
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether a voter that is not draining has a Pod whose readiness gate was never set.
+    fn is_recreated_voter(&self, name: &MemberName) -> bool {
+        let (Some(member), Some(pod)) = (self.objects.member(name), self.objects.pod(&name.0)) else {
+            return false;
+        };
+
+        let should_serve = member.votes() && member.object.spec.draining.is_none();
+        should_serve && pod.in_service.is_none() && pod.owner.as_ref() == Some(&member.identity.uid)
+    }
+
     /// Queues all members, so that their certificates follow a CA change immediately. Does so after an error
     /// too, because the write may have succeeded.
-    fn enqueue_members(&self, changed: Result<(), KubernetesError>) -> Result<(), KubernetesError> {
-        self.objects
-            .members()
-            .into_iter()
-            .for_each(|member| self.shared.enqueue_member(member.identity.key()));
-        changed
+    fn enqueue_members(&self, result: Result<(), KubernetesError>) -> Result<(), KubernetesError> {
+        for member in self.objects.members() {
+            self.shared.enqueue_member(member.identity.key());
+        }
+        result
     }
+}
+
+/// Returns the fields that change when a member is recreated.
+fn template_fields(spec: &EtcdMemberSpec) -> Value {
+    json!({
+        "version": spec.version,
+        "image": spec.image,
+        "imagePullPolicy": spec.image_pull_policy,
+        "options": spec.options,
+        "transport": spec.transport,
+        "podTemplate": spec.pod_template,
+    })
 }

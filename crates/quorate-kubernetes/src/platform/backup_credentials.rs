@@ -33,23 +33,38 @@ impl KubernetesPlatform {
 
     /// Continues to read the credentials, if the cluster is about to start from a backup that may have any.
     pub(super) async fn ensure_backup_credentials(&self, cluster: &EtcdCluster, desired: &Desired) {
-        let is_new = formed(cluster).is_none() && !desired.adopt && self.objects.members().is_empty();
-        let includes = cluster.spec.backup.as_ref().is_some_and(BackupPolicy::includes_credentials);
-        let from = render::first_data(cluster).filter(|from| is_new && (includes || from.identity.is_some()));
-        let subject = from.map(|from| render::fingerprint(&(from, cluster.metadata.generation)));
-        let mut known = self.backup_credentials.lock().take();
-        if let Some(mut outdated) = known.take_if(|fetch| Some(&fetch.subject) != subject.as_ref()) {
+        let subject = self.fetch_subject(cluster, desired);
+        let mut previous = self.backup_credentials.lock().take();
+        if let Some(mut outdated) = previous.take_if(|fetch| Some(&fetch.subject) != subject.as_ref()) {
             self.delete_credentials_pod(&mut outdated).await;
         }
         let Some(subject) = subject else {
             return;
         };
-        let is_done = known.as_ref().is_some_and(|fetch| fetch.waiting.is_none());
-        let mut fetch = known.unwrap_or_else(|| Box::new(Fetch { subject, ..Fetch::default() }));
+
+        let is_done = previous.as_ref().is_some_and(|fetch| fetch.waiting.is_none());
+        let mut fetch = previous.unwrap_or_else(|| Box::new(Fetch { subject, ..Fetch::default() }));
         if !is_done {
             fetch.waiting = self.import_credentials(&mut fetch, cluster, desired).await.err();
         }
         *self.backup_credentials.lock() = Some(fetch);
+    }
+
+    /// Returns the value of [`Fetch::subject`], or `None` if there are no credentials to read.
+    fn fetch_subject(&self, cluster: &EtcdCluster, desired: &Desired) -> Option<String> {
+        let is_new = formed(cluster).is_none() && !desired.adopt && self.objects.members().is_empty();
+        if !is_new {
+            return None;
+        }
+
+        let source = render::first_data(cluster)?;
+        let includes_credentials =
+            cluster.spec.backup.as_ref().is_some_and(BackupPolicy::includes_credentials);
+        if !includes_credentials && source.identity.is_none() {
+            return None;
+        }
+
+        Some(render::fingerprint(&(source, cluster.metadata.generation)))
     }
 
     /// Takes the next step. Returns the reason to wait as the error.
@@ -64,12 +79,14 @@ impl KubernetesPlatform {
             self.delete_credentials_pod(fetch).await;
             return Ok(());
         }
+
         let credentials = self.read_credentials(fetch, cluster, desired).await?;
         let found = credentials.describe();
         certificates
             .import(desired, credentials)
             .await
             .map_err(|error| fetch.fail(&error))?;
+
         if !found.is_empty() {
             info!(found, "created the missing Secrets from the backup");
         }
@@ -82,13 +99,17 @@ impl KubernetesPlatform {
         cluster: &EtcdCluster,
         desired: &Desired,
     ) -> Result<ClusterCredentials, String> {
-        if let Some((_, reason)) = fetch.failure.as_ref().filter(|(at, _)| at.elapsed() < RETRY_INTERVAL) {
+        if let Some((failed_at, reason)) = &fetch.failure
+            && failed_at.elapsed() < RETRY_INTERVAL
+        {
             return Err(reason.clone());
         }
+
         if fetch.pod.is_none() {
             let created = self.create_credentials_pod(fetch, cluster, desired).await;
             fetch.pod = Some(created.map_err(|error| fetch.fail(&error))?);
         }
+
         let (name, uid) = fetch.pod.as_ref().map(|pod| (pod.name_any(), pod.uid())).unwrap_or_default();
         let pod = self
             .objects
@@ -96,6 +117,7 @@ impl KubernetesPlatform {
             .pod(&self.objects.namespace, &name)
             .await
             .map_err(|error| error.to_string())?;
+
         let received = match pod.filter(|pod| pod.uid() == uid).as_ref().map(progress) {
             Some(PodProgress::Starts(reason)) => return Err(fetch.describe(&format!("Pod {name}: {reason}"))),
             Some(PodProgress::Runs) => {
@@ -107,6 +129,7 @@ impl KubernetesPlatform {
             Some(PodProgress::Exited { message, .. } | PodProgress::Lost(message)) => Err(message),
             None => Err(format!("Pod {name} was deleted")),
         };
+
         self.delete_credentials_pod(fetch).await;
         received
             .map_err(|error| fetch.fail(&error))?
@@ -125,6 +148,7 @@ impl KubernetesPlatform {
         let mut member = render::member_spec(cluster, &name, 0, &template, None);
         member.spec.restores = render::first_data(cluster);
         member.metadata.creation_timestamp = Some(Time(Timestamp::now()));
+
         let context = self.shared.render_context(&self.objects.namespace);
         let (pod, template) = render::credentials_pod(&member, fetch.receiver.next_part(), &context)?;
         self.objects

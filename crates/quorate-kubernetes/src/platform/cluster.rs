@@ -247,8 +247,11 @@ impl KubernetesPlatform {
         let external = self.shared.certificates(&cluster).external_versions().await.ok()?;
         let users = self.shared.users.all.of_cluster(&self.objects.namespace, &self.objects.name);
         let users = Vec::from_iter(users.iter().map(|user| user.identity.version));
-        let has_problem = self.requests.problem().is_some();
-        (!has_problem).then(|| hash((self.objects.fingerprint(), users, external)))
+
+        if self.requests.problem().is_some() {
+            return None;
+        }
+        Some(hash((self.objects.fingerprint(), users, external)))
     }
 
     /// Returns whether the latest pass relies on an earlier read of the cluster's own Secrets.
@@ -262,8 +265,13 @@ impl KubernetesPlatform {
 
     /// Tells the other controllers whether the cluster is idle.
     pub(super) fn share_idleness(&self, is_idle: bool) {
-        let (key, mut all) = (Key::new(&self.objects.namespace, &self.objects.name), self.shared.idle.lock());
-        _ = if is_idle { all.insert(key) } else { all.remove(&key) };
+        let key = Key::new(&self.objects.namespace, &self.objects.name);
+        let mut idle_clusters = self.shared.idle.lock();
+        if is_idle {
+            idle_clusters.insert(key);
+        } else {
+            idle_clusters.remove(&key);
+        }
     }
 
     /// Returns the published status, even if one of the cluster's EtcdMembers cannot be parsed.

@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// For this long, the decisions that create a cluster are not copied, because each would cost a write.
-const CREATION: Duration = Duration::from_secs(60);
+const CREATION_PERIOD: Duration = Duration::from_secs(60);
 
 /// The value of the annotation.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,6 +55,7 @@ impl AnnotatedDecision {
         let added = status.added.clone();
         let decision = added.decision?;
         let refused = added.restore.filter(|restore| restore.phase() == RestorePhase::Refused);
+
         Some(Self {
             rule: decision.rule?,
             operation: status.operation.as_ref().map(|operation| operation.kind.clone()),
@@ -76,15 +77,21 @@ impl AnnotatedDecision {
 pub(super) async fn annotate(objects: &ClusterObjects, status: &Status) -> Result<(), KubernetesError> {
     let cluster = objects.cluster()?;
     let kind = status.operation.as_ref().and_then(|operation| operation.kind());
-    let creates = matches!(kind, Some(OperationKind::Bootstrap | OperationKind::Auth))
-        && cluster
-            .creation_timestamp()
-            .is_some_and(|created| elapsed(created.0, Timestamp::now()) < CREATION);
-    let decision = if creates { None } else { AnnotatedDecision::of(status) };
+    let is_young = cluster
+        .creation_timestamp()
+        .is_some_and(|created| elapsed(created.0, Timestamp::now()) < CREATION_PERIOD);
+    let is_being_created = is_young && matches!(kind, Some(OperationKind::Bootstrap | OperationKind::Auth));
+
+    let decision = if is_being_created {
+        None
+    } else {
+        AnnotatedDecision::of(status)
+    };
     let desired = decision.map(|decision| json!(decision).to_string());
     if cluster.annotations().get(labels::DECISION) == desired.as_ref() {
         return Ok(());
     }
+
     let change = json!({ "metadata": { "annotations": { labels::DECISION: desired } } });
     Ok(objects
         .writer
@@ -118,14 +125,11 @@ impl super::cluster::KubernetesPlatform {
     pub(crate) async fn update_all_in_place(&self) -> Result<(), KubernetesError> {
         let cluster = super::effective::Effective::of(&self.objects)?.cluster;
         let context = self.shared.render_context(&self.objects.namespace);
+
         for member in self.objects.members() {
             let has_no_pod = self.creation_error(&member).is_some();
-            if self
-                .in_place
-                .observe(&self.objects, &cluster, &member, has_no_pod)
-                .due
-                .is_some()
-            {
+            let update = self.in_place.observe(&self.objects, &cluster, &member, has_no_pod);
+            if update.due.is_some() {
                 self.in_place.apply(&self.objects, &cluster, &context, &member).await?;
             }
         }

@@ -21,13 +21,16 @@ pub(super) struct Fetch {
 impl Fetch {
     /// Begins the back-off, and returns the message.
     pub fn fail(&mut self, error: &impl ToString) -> String {
-        self.failure.insert((Instant::now(), error.to_string())).1.clone()
+        let message = error.to_string();
+        self.failure = Some((Instant::now(), message.clone()));
+        message
     }
 
     /// Describes the current attempt, without hiding why the last one failed.
     pub fn describe(&self, attempt: &str) -> String {
-        self.failure
-            .as_ref()
-            .map_or_else(|| attempt.to_owned(), |(_, reason)| format!("{reason}; retrying ({attempt})"))
+        match &self.failure {
+            Some((_, reason)) => format!("{reason}; retrying ({attempt})"),
+            None => attempt.to_owned(),
+        }
     }
 }

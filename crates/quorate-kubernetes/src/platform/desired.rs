@@ -35,7 +35,9 @@ impl ParsedCluster {
     /// Fails if the spec in effect is invalid.
     pub fn new(objects: &ClusterObjects, effective: Effective) -> Result<Arc<Self>, KubernetesError> {
         let cluster = Arc::clone(&effective.cluster);
-        let (record, request) = (record(&cluster), RestoreRequest::of(&*cluster).transpose());
+        let record = record(&cluster);
+        let request = RestoreRequest::of(&*cluster).transpose();
+
         Ok(Arc::new(Self {
             desired: desired(objects, &effective, &record, request.as_ref().err())?,
             added: effective.added,
@@ -61,17 +63,13 @@ fn desired(
         let reason = problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
         KubernetesError::Refused { name: objects.name.clone(), why: reason }
     })?;
+
     desired.tls = sources(objects, cluster);
     desired.adopt |= super::velero::adopts(objects, cluster);
     desired.joins &= super::velero::evidence::former_cluster(cluster).is_none();
-    // During and after a migration, ignore a rotation request that predates the EtcdCluster. It came with a
-    // copied manifest, and would retire the imported CA and invalidate its clients' certificates.
-    let created = cluster
-        .creation_timestamp()
-        .filter(|_| record.join.is_some())
-        .map(|time| time.0);
-    desired.rotate = annotation(cluster, labels::ROTATE).filter(|requested| Some(*requested) >= created);
+    desired.rotate = rotation_request(cluster, record);
     desired.restores = render::first_data(cluster).is_some();
+
     desired.not_applied.clone_from(&effective.not_applied);
     desired.not_applied.extend(check_added_fields(objects, effective)?);
     if let Some(error) = request_error {
@@ -79,6 +77,7 @@ fn desired(
             .not_applied
             .push(format!("annotation {} is not applied: {error}", labels::REPLACE_DATA));
     }
+
     desired.warnings = render::warnings(&spec);
     desired
         .warnings
@@ -87,10 +86,12 @@ fn desired(
         .warnings
         .extend(objects.resource_defaults().advice(spec.pod_template.as_ref()));
     desired.warnings.extend(kept_settings(cluster, &desired));
+
     desired.join_request = parse_own_annotation(cluster, labels::JOIN_REQUEST);
     if let Some(join) = record.open_join() {
         desired.hold_for(join);
     }
+
     desired.pod = Some(render::desired_pod(cluster, desired.version));
     desired.unfit = member::incompatibilities(&desired.options, desired.version);
     if effective.has_invalid_configuration {
@@ -99,44 +100,73 @@ fn desired(
             .push("the members keep their settings until the spec is corrected".into());
     }
     desired.not_applied.extend(desired.unfit.iter().cloned());
+
     Ok(desired)
+}
+
+/// Returns when a CA rotation was requested.
+fn rotation_request(cluster: &EtcdCluster, record: &Record) -> Option<Timestamp> {
+    let requested_at = annotation(cluster, labels::ROTATE)?;
+
+    // During and after a migration, ignore a rotation request that predates the EtcdCluster. It came with a
+    // copied manifest, and would retire the imported CA and invalidate its clients' certificates.
+    let predates_cluster = cluster.creation_timestamp().is_some_and(|created| requested_at < created.0);
+    if record.join.is_some() && predates_cluster {
+        return None;
+    }
+
+    Some(requested_at)
 }
 
 /// Names the omitted fields for which the cluster keeps another value than a new cluster would get. Rolling back to
 /// a spec without such a field does not undo its change.
 fn kept_settings(cluster: &EtcdCluster, desired: &Desired) -> Vec<String> {
-    let (spec, version) = (&cluster.spec, desired.version.to_string());
-    let version = (spec.version.is_none() && version != PinnedDefaults::of_new_cluster().version)
-        .then(|| format!("spec.version is unset, so etcd stays at {version}"));
-    let plain = Side::ALL.into_iter().filter(|side| {
-        Tls::requested_source(spec.tls.as_ref(), *side).is_none() && *desired.tls.get(*side) == Source::None
-    });
-    let plain = plain.map(|side| format!("spec.tls.{side}.mode is unset, so {side} TLS stays disabled"));
-    version.into_iter().chain(plain).collect()
+    let spec = &cluster.spec;
+    let mut warnings = Vec::new();
+
+    let version = desired.version.to_string();
+    if spec.version.is_none() && version != PinnedDefaults::of_new_cluster().version {
+        warnings.push(format!("spec.version is unset, so etcd stays at {version}"));
+    }
+
+    for side in Side::ALL {
+        let is_unset = Tls::requested_source(spec.tls.as_ref(), side).is_none();
+        if is_unset && *desired.tls.get(side) == Source::None {
+            warnings.push(format!("spec.tls.{side}.mode is unset, so {side} TLS stays disabled"));
+        }
+    }
+
+    warnings
 }
 
 /// Returns where the peer and client certificates come from.
 pub(crate) fn sources(objects: &ClusterObjects, cluster: &EtcdCluster) -> Sides<Source> {
     let members = objects.members();
-    // A PVC that is being deleted is only the remainder of an abandoned bootstrap attempt.
-    let left = |pvc: &&Arc<PvcView>| {
-        let member = members.iter().find(|member| member.identity.name == pvc.identity.name);
-        let over_data = |admission: &Admission| admission.is_over_data();
-        let returns = |member: &Arc<MemberView>| member.object.spec.admission.as_ref().is_some_and(over_data);
-        !pvc.identity.deleting && member.is_none_or(returns)
-    };
     let pvcs = objects.pvcs();
+
     Sides::each(|side| {
-        let members: Vec<_> = members
+        let member_listens: Vec<_> = members
             .iter()
             .map(|member| member.object.spec.transport.get(side).listen)
             .collect();
-        let left: Vec<_> = pvcs
+        let leftover_listens: Vec<_> = pvcs
             .iter()
-            .filter(left)
-            .map(|member| member.transport.get(side).listen)
+            .filter(|pvc| is_leftover(pvc, &members))
+            .map(|pvc| pvc.transport.get(side).listen)
             .collect();
+
         let requested = Tls::requested_source(cluster.spec.tls.as_ref(), side);
-        Source::of(requested, formed(cluster).is_some(), &members, &left)
+        Source::of(requested, formed(cluster).is_some(), &member_listens, &leftover_listens)
     })
+}
+
+/// Returns whether a PVC has no member, or a member that has adopted its data.
+fn is_leftover(pvc: &PvcView, members: &[Arc<MemberView>]) -> bool {
+    // A PVC that is being deleted is only the remainder of an abandoned bootstrap attempt.
+    if pvc.identity.deleting {
+        return false;
+    }
+
+    let member = members.iter().find(|member| member.identity.name == pvc.identity.name);
+    member.is_none_or(|member| member.object.spec.admission.as_ref().is_some_and(Admission::is_over_data))
 }

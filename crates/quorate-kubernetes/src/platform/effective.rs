@@ -110,33 +110,40 @@ pub(super) fn check_added_fields(
     objects: &ClusterObjects,
     Effective { cluster, added, .. }: &Effective,
 ) -> Result<Vec<String>, KubernetesError> {
-    let check = |problem: validate::Problem| match problem.field.split('.').nth(1) {
-        Some("backup" | "drainPolicy" | "services") => Ok(problem.to_string()),
-        Some("bootstrap") if formed(cluster).is_some() => Ok(problem.to_string()),
-        _ => Err(KubernetesError::Refused { name: objects.name.clone(), why: problem.to_string() }),
-    };
-    validate::added::check_cluster(&cluster.spec, added)
-        .into_iter()
-        .map(check)
-        .collect()
+    let mut messages = Vec::new();
+    for problem in validate::added::check_cluster(&cluster.spec, added) {
+        let affects_members = match problem.field.split('.').nth(1) {
+            Some("backup" | "drainPolicy" | "services") => false,
+            Some("bootstrap") => formed(cluster).is_none(),
+            _ => true,
+        };
+        if affects_members {
+            return Err(KubernetesError::Refused { name: objects.name.clone(), why: problem.to_string() });
+        }
+
+        messages.push(problem.to_string());
+    }
+
+    Ok(messages)
 }
 
 /// Returns the members' current values for the settings that a spec may omit. The newest version is used,
 /// because only some members run it during an upgrade.
 fn pinned_defaults(objects: &ClusterObjects) -> Option<PinnedDefaults> {
     let members = objects.members();
-    let of_members = members.iter().map(|member| member.object.spec.version);
+    let member_versions = members.iter().map(|member| member.object.spec.version);
+
     // A PVC records its version even after the member's other objects are gone.
     let pvcs = objects.pvcs();
-    let owned = pvcs.iter().filter(|pvc| pvc.cluster_uid.as_ref() == Some(&objects.uid));
-    let version = of_members
-        .chain(owned.filter_map(|pvc| pvc.version.as_ref()?.parse().ok()))
-        .max()?;
+    let pvc_versions = pvcs
+        .iter()
+        .filter(|pvc| pvc.cluster_uid.as_ref() == Some(&objects.uid))
+        .filter_map(|pvc| pvc.version.as_ref()?.parse().ok());
+    let version = member_versions.chain(pvc_versions).max()?;
+
     let oldest = members.iter().min_by_key(|member| member.object.spec.serial);
-    Some(PinnedDefaults::of_members(
-        version,
-        &oldest.map(|member| member.object.spec.options.clone()).unwrap_or_default(),
-    ))
+    let options = oldest.map(|member| member.object.spec.options.clone()).unwrap_or_default();
+    Some(PinnedDefaults::of_members(version, &options))
 }
 
 #[cfg(test)]

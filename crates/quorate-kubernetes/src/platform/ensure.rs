@@ -33,6 +33,7 @@ impl KubernetesPlatform {
     pub(crate) async fn ensure_objects(&self) -> Result<Vec<String>, KubernetesError> {
         let cluster = self.objects.cluster()?;
         Box::pin(self.resume_restored(&cluster)).await?;
+
         let is_new = formed(&cluster).is_none() && velero::evidence::former_cluster(&cluster).is_none();
         if cluster.spec.join().is_some() && is_new && self.objects.members().is_empty() {
             match Box::pin(self.begin_join(&cluster)).await {
@@ -42,72 +43,108 @@ impl KubernetesPlatform {
                 migration => migration?,
             }
         }
+
         let effective = Effective::of(&self.objects)?;
         let cluster = Arc::clone(&effective.cluster);
-        let restored = velero::evidence::former_cluster(&cluster);
-        let adopts = cluster.spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.adopt);
-        if adopts && formed(&cluster).is_none() {
-            self.adopt_secrets(&cluster, None).await?;
-        } else if let Some(former) = restored.filter(|_| velero::adopts(&self.objects, &cluster)) {
-            self.adopt_secrets(&cluster, Some(former.uid)).await?;
-        }
+        self.adopt_former_secrets(&cluster).await?;
+
         let Stores { services, budgets, .. } = &*self.objects.writer.stores;
         ensure(&self.objects, services, &render::peer_service(&cluster)).await?;
+
         // Clients also use the members of a former cluster that are still running.
         let members = [self.objects.members(), self.objects.orphaned_members()].concat();
-        let voters = members.iter().filter(|member| member.votes()).count();
         let parsed = ParsedCluster::new(&self.objects, effective)?;
         let desired = &parsed.desired;
         Box::pin(self.ensure_backup_credentials(&cluster, desired)).await;
+
+        let voters = members.iter().filter(|member| member.votes()).count();
+        let budget = if self.must_block_evictions(&parsed, &members) {
+            render::budget_without_evictions(&cluster, voters)
+        } else {
+            render::budget(&cluster, voters)
+        };
+
+        let mut results = vec![
+            ("an EtcdMember", record_applied(&self.objects, &cluster).await),
+            ("the client Service", self.ensure_client_service(&cluster, &members).await),
+        ];
+        if !self.skips_secrets() {
+            let certificates = self.shared.certificates(&cluster);
+            results.extend([
+                ("the admin credentials Secret", Box::pin(self.ensure_login_secret(&cluster, desired)).await),
+                ("the source of certificates", Box::pin(certificates.ensure_sources(desired)).await),
+                ("the client Secret", certificates.ensure_client_secret(desired).await),
+            ]);
+        }
+        results.push(("the PodDisruptionBudget", ensure(&self.objects, budgets, &budget).await));
+        let mut problems = self.tolerate_failures(results)?;
+
+        let mut pvcs = self.objects.pvcs();
+        pvcs.retain(|pvc| pvc.cluster_uid.as_ref() == Some(&self.objects.uid));
+        let members = self.objects.members();
+        problems.extend(self.volumes.ensure(&self.objects.writer, &cluster, &members, &pvcs).await);
+
+        self.ensure_tolerations().await;
+        self.requests.ensure(&self.shared.certificates(&cluster)).await;
+
+        *self.ensured.lock() = Some(parsed);
+        Ok(problems)
+    }
+
+    fn must_block_evictions(&self, parsed: &ParsedCluster, members: &[Arc<MemberView>]) -> bool {
         // Without permission to read nodes, no member would ever move, and every drain would hang.
         let moves_on_drain = parsed.added.replaces_on_drain() && !self.nodes.is_forbidden();
         // A PVC that is being deleted goes with its Pod.
         let needs_rescue = members.iter().any(|member| {
             member.votes() && self.objects.pvc(&member.identity.name).is_some_and(|pvc| pvc.identity.deleting)
         });
-        let budget = match moves_on_drain || needs_rescue {
-            true => render::budget_without_evictions(&cluster, voters),
-            false => render::budget(&cluster, voters),
-        };
-        let mut ensured = vec![
-            ("an EtcdMember", record_applied(&self.objects, &cluster).await),
-            ("the client Service", self.ensure_client_service(&cluster, &members).await),
-        ];
-        if !self.skips_secrets() {
-            let certificates = self.shared.certificates(&cluster);
-            ensured.extend([
-                ("the admin credentials Secret", Box::pin(self.ensure_login_secret(&cluster, desired)).await),
-                ("the source of certificates", Box::pin(certificates.ensure_sources(desired)).await),
-                ("the client Secret", certificates.ensure_client_secret(desired).await),
-            ]);
-        }
-        ensured.push(("the PodDisruptionBudget", ensure(&self.objects, budgets, &budget).await));
-        let mut refused = Vec::new();
-        let is_transient =
-            |error: &KubernetesError| matches!(error, KubernetesError::Call(call) if call.passes());
-        let retries = {
+
+        moves_on_drain || needs_rescue
+    }
+
+    /// Returns a message for each object that could not be written, or the first error that has to fail the pass.
+    fn tolerate_failures(
+        &self,
+        results: Vec<(&str, Result<(), KubernetesError>)>,
+    ) -> Result<Vec<String>, KubernetesError> {
+        let has_transient_error = results.iter().any(|(_, result)| result.as_ref().is_err_and(is_transient));
+        let may_retry = {
             let mut failures = self.transient_failures.lock();
-            let has_failed = ensured.iter().any(|(_, result)| result.as_ref().is_err_and(is_transient));
-            *failures = if has_failed { failures.saturating_add(1) } else { 0 };
+            *failures = if has_transient_error {
+                failures.saturating_add(1)
+            } else {
+                0
+            };
             *failures <= TRANSIENT_RETRIES
         };
-        for (description, result) in ensured {
+
+        let mut problems = Vec::new();
+        for (description, result) in results {
             match result {
                 // `render::not_applied` already reports invalid templates.
                 Ok(()) | Err(KubernetesError::Render(RenderError::Template { .. })) => {}
                 Err(error) if error.is_caused_by_deletion() => return Err(error),
-                Err(error) if retries && is_transient(&error) => return Err(error),
-                Err(error) => refused.push(format!("cannot reconcile {description}: {error}")),
+                Err(error) if may_retry && is_transient(&error) => return Err(error),
+                Err(error) => problems.push(format!("cannot reconcile {description}: {error}")),
             }
         }
-        let mut pvcs = self.objects.pvcs();
-        pvcs.retain(|pvc| pvc.cluster_uid.as_ref() == Some(&self.objects.uid));
-        let (writer, members) = (&self.objects.writer, self.objects.members());
-        refused.extend(self.volumes.ensure(writer, &cluster, &members, &pvcs).await);
-        self.ensure_tolerations().await;
-        self.requests.ensure(&self.shared.certificates(&cluster)).await;
-        *self.ensured.lock() = Some(parsed);
-        Ok(refused)
+
+        Ok(problems)
+    }
+
+    /// Adopts the Secrets of a former cluster if its volumes are adopted, on request or after a Velero restore.
+    async fn adopt_former_secrets(&self, cluster: &EtcdCluster) -> Result<(), KubernetesError> {
+        let is_requested = cluster.spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.adopt);
+        if is_requested && formed(cluster).is_none() {
+            return self.adopt_secrets(cluster, None).await;
+        }
+
+        if let Some(former) = velero::evidence::former_cluster(cluster)
+            && velero::adopts(&self.objects, cluster)
+        {
+            self.adopt_secrets(cluster, Some(former.uid)).await?;
+        }
+        Ok(())
     }
 
     /// Adopts a former cluster's client Secret and its CA Secrets, whose CAs its members still trust. With
@@ -115,10 +152,9 @@ impl KubernetesPlatform {
     async fn adopt_secrets(&self, cluster: &EtcdCluster, from: Option<&str>) -> Result<(), KubernetesError> {
         let name = &self.objects.name;
         let authorities = Side::ALL.map(|side| labels::authority_secret(name, side));
-        for secret in authorities
-            .into_iter()
-            .chain([labels::client_secret(name), labels::source_secret(name)])
-        {
+        let others = [labels::client_secret(name), labels::source_secret(name)];
+
+        for secret in authorities.into_iter().chain(others) {
             self.shared
                 .secrets
                 .adopt_from(from, cluster, &secret, &render::owner(cluster))
@@ -135,6 +171,7 @@ impl KubernetesPlatform {
         if self.awaited_credentials().is_some() {
             return Ok(());
         }
+
         let desired = Desired { users: Box::pin(self.desired_users(cluster)).await, ..desired.clone() };
         let known = self.password.lock().clone().flatten();
         if known.is_some() || desired.needs_password() {
@@ -153,26 +190,26 @@ impl KubernetesPlatform {
         let mut listens: Vec<_> = in_use.map(|member| member.object.spec.transport.client.listen).collect();
         if listens.is_empty() {
             // Match the members that are about to be created.
-            listens.push(match sources(&self.objects, cluster).client.under_tls() {
-                false => Listen::Plain,
-                true => Listen::Tls,
-            });
+            let uses_tls = sources(&self.objects, cluster).client.under_tls();
+            listens.push(if uses_tls { Listen::Tls } else { Listen::Plain });
         }
+
         let services = &self.objects.writer.stores.services;
-        let exists = || {
-            services
-                .get(&self.objects.namespace, &labels::client_service(&self.objects.name))
-                .is_some()
-        };
+        let name = labels::client_service(&self.objects.name);
         let service = match render::client_service(cluster, &listens) {
             // An invalid template leaves an existing Service unchanged, but clients are not left without one.
-            Err(_) if !exists() => {
+            Err(_) if services.get(&self.objects.namespace, &name).is_none() => {
                 let mut plain = cluster.clone();
                 plain.spec.services = None;
                 render::client_service(&plain, &listens)
             }
             rendered => rendered,
         };
+
         ensure(&self.objects, services, &service?).await
     }
+}
+
+fn is_transient(error: &KubernetesError) -> bool {
+    matches!(error, KubernetesError::Call(call) if call.passes())
 }

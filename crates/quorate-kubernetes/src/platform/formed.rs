@@ -14,11 +14,10 @@ use crate::{cache::cached::ClusterView, labels, render};
 /// can reset the annotations.
 pub(crate) fn formed(cluster: &EtcdCluster) -> Option<ClusterId> {
     let uid = cluster.uid()?;
-    let own_id = |written: &String| id(written.strip_prefix(&uid)?.strip_prefix('/')?);
     cluster
         .annotations()
         .get(labels::FORMED)
-        .and_then(own_id)
+        .and_then(|value| parse_id(strip_uid(value, &uid)?))
         .or_else(|| id_in_status(cluster))
 }
 
@@ -30,30 +29,31 @@ pub(super) fn record(cluster: &EtcdCluster) -> Record {
 
 /// Parses an annotation of the form `<uid>/<json>`. Returns `None` unless the UID is this object's.
 pub(super) fn parse_own_annotation<T: DeserializeOwned>(cluster: &EtcdCluster, name: &str) -> Option<T> {
-    serde_json::from_str(
-        cluster
-            .annotations()
-            .get(name)?
-            .strip_prefix(&cluster.uid()?)?
-            .strip_prefix('/')?,
-    )
-    .ok()
+    let value = cluster.annotations().get(name)?;
+    serde_json::from_str(strip_uid(value, &cluster.uid()?)?).ok()
+}
+
+fn strip_uid<'a>(value: &'a str, uid: &str) -> Option<&'a str> {
+    value.strip_prefix(uid)?.strip_prefix('/')
 }
 
 /// Returns the ID of the cluster that a member belongs to. Returns `None` for a member that was created to
 /// replace the cluster's data, because its cluster has not formed yet.
 pub(crate) fn formed_with(cluster: &EtcdCluster, member: &EtcdMember) -> Option<ClusterId> {
-    formed(cluster).filter(|_| !render::succeeds(member, cluster))
+    let cluster_id = formed(cluster)?;
+    if render::succeeds(member, cluster) {
+        return None;
+    }
+    Some(cluster_id)
 }
 
 /// Returns whether a member's cluster may have formed, in which case the member may have data. Assumes so if
 /// the EtcdCluster cannot be parsed.
 pub(crate) fn may_have_formed(cluster: &ClusterView, member: &EtcdMember) -> bool {
-    cluster
-        .object
-        .as_ref()
-        .ok()
-        .is_none_or(|cluster| formed_with(cluster, member).is_some())
+    match &cluster.object {
+        Ok(cluster) => formed_with(cluster, member).is_some(),
+        Err(_) => true,
+    }
 }
 
 /// Formats the value of the annotation [`labels::FORMED`].
@@ -62,10 +62,10 @@ pub(crate) fn annotation(uid: &str, id: ClusterId) -> String {
 }
 
 fn id_in_status(cluster: &EtcdCluster) -> Option<ClusterId> {
-    id(cluster.status.as_ref()?.cluster_id.as_ref()?)
+    parse_id(cluster.status.as_ref()?.cluster_id.as_ref()?)
 }
 
-fn id(text: &str) -> Option<ClusterId> {
+fn parse_id(text: &str) -> Option<ClusterId> {
     u64::from_str_radix(text, 16).ok().map(ClusterId)
 }
 

@@ -31,6 +31,15 @@ pub fn url(scheme: Scheme, address: &str, port: u16) -> String {
     }
 }
 
+/// Returns the address of a Pod whose etcd container is running.
+fn running_address(pod: &PodView) -> Option<&str> {
+    if pod.container.running.is_some() {
+        pod.address.as_deref()
+    } else {
+        None
+    }
+}
+
 /// An HTTP client for guards.
 #[derive(Debug)]
 pub struct Guards {
@@ -59,20 +68,23 @@ impl Guards {
 
     /// Like [`Self::query`], with the code of the guard's reason.
     pub(crate) async fn report(&self, pod: &PodView) -> Option<(GuardReport, Option<Timestamp>)> {
-        let address = pod.address.as_ref().filter(|_| pod.container.running.is_some())?;
+        let address = running_address(pod)?;
         let http = if self.keep.load(Ordering::Relaxed) {
             &self.keep_alive
         } else {
             &self.one_shot
         };
+
         let reply = http
             .get(&format!("{}/state", url(Scheme::Http, address, GUARD_PORT)), DEADLINE)
             .await
             .ok()?;
-        let state = (reply.status == 200)
-            .then(|| serde_json::from_slice(&reply.body).ok())
-            .flatten()?;
-        Some((state, reply.date))
+        if reply.status != 200 {
+            return None;
+        }
+
+        let report = serde_json::from_slice(&reply.body).ok()?;
+        Some((report, reply.date))
     }
 
     /// Returns the lineage that the guard in a Pod stored when it restored the member's data, if it did. The outer
@@ -89,9 +101,10 @@ impl Guards {
 
     /// Returns the revision of the etcd in a Pod from its metrics, which need no credentials and no quorum.
     pub(crate) async fn revision(&self, pod: &PodView) -> Option<i64> {
-        let address = pod.address.as_ref().filter(|_| pod.container.running.is_some())?;
+        let address = running_address(pod)?;
         let metrics = format!("{}/metrics", url(Scheme::Http, address, METRICS_PORT));
         let reply = self.one_shot.get(&metrics, DEADLINE).await.ok()?;
+
         let text = String::from_utf8_lossy(&reply.body);
         let value = text
             .lines()
@@ -137,8 +150,8 @@ impl Guards {
         uid: &str,
         request: &TakeSealedSnapshot,
     ) -> Result<(), GuardError> {
-        self.post(pod, name, uid, "sealed-snapshot", serde_json::to_vec(request).unwrap_or_default())
-            .await
+        let body = serde_json::to_vec(request).unwrap_or_default();
+        self.post(pod, name, uid, "sealed-snapshot", body).await
     }
 
     /// Tells the guard to reopen a stream of its member.
@@ -149,8 +162,8 @@ impl Guards {
         uid: &str,
         stream: IdleStream,
     ) -> Result<(), GuardError> {
-        self.post(pod, name, uid, "reconnect", serde_json::to_vec(&stream).unwrap_or_default())
-            .await
+        let body = serde_json::to_vec(&stream).unwrap_or_default();
+        self.post(pod, name, uid, "reconnect", body).await
     }
 
     /// Has the guard start a scratch etcd with other options.
@@ -174,13 +187,13 @@ impl Guards {
         pod: Option<&PodView>,
         name: &str,
         uid: &str,
-        description: &'static str,
+        path: &'static str,
         body: Vec<u8>,
     ) -> Result<(), GuardError> {
-        let rejection = self.post_within(PATIENCE, pod, name, uid, description, body).await?;
-        rejection.map_or(Ok(()), |why| {
-            Err(GuardError::Refused { member: name.to_owned(), what: description, why })
-        })
+        match self.post_within(PATIENCE, pod, name, uid, path, body).await? {
+            Some(why) => Err(GuardError::Refused { member: name.to_owned(), what: path, why }),
+            None => Ok(()),
+        }
     }
 
     /// Returns the guard's reason if it rejects the contents of the request.
@@ -190,7 +203,7 @@ impl Guards {
         pod: Option<&PodView>,
         name: &str,
         uid: &str,
-        description: &'static str,
+        path: &'static str,
         body: Vec<u8>,
     ) -> Result<Option<String>, GuardError> {
         let address = pod
@@ -198,16 +211,17 @@ impl Guards {
             .ok_or_else(|| GuardError::NoAddress(name.to_owned()))?;
         let reply = self
             .one_shot
-            .post(&format!("{}/{description}", url(Scheme::Http, address, GUARD_PORT)), uid, body, deadline)
+            .post(&format!("{}/{path}", url(Scheme::Http, address, GUARD_PORT)), uid, body, deadline)
             .await
             .map_err(|source| GuardError::Silent { member: name.to_owned(), source })?;
+
         match reply.status {
             200..=299 => Ok(None),
             422 => Ok(Some(String::from_utf8_lossy(&reply.body).into_owned())),
             404 => Err(GuardError::Older(name.to_owned())),
             _ => Err(GuardError::Refused {
                 member: name.to_owned(),
-                what: description,
+                what: path,
                 why: String::from_utf8_lossy(&reply.body).into_owned(),
             }),
         }

@@ -38,21 +38,26 @@ impl Facts {
             return None;
         }
 
-        let is_current = |side| {
-            let Certificates { leaves, problem, authorities, .. } = world.certificates.get(side);
-            problem.is_none()
-                && world.desired.ca_changes.get(side).is_none()
-                && (leaves.is_empty() || !authorities.is_empty())
-                && leaves.iter().all(|leaf| now < renewal(leaf.since, leaf.until))
-        };
         let is_applied = world.desired.not_applied.is_empty() && world.missing_role.is_none();
-        (is_applied && Side::ALL.into_iter().all(is_current)).then(|| Self {
+        if !is_applied || !Side::ALL.into_iter().all(|side| has_current_certificates(world, side, now)) {
+            return None;
+        }
+
+        Some(Self {
             certificates: world.certificates.clone(),
             users: world.desired.users.clone(),
             auth: world.auth.clone(),
             rejected_logins: world.rejected_logins.clone(),
         })
     }
+}
+
+fn has_current_certificates(world: &World, side: Side, now: Timestamp) -> bool {
+    let Certificates { leaves, problem, authorities, .. } = world.certificates.get(side);
+    problem.is_none()
+        && world.desired.ca_changes.get(side).is_none()
+        && (leaves.is_empty() || !authorities.is_empty())
+        && leaves.iter().all(|leaf| now < renewal(leaf.since, leaf.until))
 }
 
 /// A deleted Secret may be the cause, for example of a backup whose Pod does not start.
@@ -77,9 +82,11 @@ impl Idleness {
     /// Returns whether a pass skips the Secrets. `inputs` is a hash of everything that their contents depend on, or
     /// `None` if the Secrets must be read.
     pub(super) fn begin_pass(&mut self, inputs: Option<u64>, now: Timestamp) -> bool {
-        if std::mem::replace(&mut self.inputs, inputs) != inputs || inputs.is_none() {
+        if inputs.is_none() || inputs != self.inputs {
             self.unchanged = None;
         }
+        self.inputs = inputs;
+
         // The offset spreads the reads of a fleet evenly.
         let offset = inputs.unwrap_or_default() % PERIOD;
         let period = |time: Timestamp| (time.as_second().unsigned_abs() + offset) / PERIOD;
@@ -92,8 +99,11 @@ impl Idleness {
         if !self.reuses {
             self.read_at = now;
         }
-        let before = self.unchanged.take().filter(|(_, before)| Some(before) == facts.as_ref());
-        self.unchanged = before.or_else(|| Some((now, facts?)));
+
+        let previous = self.unchanged.as_ref().map(|(_, facts)| facts);
+        if previous != facts.as_ref() {
+            self.unchanged = facts.map(|facts| (now, facts));
+        }
     }
 
     pub(super) fn is_idle(&self, now: Timestamp) -> bool {
@@ -109,10 +119,10 @@ impl Idleness {
 
     /// Returns the facts that this pass uses in place of the Secrets.
     pub(super) fn certificates(&self) -> Option<Sides<Certificates>> {
-        self.unchanged
-            .as_ref()
-            .filter(|_| self.reuses)
-            .map(|(_, facts)| facts.certificates.clone())
+        if !self.reuses {
+            return None;
+        }
+        self.unchanged.as_ref().map(|(_, facts)| facts.certificates.clone())
     }
 }
 

@@ -20,14 +20,16 @@ impl KubernetesPlatform {
         let Some(spec) = cluster.spec.join() else {
             return Ok(());
         };
+
         let access = self.access(spec).await?;
-        let old = Inspection::of(&spec.endpoints, &access).await?;
-        self.check_conflicts(old.cluster_id, |_| true)?;
+        let source = Inspection::of(&spec.endpoints, &access).await?;
+        self.check_conflicts(source.cluster_id, |_| true)?;
+
         let certificates = self.shared.certificates(cluster);
         let password = certificates.ensure_password(None).await?;
-        let migration = Joiner { name: &self.objects.name, spec: &cluster.spec, password, local: false }
-            .begin(&old, &access)
-            .await?;
+        let joiner = Joiner { name: &self.objects.name, spec: &cluster.spec, password, local: false };
+        let migration = joiner.begin(&source, &access).await?;
+
         for (side, entries) in migration.authorities {
             certificates.take_over_authorities(side, entries).await?;
         }
@@ -36,8 +38,13 @@ impl KubernetesPlatform {
 
     /// Records the migration state and, in the same write, that the cluster has formed.
     pub(super) async fn write_join(&self, join: &Join) -> Result<(), KubernetesError> {
-        let (cluster, uid) = (self.objects.cluster()?, &self.objects.uid);
-        let annotations = json!({ labels::FORMED: formed::annotation(uid, join.cluster_id), labels::JOIN: format!("{uid}/{}", json!(join)) });
+        let cluster = self.objects.cluster()?;
+        let uid = &self.objects.uid;
+        let annotations = json!({
+            labels::FORMED: formed::annotation(uid, join.cluster_id),
+            labels::JOIN: format!("{uid}/{}", json!(join)),
+        });
+
         let change = json!({ "metadata": { "annotations": annotations } });
         Ok(self
             .objects
@@ -52,12 +59,14 @@ impl KubernetesPlatform {
             let name = location.secret_name.as_ref().ok_or_else(|| {
                 JoinError("`folder` is not supported on Kubernetes; use `secretName`".into())
             })?;
-            let found = self.shared.secrets.get(&self.objects.namespace, name, Duration::ZERO).await?;
-            let data = found.ok_or_else(|| JoinError(format!("Secret {name} does not exist")))?.held;
+            let secret = self.shared.secrets.get(&self.objects.namespace, name, Duration::ZERO).await?;
+            let data = secret.ok_or_else(|| JoinError(format!("Secret {name} does not exist")))?.held;
+
             access
                 .0
                 .extend(data.into_iter().filter(|(name, _)| entries.contains(&name.as_str())));
         }
+
         Ok(access)
     }
 
@@ -68,6 +77,7 @@ impl KubernetesPlatform {
         let Some(id) = formed::record(cluster).open_join().map(|join| join.cluster_id) else {
             return Ok(());
         };
+
         self.check_conflicts(id, |other| {
             formed::record(other).open_join().is_none()
                 || other.creation_timestamp() <= cluster.creation_timestamp()
@@ -76,22 +86,26 @@ impl KubernetesPlatform {
 
     /// Fails if another EtcdCluster has the same cluster ID and `wins`. The two would fight over the members.
     fn check_conflicts(&self, id: ClusterId, wins: impl Fn(&EtcdCluster) -> bool) -> Result<(), JoinError> {
-        let conflicts = |other: &EtcdCluster| {
-            let record = formed::record(other);
-            other.uid().as_ref() != Some(&self.objects.uid)
-                && record.cluster_id == Some(id)
-                && record.join().is_none_or(|join| join.phase != JoinPhase::Abandoned)
-        };
         let clusters = &self.objects.writer.stores.clusters;
-        let mut all = clusters
-            .keys()
-            .into_iter()
-            .filter_map(|key| clusters.get(&key.namespace, &key.name));
-        match all.any(|view| view.object.as_ref().is_ok_and(|other| conflicts(other) && wins(other))) {
-            true => {
-                Err(JoinError("another EtcdCluster already manages or is migrating these members".into()))
+        for key in clusters.keys() {
+            if let Some(view) = clusters.get(&key.namespace, &key.name)
+                && let Ok(other) = &view.object
+                && self.conflicts_with(other, id)
+                && wins(other)
+            {
+                return Err(JoinError(
+                    "another EtcdCluster already manages or is migrating these members".into(),
+                ));
             }
-            false => Ok(()),
         }
+
+        Ok(())
+    }
+
+    fn conflicts_with(&self, other: &EtcdCluster, id: ClusterId) -> bool {
+        let record = formed::record(other);
+        other.uid().as_ref() != Some(&self.objects.uid)
+            && record.cluster_id == Some(id)
+            && record.join().is_none_or(|join| join.phase != JoinPhase::Abandoned)
     }
 }

@@ -36,32 +36,38 @@ const OTHERS_TTL: Duration = Duration::from_secs(120);
 /// How long any other result is used.
 const LONG_TTL: Duration = Duration::from_secs(600);
 /// How many nodes are examined in the search for another node or zone.
-const SAMPLE: u32 = 20;
+const SAMPLE_SIZE: u32 = 20;
 
 /// The result of a list request. `None` if the operator may not read nodes.
-type Listed = Option<Vec<Node>>;
+type NodeList = Option<Vec<Node>>;
 
 /// Caches the node lists of one cluster by their selectors.
 #[derive(Debug, Default)]
-pub struct Nodes(Mutex<BTreeMap<String, (Instant, Listed)>>);
+pub struct Nodes(Mutex<BTreeMap<String, (Instant, NodeList)>>);
 
 impl Nodes {
-    /// Returns the state of a member's node. `in_doubt` is whether the member shows signs of a node failure.
+    /// Returns the state of a member's node. `is_suspect` is whether the member shows signs of a node failure.
     pub(crate) async fn host(
         &self,
         writer: &ApiWriter,
         name: &str,
-        in_doubt: bool,
+        is_suspect: bool,
         moves_on_drain: bool,
     ) -> Host {
-        let hurried =
-            |nodes: &[Node]| in_doubt || moves_on_drain || nodes.iter().any(|node| problem(node).is_some());
-        let found = self
-            .list(writer, &named(name), |nodes| if hurried(nodes) { SHORT_TTL } else { LONG_TTL })
+        let nodes = self
+            .list(writer, &by_name(name), |nodes| {
+                let has_problem = nodes.iter().any(|node| problem(node).is_some());
+                if is_suspect || moves_on_drain || has_problem {
+                    SHORT_TTL
+                } else {
+                    LONG_TTL
+                }
+            })
             .await;
-        let host = match found.as_deref() {
+
+        let host = match nodes.as_deref() {
             Some([node, ..]) => Host { leaving: moves_on_drain && is_drained(node), ..host(node) },
-            Some([]) if in_doubt => Host { trouble: Some(deleted(name)), ..Host::default() },
+            Some([]) if is_suspect => Host { trouble: Some(deleted(name)), ..Host::default() },
             Some([]) | None => Host::default(),
         };
         Host { name: name.to_owned(), occupied: true, ..host }
@@ -69,16 +75,16 @@ impl Nodes {
 
     /// Returns whether a node is known to be ready, and to have no taint that keeps away a Pod with this template.
     pub(super) async fn accepts(&self, writer: &ApiWriter, name: &str, template: Option<&Value>) -> bool {
-        let found = self.list(writer, &named(name), |_| SHORT_TTL).await.unwrap_or_default();
-        found
+        let nodes = self.list(writer, &by_name(name), |_| SHORT_TTL).await.unwrap_or_default();
+        nodes
             .iter()
             .any(|node| problem(node).is_none() && !is_drained(node) && tolerates(template, node))
     }
 
     /// Returns whether a cloud provider runs a node that [`Self::host`] has read.
     pub(super) fn is_in_cloud(&self, name: &str) -> bool {
-        let all = self.0.lock();
-        let nodes = named(name).field_selector.and_then(|key| all.get(&key)?.1.as_ref());
+        let cache = self.0.lock();
+        let nodes = by_name(name).field_selector.and_then(|key| cache.get(&key)?.1.as_ref());
         nodes.into_iter().flatten().any(is_in_cloud)
     }
 
@@ -96,9 +102,12 @@ impl Nodes {
         members: &[Incarnation],
         is_idle: bool,
     ) -> Option<Host> {
-        let first = used
-            .first()
-            .filter(|_| members.iter().filter(|member| !member.node.is_empty()).count() > 1)?;
+        let first = used.first()?;
+        let scheduled_members = members.iter().filter(|member| !member.node.is_empty()).count();
+        if scheduled_members <= 1 {
+            return None;
+        }
+
         let params = match used {
             [only] => ListParams::default().fields(&format!("metadata.name!={}", only.name)),
             _ if !first.zone.is_empty() && used.iter().all(|host| host.zone == first.zone) => {
@@ -106,10 +115,12 @@ impl Nodes {
             }
             _ => return None,
         };
-        let own = self.list(writer, &named(&first.name), |_| LONG_TTL).await?;
+
+        let own = self.list(writer, &by_name(&first.name), |_| LONG_TTL).await?;
         let others = self
-            .list(writer, &params.limit(SAMPLE), |_| if is_idle { LONG_TTL } else { OTHERS_TTL })
+            .list(writer, &params.limit(SAMPLE_SIZE), |_| if is_idle { LONG_TTL } else { OTHERS_TTL })
             .await?;
+
         others
             .iter()
             .find(|other| own.iter().any(|own| is_equivalent_node(other, own)))
@@ -122,30 +133,32 @@ impl Nodes {
         writer: &ApiWriter,
         params: &ListParams,
         ttl: impl Fn(&[Node]) -> Duration,
-    ) -> Listed {
+    ) -> NodeList {
         let key = params.field_selector.clone().or_else(|| params.label_selector.clone())?;
-        let known = self.0.lock().get(&key).cloned();
-        if let Some((at, nodes)) = &known
+        let cached = self.0.lock().get(&key).cloned();
+        if let Some((at, nodes)) = &cached
             && at.elapsed() < nodes.as_deref().map_or(LONG_TTL, ttl)
         {
             return nodes.clone();
         }
+
         let nodes = match writer.list_nodes(params).await {
             Ok(nodes) => Some(nodes.into_iter().map(trimmed).collect()),
-            Err(error) if error.passes() => return known?.1,
+            Err(error) if error.passes() => return cached?.1,
             Err(error) => {
                 debug!(%error, "cannot read nodes");
                 None
             }
         };
-        let mut all = self.0.lock();
-        all.retain(|_, (at, _)| at.elapsed() < LONG_TTL);
-        all.insert(key, (Instant::now(), nodes.clone()));
+
+        let mut cache = self.0.lock();
+        cache.retain(|_, (at, _)| at.elapsed() < LONG_TTL);
+        cache.insert(key, (Instant::now(), nodes.clone()));
         nodes
     }
 }
 
-fn named(node: &str) -> ListParams {
+fn by_name(node: &str) -> ListParams {
     ListParams::default().fields(&format!("metadata.name={node}"))
 }
 
@@ -164,17 +177,17 @@ fn is_drained(node: &Node) -> bool {
 /// Returns whether a Pod template has a toleration for the key of each taint of a node.
 fn tolerates(template: Option<&Value>, node: &Node) -> bool {
     let tolerations = template.and_then(|template| template.pointer("/spec/tolerations")?.as_array());
-    let keys = || {
-        tolerations
-            .into_iter()
-            .flatten()
-            .map(|toleration| toleration.get("key").and_then(Value::as_str))
-    };
+    let keys: Vec<_> = tolerations
+        .into_iter()
+        .flatten()
+        .map(|toleration| toleration.get("key").and_then(Value::as_str))
+        .collect();
+
     // A toleration without a key matches every taint.
     node.spec
         .taints
         .iter()
-        .all(|taint| keys().any(|key| key.is_none_or(|key| key == taint.key)))
+        .all(|taint| keys.iter().any(|key| key.is_none_or(|key| key == taint.key)))
 }
 
 /// Drops the metadata and conditions that are never read, which take most of a node's memory.
@@ -192,12 +205,11 @@ fn host(node: &Node) -> Host {
 
 /// Describes a node that is not ready, and what to do about it.
 fn problem(node: &Node) -> Option<String> {
-    let ready = node
-        .status
-        .conditions
-        .iter()
-        .find(|condition| condition.kind == "Ready")
-        .filter(|condition| condition.status != "True")?;
+    let ready = node.status.conditions.iter().find(|condition| condition.kind == "Ready")?;
+    if ready.status == "True" {
+        return None;
+    }
+
     let name = node.name_any();
     let since = ready
         .last_transition_time
@@ -207,6 +219,7 @@ fn problem(node: &Node) -> Option<String> {
         "Unknown" => format!("silent{since}"),
         _ => format!("not ready{since} ({})", ready.message),
     };
+
     Some(format!(
         "node {name} has been {state}; if it is powered off and permanently lost, run `{}`",
         out_of_service(&name)

@@ -9,7 +9,9 @@ use futures::future::join_all;
 use kube::ResourceExt;
 use quorate_api::EtcdCluster;
 use quorate_engine::Observed;
-use quorate_plan::{MemberName, PeerDomain, PlatformKind, Record, Scheme};
+use quorate_plan::{
+    Desired, MemberName, PeerDomain, PlatformKind, Record, Scheme, backups::Backups, hosts::Host,
+};
 
 use super::{
     cluster::KubernetesPlatform, formed::formed, observe_member::ObservedMember, parsed::ParsedCluster,
@@ -20,7 +22,7 @@ use crate::{
         cached::{MemberView, PvcView},
         store::Key,
     },
-    certificates::ObservedCertificates,
+    certificates::{ClusterCertificates, ObservedCertificates},
     error::KubernetesError,
     labels, render,
 };
@@ -31,6 +33,7 @@ impl KubernetesPlatform {
         let parsed = self.begin_observation()?;
         let cluster = Arc::clone(&parsed.cluster);
         self.check_join(&cluster)?;
+
         let members = self.objects.members();
         let mut desired = parsed.desired.clone();
         desired.awaited_credentials = self.awaited_credentials();
@@ -40,6 +43,7 @@ impl KubernetesPlatform {
             &self.objects.namespace,
             &self.shared.cluster_domain,
         ));
+
         let pvcs = self.objects.pvcs();
         let (owned, former): (Vec<_>, Vec<_>) = pvcs
             .into_iter()
@@ -48,27 +52,24 @@ impl KubernetesPlatform {
         desired
             .not_applied
             .extend(volumes.refused.iter().chain(&volumes.missing_class).cloned());
+
         let certificates = self.shared.certificates(&cluster);
-        let reused = self.idleness.lock().certificates();
-        let known = match reused {
-            // Without new identities, the operator keeps its client certificates.
-            Some(certificates) => ObservedCertificates { certificates, ..Default::default() },
-            None => certificates.observe(&desired, &members, &self.requests).await,
-        };
-        desired.ca_changes = known.ca_changes;
-        // Authentication may still be enabled from an earlier spec. A failure to read the password does not
-        // stop the members from being managed.
-        let unread = self.password.lock().is_none() && record.cluster_id.is_some();
-        if unread && let Ok(found) = Box::pin(certificates.password()).await {
-            *self.password.lock() = Some(found);
+        let tls = self.observe_certificates(&certificates, &desired, &members).await;
+        desired.ca_changes = tls.ca_changes;
+
+        if record.cluster_id.is_some() {
+            self.load_password(&certificates).await;
         }
-        desired.users = Box::pin(self.desired_users(&cluster))
-            .await
-            .filter(|_| record.open_join().is_none());
+        let users = Box::pin(self.desired_users(&cluster)).await;
+        desired.users = if record.open_join().is_some() { None } else { users };
+
         let credentials = certificates
-            .credentials(&self.credentials, &known.operator_identities)?
+            .credentials(&self.credentials, &tls.operator_identities)?
             .with_password(self.password.lock().clone().flatten());
-        known.outdated.into_iter().for_each(|member| self.shared.enqueue_member(member));
+        for member in tls.outdated {
+            self.shared.enqueue_member(member);
+        }
+
         self.record_readiness();
         let clients = if desired.tls.client.under_tls() {
             Scheme::Https
@@ -83,6 +84,7 @@ impl KubernetesPlatform {
         .await;
         desired.not_applied.extend(self.in_place.failure());
         desired.warnings.extend(ignored_variables_warning(&observations));
+
         let name = |member: &ObservedMember| member.incarnation.name.clone();
         let endpoints = observations
             .iter()
@@ -93,15 +95,15 @@ impl KubernetesPlatform {
         let restored = restored.or_else(|| recorded_restore(&cluster));
         let ready_by_kubelet = observations.iter().filter(|member| member.ready).map(name).collect();
         let first_starts = observations.iter().filter(|member| member.first_start).map(name).collect();
-        let hosts = observations.iter().filter_map(|member| member.host.clone());
-        let hosts: BTreeMap<_, _> = hosts.map(|host| (host.name.clone(), host)).collect();
-        let mut hosts: Vec<_> = hosts.into_values().collect();
+        let mut hosts = distinct_hosts(&observations);
+
         let mut incarnations: Vec<_> = observations.into_iter().map(|member| member.incarnation).collect();
         Box::pin(self.observe_former_data(&parsed, &members, &mut incarnations)).await;
         volumes.complete(&mut incarnations);
         if volumes.missing_class.is_none() {
             Box::pin(self.find_taken_room(&members, &mut incarnations)).await;
         }
+
         if self.moves_on_drain() && self.nodes.is_forbidden() {
             desired.not_applied.push(
                 "spec.drainPolicy is not applied, because the operator may not read nodes; set rbac.clusterReads in \
@@ -109,6 +111,7 @@ impl KubernetesPlatform {
                     .into(),
             );
         }
+
         let without_member = owned.iter().filter(|pvc| {
             !pvc.identity.deleting && !members.iter().any(|member| member.identity.name == pvc.identity.name)
         });
@@ -126,13 +129,12 @@ impl KubernetesPlatform {
                     .map(|member| MemberName(member.identity.name.clone())),
             );
         }
+
         let successor = successor(&parsed, &members, &mut incarnations);
-        let key = Key::new(&self.objects.namespace, &self.objects.name);
-        let backups = self.shared.backups.lock().get(&key).cloned();
-        // The backup controller learns of a new cluster ID only from the status.
-        let backups = backups.map(|backups| backups.checked(record.cluster_id, None));
+        let backups = self.backups(&record);
         self.record_data_loss(&mut incarnations);
         self.renew_old_guard(&mut desired, &mut incarnations);
+
         if record.cluster_id.is_some() {
             let search = self
                 .nodes
@@ -140,6 +142,7 @@ impl KubernetesPlatform {
             let alternative = Box::pin(search).await;
             hosts.extend(alternative);
         }
+
         incarnations.sort_by(|a, b| (a.created, &a.name).cmp(&(b.created, &b.name)));
         Ok(Observed {
             cluster: self.objects.name.clone(),
@@ -151,7 +154,7 @@ impl KubernetesPlatform {
             record: Record { serial: serial(&cluster, &members, &owned), ..record },
             configurations: parsed.configurations.clone(),
             incarnations,
-            certificates: known.certificates,
+            certificates: tls.certificates,
             credentials,
             snapshots,
             orphaned_volumes: orphaned.into_iter().collect(),
@@ -174,9 +177,54 @@ impl KubernetesPlatform {
             Some(parsed) if parsed.cluster.metadata.resource_version == *version => parsed,
             _ => ParsedCluster::of(&self.objects)?,
         };
+
         *self.observed.lock() = Some(Arc::clone(&parsed));
         Ok(parsed)
     }
+
+    async fn observe_certificates(
+        &self,
+        certificates: &ClusterCertificates<'_>,
+        desired: &Desired,
+        members: &[Arc<MemberView>],
+    ) -> ObservedCertificates {
+        let reused = self.idleness.lock().certificates();
+        match reused {
+            // Without new identities, the operator keeps its client certificates.
+            Some(certificates) => ObservedCertificates { certificates, ..Default::default() },
+            None => certificates.observe(desired, members, &self.requests).await,
+        }
+    }
+
+    /// Reads the admin password once, because authentication may still be enabled from an earlier spec. A failure does
+    /// not stop the members from being managed.
+    async fn load_password(&self, certificates: &ClusterCertificates<'_>) {
+        if self.password.lock().is_some() {
+            return;
+        }
+
+        if let Ok(password) = Box::pin(certificates.password()).await {
+            *self.password.lock() = Some(password);
+        }
+    }
+
+    fn backups(&self, record: &Record) -> Option<Backups> {
+        let key = Key::new(&self.objects.namespace, &self.objects.name);
+        let backups = self.shared.backups.lock().get(&key).cloned()?;
+
+        // The backup controller learns of a new cluster ID only from the status.
+        Some(backups.checked(record.cluster_id, None))
+    }
+}
+
+/// Returns the members' nodes, sorted by name.
+fn distinct_hosts(members: &[ObservedMember]) -> Vec<Host> {
+    let by_name: BTreeMap<_, _> = members
+        .iter()
+        .filter_map(|member| member.host.clone())
+        .map(|host| (host.name.clone(), host))
+        .collect();
+    by_name.into_values().collect()
 }
 
 /// Names the `ETCD_*` variables that the spec does not show, because they come from `envFrom`, the image or a webhook.
@@ -204,10 +252,10 @@ fn recorded_restore(cluster: &EtcdCluster) -> Option<String> {
 
 /// Returns the highest member serial that has been assigned.
 fn serial(cluster: &EtcdCluster, members: &[Arc<MemberView>], pvcs: &[Arc<PvcView>]) -> u64 {
-    let written = cluster.annotations().get(labels::SERIAL).and_then(|text| text.parse().ok());
-    let of_members = members.iter().map(|member| member.object.spec.serial.cast_unsigned());
-    let of_pvcs = pvcs.iter().filter_map(|pvc| pvc.serial);
-    of_members.chain(of_pvcs).chain(written).max().unwrap_or_default()
+    let recorded = cluster.annotations().get(labels::SERIAL).and_then(|text| text.parse().ok());
+    let member_serials = members.iter().map(|member| member.object.spec.serial.cast_unsigned());
+    let pvc_serials = pvcs.iter().filter_map(|pvc| pvc.serial);
+    member_serials.chain(pvc_serials).chain(recorded).max().unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -62,24 +62,31 @@ fn is_first_start(member: &MemberView, guard: Option<&GuardState>) -> bool {
 
 /// Detects a Pod that is older than its EtcdMember's spec. This happens if the operator exits between
 /// updating the EtcdMember and deleting the Pod.
-fn stale(member: &MemberView, pod: Option<&PodView>, formed: bool) -> Option<Drift> {
-    if velero::is_orphaned_voter(pod?, formed) {
+fn stale_pod_drift(member: &MemberView, pod: Option<&PodView>, formed: bool) -> Option<Drift> {
+    let pod = pod?;
+    if velero::is_orphaned_voter(pod, formed) {
         return Some(Drift::new(DriftCause::Guard, "its Pod no longer belongs to its EtcdMember"));
     }
+
     // Recreating a restored Pod too early would interrupt Velero, which may be copying files through it.
-    let fingerprint = pod
-        .filter(|pod| !pod.identity.deleting && pod.owner.is_some())?
-        .fingerprint
-        .as_ref()?;
+    if pod.identity.deleting || pod.owner.is_none() {
+        return None;
+    }
+
+    let fingerprint = pod.fingerprint.as_ref()?;
+    if *fingerprint == render::pod_fingerprint(&member.object) {
+        return None;
+    }
+
     let message = "its Pod was created before the last change to its EtcdMember";
-    (*fingerprint != render::pod_fingerprint(&member.object))
-        .then(|| Drift::new(DriftCause::StalePod(fingerprint.clone()), message))
+    Some(Drift::new(DriftCause::StalePod(fingerprint.clone()), message))
 }
 
 /// Returns a Pod that is being deleted as a Pod that is running, but that no Service routes clients to.
 fn still_running(pod: &PodView) -> PodView {
     let mut pod = pod.clone();
-    (pod.identity.deleting, pod.ready.is) = (false, false);
+    pod.identity.deleting = false;
+    pod.ready.is = false;
     pod.ready.why = "it was deleted, and stops as soon as its node returns".into();
     pod
 }
@@ -92,10 +99,13 @@ fn is_on_failed_node(PodView { ready, .. }: &PodView) -> bool {
 
 /// Names a spec field that changed after the member was created and that only a new member can apply.
 fn changed_since_creation(member: &EtcdMember, cluster: &EtcdCluster) -> Option<String> {
-    changed_storage(member, cluster).or_else(|| {
-        (member.spec.restores != render::first_data(cluster))
-            .then(|| "spec.bootstrap.from changed after the member was created".into())
-    })
+    if let Some(message) = changed_storage(member, cluster) {
+        return Some(message);
+    }
+    if member.spec.restores != render::first_data(cluster) {
+        return Some("spec.bootstrap.from changed after the member was created".into());
+    }
+    None
 }
 
 fn changed_storage(member: &EtcdMember, cluster: &EtcdCluster) -> Option<String> {
@@ -103,19 +113,30 @@ fn changed_storage(member: &EtcdMember, cluster: &EtcdCluster) -> Option<String>
         .then(|| "spec.storage changed after the member was created".into())
 }
 
+fn endpoint(member: &MemberView, pod: &PodView) -> Option<Endpoint> {
+    let address = pod.address.as_ref()?;
+    let transport = &member.object.spec.transport;
+
+    Some(Endpoint {
+        client_url: url(address, transport.client.listen, CLIENT_PORT, CLIENT_TLS_PORT),
+        peer_url: url(address, transport.peer.listen, PEER_PORT, PEER_TLS_PORT),
+        metrics_url: Some(guards::url(Scheme::Http, address, METRICS_PORT)),
+    })
+}
+
 /// Returns the URL at which the operator reaches a member. Prefers HTTP as long as the member listens on it.
-fn url(address: &str, listen: Listen, plain: u16, secure: u16) -> String {
-    match listen.has(Scheme::Http) {
-        true => guards::url(Scheme::Http, address, plain),
-        false => guards::url(Scheme::Https, address, secure),
+fn url(address: &str, listen: Listen, plain_port: u16, tls_port: u16) -> String {
+    if listen.has(Scheme::Http) {
+        guards::url(Scheme::Http, address, plain_port)
+    } else {
+        guards::url(Scheme::Https, address, tls_port)
     }
 }
 
 impl KubernetesPlatform {
     /// Returns the last error that prevented a member's objects from being created.
     pub(crate) fn creation_error(&self, member: &MemberView) -> Option<String> {
-        let all = self.shared.setbacks.lock();
-        all.get(&member.identity.key()).cloned()
+        self.shared.setbacks.lock().get(&member.identity.key()).cloned()
     }
 
     /// Observes a member's objects and queries its guard.
@@ -132,14 +153,24 @@ impl KubernetesPlatform {
     ) -> ObservedMember {
         let cluster = &*parsed.cluster;
         let name = &member.identity.name;
-        let (pod, pvc) = (self.objects.pod(name), self.objects.pvc(name));
+        let pod = self.objects.pod(name);
+        let pvc = self.objects.pvc(name);
+
         let VolumeLocation { lost_reason: volume_gone, node: volume_node } =
             self.volumes.locate(&self.objects.writer, pod.as_deref(), pvc.as_deref()).await;
         let node = pod.as_ref().and_then(|pod| pod.node.clone()).or(volume_node);
         let (response, host) = self.query_guard_and_node(pod.as_deref(), node.as_deref()).await;
+
         // A Pod on a silent node keeps running although it is being deleted.
-        let lingers = response.is_some() && pod.as_ref().is_some_and(|pod| pod.identity.deleting);
-        let pod = pod.map(|pod| if lingers { Arc::new(still_running(&pod)) } else { pod });
+        let is_lingering = response.is_some() && pod.as_ref().is_some_and(|pod| pod.identity.deleting);
+        let pod = pod.map(|pod| {
+            if is_lingering {
+                Arc::new(still_running(&pod))
+            } else {
+                pod
+            }
+        });
+
         let now = Timestamp::now();
         let (report, date) = response.unzip();
         let guard_blocker = report.as_ref().and_then(GuardReport::blocker);
@@ -149,18 +180,31 @@ impl KubernetesPlatform {
             .as_ref()
             .map(|report| report.ignored_variables.clone())
             .unwrap_or_default();
+
         let pod_wait = match &pod {
             Some(pod) => Box::pin(self.pod_wait(member, pod, pvc.as_deref())).await,
             None => None,
         };
-        let (guard, measured) = report.map(|report| (report.state, report.resources)).unzip();
-        let measured = pod
-            .as_ref()
-            .map(|pod| self.last_resource_report(pod, measured))
-            .unwrap_or_default();
+
+        let (guard, resource_report) = report.map(|report| (report.state, report.resources)).unzip();
+        let resource_report = match &pod {
+            Some(pod) => self.last_resource_report(pod, resource_report),
+            None => ResourceReport::default(),
+        };
         let clock_offset = date.flatten().map(|date| date.duration_since(now));
+
         let creation_error = self.creation_error(member);
         let formed = formed_with(cluster, &member.object);
+        let node_failed = host.as_ref().is_some_and(|host| host.trouble.is_some())
+            || pod.as_deref().is_some_and(is_on_failed_node);
+        let misplaced = match formed {
+            Some(_) if member.object.spec.admission.is_some() => misplaced.get(name).cloned(),
+            // A field that the spec omits matches any PVC, but a reserved member must not keep a reverted mistake.
+            Some(_) => changed_storage(&member.object, cluster),
+            // The cluster has never formed, so replacing the member loses no data.
+            None => changed_since_creation(&member.object, cluster),
+        };
+
         let facts = Facts {
             member,
             pod: pod.as_deref(),
@@ -168,30 +212,24 @@ impl KubernetesPlatform {
             guard: guard.as_ref(),
             guard_blocker,
             guard_contents,
-            node_failed: host.as_ref().is_some_and(|host| host.trouble.is_some())
-                || pod.as_deref().is_some_and(is_on_failed_node),
+            node_failed,
             clock_offset,
-            seen: pod.as_deref().and_then(|pod| self.seen(pod)),
+            seen: pod.as_deref().and_then(|pod| self.readiness_observed_at(pod)),
             formed: formed.is_some(),
             peers_placed: self.peers_placed(member),
             volume_gone: volume_gone.as_deref(),
             pod_wait,
             setback: creation_error.as_deref(),
-            drift: self.drift(member, pod.as_deref(), parsed, &measured),
+            drift: self.drift(member, pod.as_deref(), parsed, &resource_report),
             restart_all: annotation(cluster, labels::RESTART_ALL),
-            misplaced: match formed {
-                Some(_) if member.object.spec.admission.is_some() => misplaced.get(name).cloned(),
-                // A field that the spec omits matches any PVC, but a reserved member must not keep a reverted mistake.
-                Some(_) => changed_storage(&member.object, cluster),
-                // The cluster has never formed, so replacing the member loses no data.
-                None => changed_since_creation(&member.object, cluster),
-            },
+            misplaced,
             clients,
             domain,
             now,
         };
+
         let mut incarnation = Incarnation {
-            resources: self.resources(member, pod.as_deref(), cluster, measured, space),
+            resources: self.resources(member, pod.as_deref(), cluster, resource_report, space),
             in_place: self.in_place.observe(&self.objects, cluster, member, creation_error.is_some()),
             pod: Some(render::member_pod(&member.object.spec)),
             on_cloud_node: node.as_deref().is_some_and(|node| self.nodes.is_in_cloud(node)),
@@ -199,20 +237,17 @@ impl KubernetesPlatform {
             ..incarnation::incarnation(&facts)
         };
         // The data goes with the Pod, whose deletion cannot be canceled.
-        if lingers && incarnation.ephemeral {
+        if is_lingering && incarnation.ephemeral {
             incarnation.data.contents = Contents::Absent;
         }
+
         let first_start = is_first_start(member, guard.as_ref()) && !incarnation.data.is_unreadable();
-        let transport = &member.object.spec.transport;
         let ready = pod.as_ref().is_some_and(|pod| !pod.identity.deleting && pod.ready.is);
-        let endpoint = pod.and_then(|pod| pod.address.clone()).map(|address| Endpoint {
-            client_url: url(&address, transport.client.listen, CLIENT_PORT, CLIENT_TLS_PORT),
-            peer_url: url(&address, transport.peer.listen, PEER_PORT, PEER_TLS_PORT),
-            metrics_url: Some(guards::url(Scheme::Http, &address, METRICS_PORT)),
-        });
+        let endpoint = pod.and_then(|pod| endpoint(member, &pod));
         let (snapshots, restored) = guard
             .map(|guard| (guard.snapshots, formed.and(guard.restored)))
             .unwrap_or_default();
+
         ObservedMember {
             incarnation,
             host,
@@ -231,25 +266,26 @@ impl KubernetesPlatform {
         member: &MemberView,
         pod: Option<&PodView>,
         parsed: &ParsedCluster,
-        measured: &ResourceReport,
+        resource_report: &ResourceReport,
     ) -> Option<Drift> {
         // This comes first, because the planner ignores a difference from a spec that it has rejected.
         let is_formed = formed_with(&parsed.cluster, &member.object).is_some();
-        if let Some(stale) = stale(member, pod, is_formed) {
-            return Some(stale);
+        if let Some(drift) = stale_pod_drift(member, pod, is_formed) {
+            return Some(drift);
         }
         if let Some(message) = render::pod_difference(&member.object.spec, parsed.desired.pod.as_ref()?) {
             return Some(Drift::new(DriftCause::Pod(render::pod_fingerprint(&member.object)), message));
         }
 
-        let restart = measured
-            .needs_restart
-            .then(|| "etcd follows its new memory limit only after a restart".to_owned());
-        let message = self
-            .in_place
-            .unchangeable(&self.objects, member, pod?, &parsed.cluster)
-            .or(restart)?;
-        Some(Drift::new(DriftCause::InPlaceUpdate, message))
+        if let Some(message) = self.in_place.unchangeable(&self.objects, member, pod?, &parsed.cluster) {
+            return Some(Drift::new(DriftCause::InPlaceUpdate, message));
+        }
+        if resource_report.needs_restart {
+            let message = "etcd follows its new memory limit only after a restart";
+            return Some(Drift::new(DriftCause::InPlaceUpdate, message));
+        }
+
+        None
     }
 
     /// Returns the response of a member's guard, and the state of its node. The guard of a Pod that is being
@@ -262,22 +298,22 @@ impl KubernetesPlatform {
         let (Some(pod), Some(node)) = (pod, node) else {
             return (None, None);
         };
-        let (guards, deleting) = (&self.shared.guards, pod.identity.deleting);
-        let response = if deleting { None } else { guards.report(pod).await };
-        let starting = pod
+
+        let guards = &self.shared.guards;
+        let is_deleting = pod.identity.deleting;
+        let mut response = if is_deleting { None } else { guards.report(pod).await };
+
+        let is_starting = pod
             .created
             .is_some_and(|created| elapsed(created, Timestamp::now()) < POD_STARTUP);
-        let in_doubt = !starting && (response.is_none() || !pod.ready.is);
+        let is_suspect = !is_starting && (response.is_none() || !pod.ready.is);
         let host =
-            Box::pin(self.nodes.host(&self.objects.writer, node, in_doubt, self.moves_on_drain())).await;
-        (
-            if deleting && host.trouble.is_some() {
-                guards.report(pod).await
-            } else {
-                response
-            },
-            Some(host),
-        )
+            Box::pin(self.nodes.host(&self.objects.writer, node, is_suspect, self.moves_on_drain())).await;
+
+        if is_deleting && host.trouble.is_some() {
+            response = guards.report(pod).await;
+        }
+        (response, Some(host))
     }
 
     /// Returns whether the Pods of all initial members have IP addresses. True for a member that joins later.
@@ -296,6 +332,7 @@ impl KubernetesPlatform {
     pub(crate) fn orphan(&self, pvc: &PvcView, domain: &PeerDomain, parsed: &ParsedCluster) -> Incarnation {
         let name = MemberName(pvc.identity.name.clone());
         let (peer_url, second_peer_url) = domain.peer_urls(&name, pvc.transport.peer.listen);
+
         let assumed = configuration::assumed(&parsed.desired, &parsed.configurations, pvc.transport.clone());
         let version = pvc
             .version
@@ -304,12 +341,14 @@ impl KubernetesPlatform {
             .unwrap_or(assumed.version);
         let member_template = MemberTemplate { version, ..assumed };
         let created = pvc.created.unwrap_or(Timestamp::UNIX_EPOCH);
+
         let namespace = &self.objects.namespace;
         let reason = format!(
             "its EtcdMember was deleted and is being recreated from its PVC in namespace {namespace}"
         );
         let process = Process::Blocked { why: reason, at: Timestamp::UNIX_EPOCH };
         let data = Data::known(true, true);
+
         Incarnation {
             peer_url,
             second_peer_url,
@@ -328,13 +367,15 @@ impl KubernetesPlatform {
             .stores
             .pods
             .of_cluster(&self.objects.namespace, &self.objects.name);
+
         let mut seen = self.seen.lock();
-        let (before, now) = (std::mem::take(&mut *seen), Timestamp::now());
-        let states = pods.iter().map(|pod| (pod.identity.uid.clone(), pod.ready.is));
-        seen.extend(states.map(|state| {
-            let since = before.get(&state).copied().unwrap_or(now);
-            (state, since)
-        }));
+        let previous = std::mem::take(&mut *seen);
+        let now = Timestamp::now();
+        for pod in &pods {
+            let state = (pod.identity.uid.clone(), pod.ready.is);
+            let since = previous.get(&state).copied().unwrap_or(now);
+            seen.insert(state, since);
+        }
     }
 
     /// Returns whether a Pod existed when this pass began its observation. True if the caller has made no observation.
@@ -342,7 +383,7 @@ impl KubernetesPlatform {
         self.observed.lock().is_none() || self.seen.lock().keys().any(|(uid, _)| *uid == pod.identity.uid)
     }
 
-    fn seen(&self, pod: &PodView) -> Option<Timestamp> {
+    fn readiness_observed_at(&self, pod: &PodView) -> Option<Timestamp> {
         let seen = self.seen.lock();
         seen.get(&(pod.identity.uid.clone(), pod.ready.is)).copied()
     }
@@ -352,9 +393,13 @@ impl KubernetesPlatform {
         let mut lost = self.lost.lock();
         for member in incarnations.iter_mut() {
             let contents = &member.data.contents;
-            let known = lost.remove(&member.name).filter(|(known, _)| known == contents);
+            let previous = lost.remove(&member.name);
+
             if member.data.started && matches!(contents, Contents::Absent | Contents::Terminating) {
-                let since = known.map_or_else(Timestamp::now, |(_, since)| since);
+                let since = match previous {
+                    Some((previous_contents, since)) if previous_contents == *contents => since,
+                    _ => Timestamp::now(),
+                };
                 lost.insert(member.name.clone(), (contents.clone(), since));
                 member.lost_since = Some(since);
             }

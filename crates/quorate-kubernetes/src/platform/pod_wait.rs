@@ -21,17 +21,16 @@ impl KubernetesPlatform {
         pod: &PodView,
         pvc: Option<&PvcView>,
     ) -> Option<PodWait> {
-        if pod.container.running.is_some()
-            || pod.identity.deleting
-            || elapsed(pod.created?, Timestamp::now()) < USUAL_START
-        {
+        if pod.container.running.is_some() || pod.identity.deleting {
             return None;
         }
+        if elapsed(pod.created?, Timestamp::now()) < USUAL_START {
+            return None;
+        }
+
+        let key = format!("{}/{:?}", pod.identity.uid, pod.node);
         let lookup = async { Ok(self.look_up_wait(member, pod, pvc).await) };
-        self.pod_waits
-            .get(&format!("{}/{:?}", pod.identity.uid, pod.node), lookup)
-            .await
-            .ok()?
+        self.pod_waits.get(&key, lookup).await.ok()?
     }
 
     async fn look_up_wait(
@@ -42,27 +41,33 @@ impl KubernetesPlatform {
     ) -> Option<PodWait> {
         let writer = &self.objects.writer;
         let volume = pvc.and_then(|pvc| pvc.volume.as_ref());
+
         if pod.node.is_none() {
             if let Some(volume) = volume {
                 return volumes::zone_without_nodes(writer, volume).await.map(PodWait::Zone);
             }
+
             let claim = member.object.spec.restores.as_ref()?.store.claim_name.as_ref()?;
             return writer
                 .store_holder(&self.objects.namespace, &render::store_label(claim))
                 .await
                 .map(PodWait::Store);
         }
+
         let event = writer.start_warning(&pod.identity).await?;
-        let quote = format!("{}: {}", event.reason, event.message);
-        Some(match pvc {
-            _ if event.reason != FAILED_MOUNT => PodWait::Infrastructure(quote),
-            Some(pvc) if volume.is_some_and(|volume| event.message.contains(volume)) => {
-                match volumes::is_local(writer, pvc).await {
-                    Ok(true) => PodWait::LocalVolume(quote),
-                    Ok(false) | Err(_) => PodWait::Infrastructure(quote),
-                }
-            }
-            _ => PodWait::OtherVolume(quote),
-        })
+        let message = format!("{}: {}", event.reason, event.message);
+        if event.reason != FAILED_MOUNT {
+            return Some(PodWait::Infrastructure(message));
+        }
+
+        let names_data_volume = volume.is_some_and(|volume| event.message.contains(volume));
+        if !names_data_volume {
+            return Some(PodWait::OtherVolume(message));
+        }
+
+        match volumes::is_local(writer, pvc?).await {
+            Ok(true) => Some(PodWait::LocalVolume(message)),
+            Ok(false) | Err(_) => Some(PodWait::Infrastructure(message)),
+        }
     }
 }

@@ -1,5 +1,7 @@
 //! Tries a member's next objects before its Pod is deleted or its PVC is created.
 
+use std::sync::Arc;
+
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use quorate_api::{
@@ -7,7 +9,7 @@ use quorate_api::{
     added::{self, Extended},
 };
 use quorate_member::guard::protocol::TryOptions;
-use quorate_plan::{Change, Incarnation, PodSettings, TrialError};
+use quorate_plan::{Change, Incarnation, MemberName, PodSettings, TrialError};
 
 use super::{
     cluster::KubernetesPlatform,
@@ -38,46 +40,63 @@ impl KubernetesPlatform {
         observed: &Incarnation,
         change: &Change,
     ) -> Result<(), KubernetesError> {
-        let (name, parsed, writer) = (&observed.name, self.parsed()?, &self.objects.writer);
+        let name = &observed.name;
+        let parsed = self.parsed()?;
+
         let (config, successor) = match change {
             Change::Restart(config) => (config, None),
-            Change::Replace(config) => {
-                let successor = self.objects.members().into_iter().find(|other| {
-                    other.object.spec.admission.is_none()
-                        && other.object.annotations().get(labels::SUCCEEDS) == Some(&name.0)
-                });
-                (config, successor)
-            }
+            Change::Replace(config) => (config, self.reserved_successor(name)),
         };
-        // A second Pod of the successor would count toward the quotas twice.
-        let has_pod = successor
+        let successor_has_pod = successor
             .as_ref()
             .is_some_and(|member| self.objects.pod(&member.identity.name).is_some());
-        let member = successor.map_or_else(|| self.objects.existing_member(name), Ok)?;
+        let member = match successor {
+            Some(successor) => successor,
+            None => self.objects.existing_member(name)?,
+        };
+
         let EtcdMemberSpec { serial, admission, storage, .. } = member.object.spec.clone();
         let settings = self.pod_settings(config)?;
         let fresh =
             render::new_member(&parsed.cluster, name, serial.cast_unsigned(), config, &settings, admission);
         let next = EtcdMember { spec: EtcdMemberSpec { storage, ..fresh.spec }, ..member.object.clone() };
         let pod = render::pod(&next, true, &self.shared.render_context(&self.objects.namespace))?;
-        Box::pin(
-            self.shared
-                .certificates(&parsed.cluster)
-                .prepare_member_secret(&member, &config.transport),
-        )
-        .await?;
-        references::check(writer, &pod).await?;
+
+        let certificates = self.shared.certificates(&parsed.cluster);
+        Box::pin(certificates.prepare_member_secret(&member, &config.transport)).await?;
+        references::check(&self.objects.writer, &pod).await?;
+
         // A member that does not serve may lack the CPU for a trial, and has nothing to lose.
-        if matches!(change, Change::Restart(_)) && observed.report.as_ref().is_some_and(|report| report.ready)
-        {
+        if matches!(change, Change::Restart(_)) && is_serving(observed) {
             Box::pin(self.try_in_pod(&member, &next, &settings)).await?;
         }
-        if has_pod {
+
+        // A second Pod of the successor would count toward the quotas twice.
+        if successor_has_pod {
             return Ok(());
         }
-        let Err(refusal) = writer.try_member_pod(&pod, next.spec.pod_template.as_ref()).await else {
+        self.try_pod_creation(&pod, &next, name).await
+    }
+
+    fn reserved_successor(&self, predecessor: &MemberName) -> Option<Arc<MemberView>> {
+        self.objects.members().into_iter().find(|member| {
+            member.object.spec.admission.is_none()
+                && member.object.annotations().get(labels::SUCCEEDS) == Some(&predecessor.0)
+        })
+    }
+
+    /// Checks that the API server would accept `pod` once the Pod of the member `name` is deleted.
+    async fn try_pod_creation(
+        &self,
+        pod: &Pod,
+        next: &EtcdMember,
+        name: &MemberName,
+    ) -> Result<(), KubernetesError> {
+        let writer = &self.objects.writer;
+        let Err(refusal) = writer.try_member_pod(pod, next.spec.pod_template.as_ref()).await else {
             return Ok(());
         };
+
         // Quotas are the last stage of admission, and the old Pod still counts toward them.
         if let Some(exceeded) = refusal.exceeded_quota()
             && let Some(Pod { spec: Some(old), .. }) =
@@ -86,6 +105,7 @@ impl KubernetesPlatform {
         {
             return Ok(());
         }
+
         Err(refusal.into())
     }
 
@@ -99,7 +119,7 @@ impl KubernetesPlatform {
         let name = &observed.name;
         let follows_spec =
             matches!(change, Change::Restart(config) if config.pod() == parsed.desired.pod.as_ref());
-        if !follows_spec || !observed.report.as_ref().is_some_and(|report| report.ready) {
+        if !follows_spec || !is_serving(observed) {
             return Ok(None);
         }
 
@@ -126,7 +146,8 @@ impl KubernetesPlatform {
         next: &EtcdMember,
         settings: &PodSettings,
     ) -> Result<(), KubernetesError> {
-        let (name, current) = (&member.identity.name, &member.object.spec);
+        let name = &member.identity.name;
+        let current = &member.object.spec;
         let Some(pod) = self.objects.pod(name) else {
             return Ok(());
         };
@@ -136,6 +157,7 @@ impl KubernetesPlatform {
         if current.version != next.spec.version || current.options == next.spec.options {
             return Ok(());
         }
+
         // The kubelet evicts a Pod that exceeds the size limit of its emptyDir, and the guard cannot see that limit.
         let may_write = current.storage.as_ref().is_none_or(|storage| storage.empty_dir.is_none());
         let request = TryOptions { options: next.spec.options.clone(), may_write };
@@ -157,26 +179,43 @@ impl KubernetesPlatform {
             Err(error) if error.already_exists() => return Ok(()),
             stored => stored?,
         };
-        let (sent, kept) = (&member.spec, &stored.spec);
-        // The planner compares the version and the options only for a planned move.
-        let moves = member.annotations().contains_key(labels::SUCCEEDS);
-        let fields = [
-            ("storage", fit::volume_spec_differs(kept.storage.as_ref(), sent.storage.as_ref())),
-            ("transport", kept.transport != sent.transport),
-            ("version", moves && kept.version != sent.version),
-            ("options", moves && kept.options != sent.options),
-        ];
-        let altered = fields
-            .into_iter()
-            .find_map(|(field, differs)| differs.then(|| field.to_owned()));
-        let Some(altered) = altered.or_else(|| render::pod_difference(kept, settings)) else {
+
+        let altered = match altered_field(member, &stored.spec) {
+            Some(field) => Some(field.to_owned()),
+            None => render::pod_difference(&stored.spec, settings),
+        };
+        let Some(altered) = altered else {
             return Ok(());
         };
+
         Err(unworkable(
             format!("EtcdMember {}", member.name_any()),
             format!(
                 "the API server alters its spec ({altered}); exempt EtcdMembers from mutating admission, or update the CRDs"
             ),
         ))
+    }
+}
+
+fn is_serving(member: &Incarnation) -> bool {
+    member.report.as_ref().is_some_and(|report| report.ready)
+}
+
+/// Names a field that the API server has altered, and that would make the member outdated.
+fn altered_field(member: &EtcdMember, stored: &EtcdMemberSpec) -> Option<&'static str> {
+    let sent = &member.spec;
+    // The planner compares the version and the options only for a planned move.
+    let is_planned_move = member.annotations().contains_key(labels::SUCCEEDS);
+
+    if fit::volume_spec_differs(stored.storage.as_ref(), sent.storage.as_ref()) {
+        Some("storage")
+    } else if stored.transport != sent.transport {
+        Some("transport")
+    } else if is_planned_move && stored.version != sent.version {
+        Some("version")
+    } else if is_planned_move && stored.options != sent.options {
+        Some("options")
+    } else {
+        None
     }
 }

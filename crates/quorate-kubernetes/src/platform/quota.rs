@@ -15,34 +15,51 @@ pub(super) fn fits_without(quota: &ExceededQuota, old: &PodSpec) -> bool {
 
 /// Returns how much of a quota's `resource` a Pod uses, or `None` if it uses nothing.
 fn usage(pod: &PodSpec, resource: &str) -> Option<Amount> {
-    let amount = |text: &str| Quantity(text.to_owned()).parse();
+    if resource == "pods" || resource == "count/pods" {
+        return parse_amount("1");
+    }
+
     let (is_limit, name) = match resource.split_once('.') {
-        _ if resource == "pods" || resource == "count/pods" => return amount("1"),
         Some(("limits", name)) => (true, name),
         Some(("requests", name)) => (false, name),
         _ => (false, resource),
     };
-    let of = |resources: &Option<ResourceRequirements>| {
+    let amount_in = |resources: &Option<ResourceRequirements>| {
         let ResourceRequirements { limits, requests, .. } = resources.as_ref()?;
-        amount(&if is_limit { limits } else { requests }.as_ref()?.get(name)?.0)
+        let amounts = if is_limit { limits } else { requests };
+        parse_amount(&amounts.as_ref()?.get(name)?.0)
     };
-    let add = |a: Option<Amount>, b: Option<Amount>| a.into_iter().chain(b).reduce(|a, b| a + b);
+
     // An init container runs beside the sidecars that precede it.
-    let (mut sidecars, mut peak) = (None, None);
+    let mut sidecars = None;
+    let mut peak = None;
     for Container { resources, restart_policy, .. } in pod.init_containers.iter().flatten() {
-        let together = add(sidecars, of(resources));
+        let together = add(sidecars, amount_in(resources));
         peak = peak.max(together);
         if restart_policy.as_deref() == Some("Always") {
             sidecars = together;
         }
     }
+
     let running = pod
         .containers
         .iter()
-        .map(|container| of(&container.resources))
+        .map(|container| amount_in(&container.resources))
         .fold(sidecars, add);
-    let overhead = pod.overhead.as_ref().and_then(|overhead| amount(&overhead.get(name)?.0));
-    add(of(&pod.resources).or(running.max(peak)), overhead)
+    let total = amount_in(&pod.resources).or(running.max(peak));
+    let overhead = pod.overhead.as_ref().and_then(|overhead| parse_amount(&overhead.get(name)?.0));
+    add(total, overhead)
+}
+
+fn parse_amount(text: &str) -> Option<Amount> {
+    Quantity(text.to_owned()).parse()
+}
+
+fn add(left: Option<Amount>, right: Option<Amount>) -> Option<Amount> {
+    match (left, right) {
+        (Some(left), Some(right)) => Some(left + right),
+        _ => left.or(right),
+    }
 }
 
 #[cfg(test)]

@@ -21,6 +21,7 @@ impl KubernetesPlatform {
         response: Option<ResourceReport>,
     ) -> ResourceReport {
         let container = |pod: &PodView| (pod.identity.uid.clone(), pod.container.running);
+
         let mut reports = self.resource_reports.lock();
         if let Some(report) = response {
             reports.insert(pod.identity.name.clone(), (container(pod), report));
@@ -29,6 +30,7 @@ impl KubernetesPlatform {
             *report != ResourceReport::default()
                 && self.objects.pod(name).is_some_and(|pod| container(&pod) == *source)
         });
+
         reports
             .get(&pod.identity.name)
             .map(|(_, report)| report.clone())

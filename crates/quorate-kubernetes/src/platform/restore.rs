@@ -25,14 +25,17 @@ pub(super) fn successor(
 ) -> Option<Successor> {
     parsed.record.cluster_id?;
     let volume = parsed.request.as_ref()?.from.store.claim_name.as_ref();
+
     let next = members.iter().find(|member| render::succeeds(&member.object, &parsed.cluster));
     let index =
         next.and_then(|next| incarnations.iter().position(|member| member.name.0 == next.identity.name));
     let member = index.map(|at| incarnations.remove(at));
+
     // A volume without data is not worth removing any member for.
     let source = incarnations.iter().find(|member| Some(&member.name.0) == volume);
     let waits_for_volume =
         source.is_some_and(|member| !member.data.is_absent() || member.resources.database_revision.is_some());
+
     Some(Successor { member, waits_for_volume })
 }
 
@@ -56,6 +59,7 @@ pub(super) fn progress(
         let withdrawal = parsed.cluster.annotations().get(labels::REPLACE_DATA_REFUSED);
         return Some(published?.ended(cluster_id.as_deref(), withdrawal));
     };
+
     let refusal = successor.and_then(refusal).map(|(_, reason)| reason);
     Some(RestoreStatus::requested(&request.asked, cluster_id, refusal))
 }
@@ -64,7 +68,8 @@ pub(super) fn progress(
 fn intent(ParsedCluster { cluster, request, .. }: &ParsedCluster, drill: bool) -> Intent {
     match request {
         Some(request) if !drill => request.intent.unwrap_or_else(|| {
-            Intent::in_place_after(render::last_restore(&**cluster).and_then(|(_, last)| last.intent))
+            let last_intent = render::last_restore(&**cluster).and_then(|(_, last)| last.intent);
+            Intent::in_place_after(last_intent)
         }),
         _ => Intent::of_bootstrap(drill, cluster.spec.backs_up_to_source()),
     }
@@ -77,11 +82,13 @@ impl KubernetesPlatform {
         &self,
         mut annotations: BTreeMap<&str, Option<String>>,
     ) -> Result<bool, KubernetesError> {
-        let (observed, current) = (self.parsed()?, self.objects.cluster()?);
+        let observed = self.parsed()?;
+        let current = self.objects.cluster()?;
         let request = current.annotations().get(labels::REPLACE_DATA);
         if request.is_none() || request != observed.cluster.annotations().get(labels::REPLACE_DATA) {
             return Ok(false);
         }
+
         annotations.insert(labels::REPLACE_DATA, None);
         // The API server rejects the write if it has a request that the cache has not received yet.
         let metadata = json!({ "resourceVersion": current.resource_version(), "annotations": annotations });
@@ -99,33 +106,46 @@ impl KubernetesPlatform {
         &self,
         parsed: &ParsedCluster,
     ) -> Result<(Option<String>, Option<Provenance>), KubernetesError> {
-        let (members, guards) = (self.objects.members(), &self.shared.guards);
+        let members = self.objects.members();
         if let [member] = members.as_slice()
             && member.object.spec.restores.is_some()
         {
-            let stale = || KubernetesError::Stale { member: member.identity.name.clone() };
-            let pod = self.objects.pod(&member.identity.name).ok_or_else(stale)?;
-            let (guard, _) = guards.query(&pod).await.ok_or_else(stale)?;
-            let added = self.shared.writer.stores.members.added(&member.identity.key());
-            let intent = Some(intent(parsed, added.spec.restores.drill));
-            let lineage = guards.lineage(&pod).await.ok_or_else(stale)?;
-            let supersede = parsed
-                .request
-                .as_ref()
-                .is_some_and(|request| request.intent == Some(Intent::Successor));
-            return Ok((guard.restored, lineage.map(|lineage| Provenance { lineage, intent, supersede })));
+            return self.query_restored_member(parsed, member).await;
         }
+
         let adopts = parsed.cluster.spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.adopt);
         if !adopts || parsed.record.cluster_id.is_some() {
             return Ok((None, None));
         }
+
         // The annotations were deleted with the previous EtcdCluster, but a restored volume keeps its lineage.
         let pods: Vec<_> = members
             .iter()
             .filter_map(|member| self.objects.pod(&member.identity.name))
             .collect();
-        let responses = join_all(pods.iter().map(|pod| guards.lineage(pod))).await;
+        let responses = join_all(pods.iter().map(|pod| self.shared.guards.lineage(pod))).await;
         let lineage = responses.into_iter().find_map(Option::flatten);
         Ok((None, lineage.map(|lineage| Provenance::from(lineage).declaring(Some(Intent::Independent)))))
+    }
+
+    async fn query_restored_member(
+        &self,
+        parsed: &ParsedCluster,
+        member: &MemberView,
+    ) -> Result<(Option<String>, Option<Provenance>), KubernetesError> {
+        let guards = &self.shared.guards;
+        let stale = || KubernetesError::Stale { member: member.identity.name.clone() };
+        let pod = self.objects.pod(&member.identity.name).ok_or_else(stale)?;
+        let (guard, _) = guards.query(&pod).await.ok_or_else(stale)?;
+
+        let added = self.shared.writer.stores.members.added(&member.identity.key());
+        let intent = Some(intent(parsed, added.spec.restores.drill));
+        let supersede = parsed
+            .request
+            .as_ref()
+            .is_some_and(|request| request.intent == Some(Intent::Successor));
+
+        let lineage = guards.lineage(&pod).await.ok_or_else(stale)?;
+        Ok((guard.restored, lineage.map(|lineage| Provenance { lineage, intent, supersede })))
     }
 }

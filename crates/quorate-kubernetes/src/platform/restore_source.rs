@@ -30,9 +30,9 @@ pub(super) struct RestoreSource(Mutex<Option<Reading>>);
 #[derive(Debug, Clone)]
 struct Reading {
     /// The UID of the member's Pod.
-    pod: String,
+    pod_uid: String,
     mount: Mount,
-    read: Instant,
+    read_at: Instant,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,16 +49,20 @@ impl RestoreSource {
     pub async fn blocked<'m>(&self, objects: &ClusterObjects, member: &'m MemberView) -> Option<&'m String> {
         let pvc = member.object.spec.restores.as_ref()?.store.claim_name.as_ref()?;
         let pod = objects.pod(&member.identity.name).filter(|pod| !pod.identity.deleting)?;
-        let known = self.0.lock().clone().filter(|known| known.pod == pod.identity.uid);
-        let mount = match known {
-            Some(known) if known.mount != Mount::Held || known.read.elapsed() < READ_INTERVAL => known.mount,
-            known => {
-                let mount = Self::read_mount(&objects.writer, &pod, pvc, known.is_some()).await.ok()?;
-                let source = Reading { pod: pod.identity.uid.clone(), mount, read: Instant::now() };
-                *self.0.lock() = Some(source);
+
+        let cached = self.0.lock().clone().filter(|cached| cached.pod_uid == pod.identity.uid);
+        let mount = match cached {
+            Some(cached) if cached.mount != Mount::Held || cached.read_at.elapsed() < READ_INTERVAL => {
+                cached.mount
+            }
+            cached => {
+                let mount = Self::read_mount(&objects.writer, &pod, pvc, cached.is_some()).await.ok()?;
+                let reading = Reading { pod_uid: pod.identity.uid.clone(), mount, read_at: Instant::now() };
+                *self.0.lock() = Some(reading);
                 mount
             }
         };
+
         (mount == Mount::Blocks).then_some(pvc)
     }
 
@@ -74,23 +78,30 @@ impl RestoreSource {
                 return Ok(Mount::Released);
             }
         }
-        let deleted = writer
+
+        let is_deleting = writer
             .pvc(&pod.namespace, pvc)
             .await?
-            .and_then(|pvc| pvc.metadata.deletion_timestamp);
-        let waits = |other: &Pod| {
-            let is_late = other
-                .creation_timestamp()
-                .is_some_and(|at| elapsed(at.0, Timestamp::now()) >= USUAL_START);
-            is_late && other.status.phase == "Pending" && other.spec.node_name != *node
-        };
-        let blocks = deleted.is_some()
-            || writer
-                .store_users(&pod.namespace, &render::store_label(pvc))
-                .await?
-                .iter()
-                .any(waits)
-                && writer.is_single_node(&pod.namespace, pvc).await?;
-        Ok(if blocks { Mount::Blocks } else { Mount::Held })
+            .is_some_and(|pvc| pvc.metadata.deletion_timestamp.is_some());
+        if is_deleting {
+            return Ok(Mount::Blocks);
+        }
+
+        let store_users = writer.store_users(&pod.namespace, &render::store_label(pvc)).await?;
+        let is_needed_elsewhere = store_users
+            .iter()
+            .any(|other| is_stuck_pending(other) && other.spec.node_name != *node);
+        if is_needed_elsewhere && writer.is_single_node(&pod.namespace, pvc).await? {
+            return Ok(Mount::Blocks);
+        }
+
+        Ok(Mount::Held)
     }
+}
+
+fn is_stuck_pending(pod: &Pod) -> bool {
+    let is_late = pod
+        .creation_timestamp()
+        .is_some_and(|created| elapsed(created.0, Timestamp::now()) >= USUAL_START);
+    is_late && pod.status.phase == "Pending"
 }

@@ -19,7 +19,7 @@ use crate::{
 
 /// Why the scheduler finds no node for a Pod.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Lack {
+enum SchedulingFailure {
     /// A node passes every other check, but a Pod there forbids the new Pod. The successor's own rules ignore its
     /// predecessor and are checked first, so the nodes of the other members are reported differently.
     AntiAffinity,
@@ -27,44 +27,50 @@ enum Lack {
     Capacity,
 }
 
-fn lack(scheduler_message: &str) -> Option<Lack> {
+fn scheduling_failure(scheduler_message: &str) -> Option<SchedulingFailure> {
     let has = |words: &str| scheduler_message.contains(words);
     let is_full = ["Insufficient ", "Too many pods", "didn't have free ports"]
         .into_iter()
         .any(has);
+
     if has("didn't satisfy existing pods anti-affinity rules") {
-        Some(Lack::AntiAffinity)
+        Some(SchedulingFailure::AntiAffinity)
+    } else if is_full && !has("volume") && !has("Volume") {
+        Some(SchedulingFailure::Capacity)
     } else {
-        (is_full && !has("volume") && !has("Volume")).then_some(Lack::Capacity)
+        None
     }
 }
 
 /// Returns whether the rejected object fits into the quota without a member that has this PVC. Apart from its volume,
 /// that member uses as much as its successor.
 fn frees_quota(quota: &ExceededQuota, pvc: Option<&PvcView>) -> bool {
-    let fits = |QuotaUsage { resource, requested, used, limit }: &QuotaUsage| {
-        let (class, resource) = match resource.split_once(".storageclass.storage.k8s.io/") {
-            Some((class, resource)) => (Some(class), resource),
-            None => (None, resource.as_str()),
-        };
-        let freed: Amount = match resource {
-            _ if class.is_some() && class != pvc?.class.as_deref() => return None,
-            "requests.storage" => Quantity(pvc?.requested.clone()?).parse()?,
-            _ => *requested,
-        };
-        (*used + *requested <= *limit + freed).then_some(())
+    quota.0.iter().all(|usage| {
+        freed_amount(usage, pvc).is_some_and(|freed| usage.used + usage.requested <= usage.limit + freed)
+    })
+}
+
+/// Returns how much of a quota's resource the member with this PVC uses, if it is known to use any.
+fn freed_amount(usage: &QuotaUsage, pvc: Option<&PvcView>) -> Option<Amount> {
+    let (class, resource) = match usage.resource.split_once(".storageclass.storage.k8s.io/") {
+        Some((class, resource)) => (Some(class), resource),
+        None => (None, usage.resource.as_str()),
     };
-    quota.0.iter().all(|usage| fits(usage).is_some())
+    if class.is_some() && class != pvc?.class.as_deref() {
+        return None;
+    }
+
+    if resource == "requests.storage" {
+        Quantity(pvc?.requested.clone()?).parse()
+    } else {
+        Some(usage.requested)
+    }
 }
 
 fn requires_anti_affinity(member: &MemberView) -> bool {
     let path = "/spec/affinity/podAntiAffinity/requiredDuringSchedulingIgnoredDuringExecution/0";
-    member
-        .object
-        .spec
-        .pod_template
-        .as_ref()
-        .is_some_and(|template| template.pointer(path).is_some())
+    let template = member.object.spec.pod_template.as_ref();
+    template.is_some_and(|template| template.pointer(path).is_some())
 }
 
 impl KubernetesPlatform {
@@ -79,9 +85,10 @@ impl KubernetesPlatform {
             let Some(predecessor) = incarnations.iter().find(|member| Some(&member.name.0) == name) else {
                 continue;
             };
-            if self.takes_room(predecessor, successor).await != Some(true) {
+            if !self.takes_room(predecessor, successor).await {
                 continue;
             }
+
             let blocker = Blocker::RoomTakenBy(predecessor.name.clone());
             let waiting = incarnations.iter_mut().find(|member| {
                 member.name.0 == successor.identity.name && matches!(member.process, Process::Blocked { .. })
@@ -107,28 +114,37 @@ impl KubernetesPlatform {
         })
     }
 
-    async fn takes_room(&self, predecessor: &Incarnation, successor: &MemberView) -> Option<bool> {
+    async fn takes_room(&self, predecessor: &Incarnation, successor: &MemberView) -> bool {
         if !self.has_same_pod(predecessor, successor) {
-            return None;
+            return false;
         }
 
-        let (writer, name) = (&self.objects.writer, &successor.identity.name);
-        let is_freed = match self.objects.pod(name) {
-            Some(pod) => match lack(pod.unschedulable.as_deref()?)? {
-                Lack::AntiAffinity => return Some(requires_anti_affinity(successor)),
-                Lack::Capacity => match self.objects.pvc(name) {
-                    _ if predecessor.misplaced.is_some() => false,
-                    Some(pvc) => !volumes::is_local(writer, &pvc).await.ok()?,
-                    None => true,
-                },
+        let is_freed = match self.objects.pod(&successor.identity.name) {
+            Some(pod) => match pod.unschedulable.as_deref().and_then(scheduling_failure) {
+                Some(SchedulingFailure::AntiAffinity) => return requires_anti_affinity(successor),
+                Some(SchedulingFailure::Capacity) => {
+                    predecessor.misplaced.is_none() && self.can_use_any_node(successor).await
+                }
+                None => false,
             },
             None => {
-                let quota = self.shared.exceeded_quotas.lock().get(&successor.identity.key()).cloned()?;
-                frees_quota(&quota, self.objects.pvc(&predecessor.name.0).as_deref())
+                let quota = self.shared.exceeded_quotas.lock().get(&successor.identity.key()).cloned();
+                quota.is_some_and(|quota| {
+                    frees_quota(&quota, self.objects.pvc(&predecessor.name.0).as_deref())
+                })
             }
         };
+
         let template = successor.object.spec.pod_template.as_ref();
-        Some(is_freed && self.nodes.accepts(writer, &predecessor.node, template).await)
+        is_freed && self.nodes.accepts(&self.objects.writer, &predecessor.node, template).await
+    }
+
+    /// Returns whether a member is known to have no local volume.
+    async fn can_use_any_node(&self, member: &MemberView) -> bool {
+        match self.objects.pvc(&member.identity.name) {
+            Some(pvc) => matches!(volumes::is_local(&self.objects.writer, &pvc).await, Ok(false)),
+            None => true,
+        }
     }
 }
 
@@ -141,14 +157,18 @@ mod tests {
         for (causes, expected) in [
             (
                 "1 node(s) didn't satisfy existing pods anti-affinity rules, 2 node(s) didn't match pod anti-affinity rules",
-                Some(Lack::AntiAffinity),
+                Some(SchedulingFailure::AntiAffinity),
             ),
             ("1 node(s) were unschedulable, 2 node(s) didn't match pod anti-affinity rules", None),
-            ("3 Insufficient cpu", Some(Lack::Capacity)),
+            ("3 Insufficient cpu", Some(SchedulingFailure::Capacity)),
             ("1 Insufficient memory, 2 node(s) didn't find available persistent volumes to bind", None),
             ("pod has unbound immediate PersistentVolumeClaims", None),
         ] {
-            assert_eq!(lack(&format!("0/3 nodes are available: {causes}.")), expected, "{causes}");
+            assert_eq!(
+                scheduling_failure(&format!("0/3 nodes are available: {causes}.")),
+                expected,
+                "{causes}"
+            );
         }
     }
 

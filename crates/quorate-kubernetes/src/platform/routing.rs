@@ -12,24 +12,29 @@ impl KubernetesPlatform {
         open: &[MemberName],
         closed: &[MemberName],
     ) -> Result<(), KubernetesError> {
-        let gates = open
-            .iter()
-            .map(|name| (name, true))
-            .chain(closed.iter().map(|name| (name, false)));
-        for (name, open) in gates {
-            let Some(pod) = self.objects.pod(&name.0).filter(|pod| !pod.identity.deleting) else {
-                continue;
-            };
-            if pod.in_service.unwrap_or(false) != open {
-                let reason = if open { "Voter" } else { "Leaving" };
-                match self.objects.writer.set_in_service(&pod.identity, open, reason).await {
-                    // The Pod was deleted or replaced in the meantime.
-                    Err(error) if error.not_found() || error.conflict() => {}
-                    result => result?,
-                }
-            }
+        for name in open {
+            self.set_gate(name, true).await?;
+        }
+        for name in closed {
+            self.set_gate(name, false).await?;
         }
         Ok(())
+    }
+
+    async fn set_gate(&self, name: &MemberName, is_open: bool) -> Result<(), KubernetesError> {
+        let Some(pod) = self.objects.pod(&name.0) else {
+            return Ok(());
+        };
+        if pod.identity.deleting || pod.in_service.unwrap_or(false) == is_open {
+            return Ok(());
+        }
+
+        let reason = if is_open { "Voter" } else { "Leaving" };
+        match self.objects.writer.set_in_service(&pod.identity, is_open, reason).await {
+            // The Pod was deleted or replaced in the meantime.
+            Err(error) if error.not_found() || error.conflict() => Ok(()),
+            result => Ok(result?),
+        }
     }
 
     /// Takes the members that are down with their nodes out of the Service.
@@ -52,12 +57,12 @@ impl KubernetesPlatform {
 
             match self.objects.writer.mark_unready(&pod.identity).await {
                 Ok(()) => {
-                    info!(member = %member.name, node = member.node, "marked the Pod on a failed node as not ready")
+                    info!(member = %member.name, node = member.node, "marked the Pod on a failed node as not ready");
                 }
                 // The Pod was deleted or replaced in the meantime.
                 Err(error) if error.not_found() || error.conflict() => {}
                 Err(error) => {
-                    warn!(member = %member.name, %error, "failed to take the member out of the Service")
+                    warn!(member = %member.name, %error, "failed to take the member out of the Service");
                 }
             }
         }

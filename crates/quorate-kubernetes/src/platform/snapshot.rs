@@ -8,9 +8,12 @@ use crate::error::{GuardError, KubernetesError};
 
 impl KubernetesPlatform {
     pub(super) async fn request_snapshot(&self, name: &MemberName, to: Minor) -> Result<(), KubernetesError> {
-        let (member, pod) = (self.objects.existing_member(name)?, self.objects.pod(&name.0));
-        let (guards, uid) = (&self.shared.guards, &member.identity.uid);
+        let member = self.objects.existing_member(name)?;
+        let pod = self.objects.pod(&name.0);
+        let guards = &self.shared.guards;
+        let uid = &member.identity.uid;
         let mut password = self.password.lock().clone().flatten();
+
         // Requests to the guard are unencrypted, so the password is sent as it is only if etcd receives it that way too.
         if !member.object.spec.transport.client.listen.has(Scheme::Http) {
             let cluster = self.parsed()?.cluster.clone();
@@ -20,6 +23,7 @@ impl KubernetesPlatform {
                 .seal_credentials(&name.0, password.take())
                 .await?;
             let request = TakeSealedSnapshot { credentials, to };
+
             let store = self.shared.users.in_etcd.lock().get(&self.objects.uid).cloned();
             match guards.sealed_snapshot(pod.as_deref(), &name.0, uid, &request).await {
                 Err(GuardError::Older(_)) if store.is_some_and(|store| store.enabled) => {
@@ -31,9 +35,9 @@ impl KubernetesPlatform {
                 result => return Ok(result?),
             }
         }
-        Ok(guards
-            .snapshot(pod.as_deref(), &name.0, uid, &TakeSnapshot { to, password })
-            .await?)
+
+        let request = TakeSnapshot { to, password };
+        Ok(guards.snapshot(pod.as_deref(), &name.0, uid, &request).await?)
     }
 
     /// Defers the version change until the Pod whose guard could not take the snapshot has been recreated.
@@ -41,17 +45,18 @@ impl KubernetesPlatform {
         let Some(uid) = self.old_guard.lock().clone() else {
             return;
         };
-        let is_old = |member: &&mut Incarnation| {
+
+        let member = members.iter_mut().find(|member| {
             member.version.minor() != desired.version.minor()
                 && self.objects.pod(&member.name.0).is_some_and(|pod| pod.identity.uid == uid)
+        });
+        let Some(member) = member else {
+            *self.old_guard.lock() = None;
+            return;
         };
-        match members.iter_mut().find(is_old) {
-            Some(member) => {
-                let message = format!("a newer guard must take the snapshot before etcd {}", desired.version);
-                member.drift = Some(Drift::new(DriftCause::Guard, message));
-                desired.version = member.version;
-            }
-            None => *self.old_guard.lock() = None,
-        }
+
+        let message = format!("a newer guard must take the snapshot before etcd {}", desired.version);
+        member.drift = Some(Drift::new(DriftCause::Guard, message));
+        desired.version = member.version;
     }
 }

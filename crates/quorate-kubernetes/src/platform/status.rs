@@ -8,11 +8,13 @@ impl KubernetesPlatform {
     /// Adds the operator's Lease, the progress of a restore, and the revisions that the survivors do not report themselves.
     pub(super) async fn add_to_status(&self, world: &World, status: &mut AddedStatus) {
         status.operator_lease.clone_from(&self.shared.lease);
+
         let published = self.objects.added().status.restore;
         status.restore = match self.parsed() {
             Ok(parsed) => restore::progress(&parsed, world.successor.as_ref(), published),
             Err(_) => published,
         };
+
         let Some(losses) = &mut status.losses else {
             return;
         };
@@ -28,11 +30,13 @@ impl KubernetesPlatform {
 
     /// Records whether etcd refuses the operator.
     pub(crate) fn set_missing_role(&self, missing: Option<MissingRole>) {
-        let (mut all, uid) = (self.shared.missing_roles.lock(), &self.objects.uid);
+        let uid = &self.objects.uid;
+        let mut missing_roles = self.shared.missing_roles.lock();
         let before = match missing.clone() {
-            Some(missing) => all.insert(uid.clone(), missing),
-            None => all.remove(uid),
+            Some(missing) => missing_roles.insert(uid.clone(), missing),
+            None => missing_roles.remove(uid),
         };
+
         // A corrected certificate may be waiting already.
         if before != missing {
             self.changed.notify_one();

@@ -35,40 +35,43 @@ impl KubernetesPlatform {
     pub(super) async fn ensure_tolerations(&self) {
         let mut examined = BTreeSet::new();
         for member in self.objects.members() {
-            let owned = self.objects.pod(&member.identity.name).filter(|pod| {
-                pod.owner.as_ref() == Some(&member.identity.uid)
-                    && pod.address.is_some()
-                    && !pod.identity.deleting
-            });
-            let Some(pod) = owned else {
+            let Some(pod) = self.objects.pod(&member.identity.name) else {
                 continue;
             };
-            let known = self.examined.lock().contains(&pod.identity.uid);
-            match if known {
-                Ok(())
-            } else {
-                Box::pin(self.tolerate(&member, &pod)).await
-            } {
-                Err(error) if error.passes() || error.conflict() || error.not_found() => continue,
-                Err(error) => {
-                    warn!(member = pod.identity.name, %error, "cannot protect the member from eviction")
+            let is_owned = pod.owner.as_ref() == Some(&member.identity.uid);
+            if !is_owned || pod.address.is_none() || pod.identity.deleting {
+                continue;
+            }
+
+            let was_examined = self.examined.lock().contains(&pod.identity.uid);
+            if !was_examined {
+                match Box::pin(self.protect_from_eviction(&member, &pod)).await {
+                    Err(error) if error.passes() || error.conflict() || error.not_found() => continue,
+                    Err(error) => {
+                        warn!(member = pod.identity.name, %error, "cannot protect the member from eviction");
+                    }
+                    Ok(()) => {}
                 }
-                Ok(()) => {}
             }
             examined.insert(pod.identity.uid.clone());
         }
+
         *self.examined.lock() = examined;
     }
 
-    async fn tolerate(&self, member: &MemberView, pod: &PodView) -> Result<(), CallError> {
-        let (writer, spec, name) = (&self.objects.writer, &member.object.spec, &pod.identity.name);
-        let pinned = match self.objects.pvc(name) {
+    async fn protect_from_eviction(&self, member: &MemberView, pod: &PodView) -> Result<(), CallError> {
+        let writer = &self.objects.writer;
+        let spec = &member.object.spec;
+        let name = &pod.identity.name;
+
+        let is_pinned = match self.objects.pvc(name) {
             Some(pvc) => super::volumes::is_local(writer, &pvc).await?,
             None => spec.storage.as_ref().is_some_and(|storage| storage.empty_dir.is_some()),
         };
-        if !pinned {
+        if !is_pinned {
             return Ok(());
         }
+
         let Some(current) = writer.pod(&pod.identity.namespace, name).await? else {
             return Ok(());
         };
@@ -76,8 +79,9 @@ impl KubernetesPlatform {
             .pod_template
             .as_ref()
             .and_then(|template| template.pointer("/spec/tolerations")?.as_array());
-        let desired = unlimited(&current.spec.tolerations, chosen.map_or(&[], Vec::as_slice));
+        let desired = without_time_limits(&current.spec.tolerations, chosen.map_or(&[], Vec::as_slice));
         let disruption = current.annotations().get(DO_NOT_DISRUPT);
+
         if desired != current.spec.tolerations || disruption.is_none() {
             let annotations = json!({ DO_NOT_DISRUPT: disruption.map_or("true", String::as_str) });
             let change =
@@ -92,23 +96,27 @@ impl KubernetesPlatform {
 /// Returns a Pod's tolerations with no time limit for [`TAINTS`], except where the Pod template has `chosen` one.
 ///
 /// Appending a toleration would not do, because Kubernetes applies the first that matches.
-fn unlimited(current: &[Value], chosen: &[Value]) -> Vec<Value> {
-    let key =
-        |toleration: &Value| toleration.get("key").and_then(Value::as_str).unwrap_or_default().to_owned();
-    let mut all = current.to_vec();
-    // A toleration without a key matches every taint.
-    let is_chosen = |taint: &str| chosen.iter().map(key).any(|key| key == taint || key.is_empty());
-    for taint in TAINTS.into_iter().filter(|taint| !is_chosen(taint)) {
-        match all
-            .iter_mut()
-            .find(|toleration| key(toleration) == taint)
-            .and_then(Value::as_object_mut)
-        {
+fn without_time_limits(current: &[Value], chosen: &[Value]) -> Vec<Value> {
+    let mut tolerations = current.to_vec();
+    for taint in TAINTS {
+        // A toleration without a key matches every taint.
+        let is_chosen = chosen.iter().map(toleration_key).any(|key| key == taint || key.is_empty());
+        if is_chosen {
+            continue;
+        }
+
+        let existing = tolerations.iter_mut().find(|toleration| toleration_key(toleration) == taint);
+        match existing.and_then(Value::as_object_mut) {
             Some(fields) => _ = fields.remove("tolerationSeconds"),
-            None => all.push(json!({ "key": taint, "operator": "Exists", "effect": "NoExecute" })),
+            None => tolerations.push(json!({ "key": taint, "operator": "Exists", "effect": "NoExecute" })),
         }
     }
-    all
+
+    tolerations
+}
+
+fn toleration_key(toleration: &Value) -> &str {
+    toleration.get("key").and_then(Value::as_str).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -120,15 +128,15 @@ mod tests {
         let forever = TAINTS.map(|key| json!({ "key": key, "operator": "Exists", "effect": "NoExecute" }));
         let limited = TAINTS
             .map(|key| json!({ "key": key, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 300 }));
-        assert_eq!(unlimited(&limited, &[]), forever);
-        assert_eq!(unlimited(&forever, &[]), forever);
+        assert_eq!(without_time_limits(&limited, &[]), forever);
+        assert_eq!(without_time_limits(&forever, &[]), forever);
         assert_eq!(
-            unlimited(&[], &[]),
+            without_time_limits(&[], &[]),
             forever,
             "the admission plugin that adds the defaults may be disabled"
         );
-        assert_eq!(unlimited(&limited, &limited[..1]), [limited[0].clone(), forever[1].clone()]);
+        assert_eq!(without_time_limits(&limited, &limited[..1]), [limited[0].clone(), forever[1].clone()]);
         let any = [json!({ "operator": "Exists", "tolerationSeconds": 30 })];
-        assert_eq!(unlimited(&any, &any), any);
+        assert_eq!(without_time_limits(&any, &any), any);
     }
 }

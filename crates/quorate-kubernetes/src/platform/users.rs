@@ -11,15 +11,19 @@ impl KubernetesPlatform {
     /// Returns the desired users with their password marks, or `None` until all EtcdUsers have been listed.
     pub(super) async fn desired_users(&self, cluster: &EtcdCluster) -> Option<Users> {
         let mut users = self.shared.users.of_cluster(cluster)?;
-        let (secrets, mut passwords) = (&self.shared.secrets, BTreeMap::new());
+        let secrets = &self.shared.secrets;
         let admin = self.password.lock().clone().flatten();
+
+        let mut passwords = BTreeMap::new();
         for user in self.shared.users.all.of_cluster(&self.objects.namespace, &self.objects.name) {
             let name = user.name();
-            let (Some(source), Some(desired)) =
-                (self.shared.credential_specs.of(&user).password, users.get_mut(&name))
-            else {
+            let Some(source) = self.shared.credential_specs.of(&user).password else {
                 continue;
             };
+            let Some(desired) = users.get_mut(&name) else {
+                continue;
+            };
+
             let mut mark = Permission::unknown_password();
             if let Some(admin) = &admin
                 && let Ok(password) = secrets.user_password(&user, &source, admin).await
@@ -29,6 +33,7 @@ impl KubernetesPlatform {
             }
             desired.push(mark);
         }
+
         *self.user_passwords.lock() = passwords;
         Some(users)
     }

@@ -25,6 +25,7 @@ pub fn draining(facts: &Facts<'_>) -> Option<Draining> {
         Some(Readiness { since: Some(unready), .. }) => Some(transition_time(facts, *unready, since)),
         Some(Readiness { since: None, .. }) | None => Some(since),
     };
+
     Some(Draining { since, spread: propagated })
 }
 
@@ -32,12 +33,13 @@ pub fn draining(facts: &Facts<'_>) -> Option<Draining> {
 pub fn returned(facts: &Facts<'_>) -> Option<Timestamp> {
     let reopened: Option<Timestamp> =
         facts.member.object.spec.returned.as_deref().and_then(|text| text.parse().ok());
-    let open = facts.pod.filter(|pod| !pod.identity.deleting && pod.in_service == Some(true));
-    match open.map(|pod| &pod.ready) {
-        Some(Readiness { is: true, since: Some(since), .. }) => Some(reopened.map_or_else(
-            || to_operator_clock(facts, *since),
-            |reopened| transition_time(facts, *since, reopened),
-        )),
+    let open_pod = facts.pod.filter(|pod| !pod.identity.deleting && pod.in_service == Some(true));
+
+    match open_pod.map(|pod| &pod.ready) {
+        Some(Readiness { is: true, since: Some(since), .. }) => match reopened {
+            Some(reopened) => Some(transition_time(facts, *since, reopened)),
+            None => Some(to_operator_clock(facts, *since)),
+        },
         // The Pod is not ready yet, so the earliest possible time is the present.
         Some(Readiness { is: false, .. }) => Some(facts.now),
         Some(Readiness { is: true, since: None, .. }) | None => reopened,
@@ -51,12 +53,15 @@ const READY_GRACE_PERIOD: Duration = Duration::from_secs(10);
 /// or another gate.
 pub fn closed(facts: &Facts<'_>) -> Option<String> {
     let pod = facts.pod.filter(|pod| !pod.identity.deleting && pod.in_service == Some(true))?;
-    let Readiness { is, since, why: reason } = &pod.ready;
-    let opened = (*since).max(pod.in_service_since)?;
+    let Readiness { is: is_ready, since, why: reason } = &pod.ready;
+    let opened_at = (*since).max(pod.in_service_since)?;
+    if *is_ready || elapsed(opened_at, facts.now) < READY_GRACE_PERIOD {
+        return None;
+    }
+
     // Kubernetes gives no message when it marks the Pods of a failed node.
     let separator = if reason.is_empty() { "" } else { ": " };
-    (!is && elapsed(opened, facts.now) >= READY_GRACE_PERIOD)
-        .then(|| format!("its Pod is not ready{separator}{reason}"))
+    Some(format!("its Pod is not ready{separator}{reason}"))
 }
 
 /// Converts a timestamp from the node's clock to the operator's clock.

@@ -6,14 +6,17 @@ use crate::cache::cached::ContainerView;
 pub const BACK_OFF: &str = "CrashLoopBackOff";
 
 /// Returns whether the kubelet has lost track of a container, as after a reboot, and has not started it again.
-pub fn is_lost(ContainerView { running, waiting, ended: termination, .. }: &ContainerView) -> bool {
-    running.is_none()
-        && termination
-            .as_ref()
-            .is_some_and(|finished| ["Unknown", "ContainerStatusUnknown"].contains(&&*finished.reason))
-        && waiting
-            .as_ref()
-            .is_none_or(|(reason, _)| is_creating(reason) || reason == BACK_OFF)
+pub fn is_lost(container: &ContainerView) -> bool {
+    let has_unknown_exit = container
+        .ended
+        .as_ref()
+        .is_some_and(|termination| ["Unknown", "ContainerStatusUnknown"].contains(&&*termination.reason));
+    let awaits_restart = container
+        .waiting
+        .as_ref()
+        .is_none_or(|(reason, _)| is_creating(reason) || reason == BACK_OFF);
+
+    container.running.is_none() && has_unknown_exit && awaits_restart
 }
 
 pub fn is_creating(reason: &str) -> bool {

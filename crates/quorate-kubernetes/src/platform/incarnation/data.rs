@@ -15,11 +15,13 @@ use crate::cache::cached::{ContainerView, MemberView, PodView};
 /// This is the case if the start is recorded, the guard reports it, the member is an initial member of a
 /// cluster that has formed, or the member was created on an existing volume.
 pub fn started(member: &MemberView, formed: bool, guard: Option<&GuardState>) -> bool {
-    let initial_member = |admission: &Admission| admission.state == ClusterState::New;
+    let admission = member.object.spec.admission.as_ref();
+    let is_initial_member = admission.is_some_and(|admission| admission.state == ClusterState::New);
+
     member.started()
-        || member.object.spec.admission.as_ref().is_some_and(Admission::is_over_data)
+        || admission.is_some_and(Admission::is_over_data)
         || guard.is_some_and(|guard| guard.started)
-        || (formed && member.object.spec.admission.as_ref().is_some_and(initial_member))
+        || (formed && is_initial_member)
 }
 
 /// How long a new etcd process may take to create its files. Until then, an empty data directory does not
@@ -30,24 +32,32 @@ const FIRST_START_GRACE_PERIOD: Duration = Duration::from_secs(60);
 
 /// Returns whether etcd has written data, and whether that data is still present.
 pub fn data(facts: &Facts<'_>) -> Data {
+    let started = !is_creating_files(facts) && started(facts.member, facts.formed, facts.guard);
+    if facts.volume_gone.is_some() || is_given_up(facts) {
+        return Data { started, contents: Contents::Absent };
+    }
+
+    let contents = contents(facts, started);
+    if contents != Contents::Absent && facts.pvc.is_some_and(|pvc| pvc.identity.deleting) {
+        return Data { started, contents: Contents::Terminating };
+    }
+
+    Data { started, contents }
+}
+
+/// Returns whether etcd has started too recently to have written any files.
+fn is_creating_files(facts: &Facts<'_>) -> bool {
     let grace = if facts.member.started() {
         STARTUP_GRACE_PERIOD
     } else {
         FIRST_START_GRACE_PERIOD
     };
-    let starting = facts.guard.is_some_and(|guard| {
+
+    facts.guard.is_some_and(|guard| {
         guard.phase == Phase::Running
             && !guard.present
             && guard.since.is_some_and(|since| elapsed(since, facts.now) < grace)
-    });
-    let started = !starting && started(facts.member, facts.formed, facts.guard);
-    let contents = match contents(facts, started) {
-        _ if facts.volume_gone.is_some() || is_given_up(facts) => Contents::Absent,
-        Contents::Absent => Contents::Absent,
-        _ if facts.pvc.is_some_and(|pvc| pvc.identity.deleting) => Contents::Terminating,
-        contents => contents,
-    };
-    Data { started, contents }
+    })
 }
 
 fn contents(facts: &Facts<'_>, started: bool) -> Contents {
@@ -70,42 +80,52 @@ fn after_crash(facts: &Facts<'_>) -> Option<Contents> {
     let ContainerView { running: None, ended: Some(termination), .. } = &facts.pod?.container else {
         return None;
     };
-    let found = ExitReport::split(&termination.message).0?.contents();
-    (found != Contents::Absent).then_some(found)
+
+    match ExitReport::split(&termination.message).0?.contents() {
+        Contents::Absent => None,
+        contents => Some(contents),
+    }
 }
 
 /// Asks for a new Pod if etcd is down and only a current guard can tell whether its data is lost.
 pub fn outdated_guard(facts: &Facts<'_>, data: &Data) -> Option<Drift> {
-    (facts.guard?.phase == Phase::Refused && facts.guard_contents.is_none() && data.is_unreadable())
-        .then(|| Drift::new(DriftCause::Guard, "a newer guard must check whether its data is lost"))
+    let old_guard_refuses = facts.guard?.phase == Phase::Refused && facts.guard_contents.is_none();
+    if !old_guard_refuses || !data.is_unreadable() {
+        return None;
+    }
+
+    Some(Drift::new(DriftCause::Guard, "a newer guard must check whether its data is lost"))
 }
 
 /// Returns whether the member's PVC is being deleted, and etcd will not run on it again. The deletion cannot be canceled,
 /// and no new Pod can mount the PVC. This is how an administrator declares the data of a failed member lost.
 pub fn is_given_up(facts: &Facts<'_>) -> bool {
-    let may_serve = |pod: &PodView| match facts.guard {
-        _ if pod.identity.deleting || pod.has_terminated() => false,
+    facts.pvc.is_some_and(|pvc| pvc.identity.deleting) && !facts.pod.is_some_and(|pod| may_serve(facts, pod))
+}
+
+/// Returns whether etcd runs in a Pod, or may run there again.
+fn may_serve(facts: &Facts<'_>, pod: &PodView) -> bool {
+    if pod.identity.deleting || pod.has_terminated() {
+        return false;
+    }
+
+    match facts.guard {
         Some(guard) => guard.phase != Phase::Refused,
         None if facts.node_failed => false,
         None => pod.container.running.is_some() || restarts_soon(&pod.container),
-    };
-    facts.pvc.is_some_and(|pvc| pvc.identity.deleting) && !facts.pod.is_some_and(may_serve)
+    }
 }
 
 /// Returns whether the member's data is in an emptyDir, and is therefore deleted with its Pod.
 pub fn ephemeral(facts: &Facts<'_>) -> bool {
-    facts
-        .member
-        .object
-        .spec
-        .storage
-        .as_ref()
-        .is_some_and(|storage| storage.empty_dir.is_some())
+    let storage = facts.member.object.spec.storage.as_ref();
+    storage.is_some_and(|storage| storage.empty_dir.is_some())
 }
 
 fn volume_exists(facts: &Facts<'_>) -> bool {
-    match ephemeral(facts) {
-        true => facts.pod.is_some_and(|pod| !pod.identity.deleting),
-        false => facts.pvc.is_some_and(|pvc| pvc.phase != "Lost"),
+    if ephemeral(facts) {
+        facts.pod.is_some_and(|pod| !pod.identity.deleting)
+    } else {
+        facts.pvc.is_some_and(|pvc| pvc.phase != "Lost")
     }
 }

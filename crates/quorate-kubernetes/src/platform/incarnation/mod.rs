@@ -76,18 +76,28 @@ pub fn incarnation(facts: &Facts<'_>) -> Incarnation {
     let Facts { member, pod, .. } = facts;
     let spec = &member.object.spec;
     let name = MemberName(member.identity.name.clone());
+
     let created = member.object.metadata.creation_timestamp.as_ref().map(|time| time.0);
     // A learner's age counts from its admission, so a slow Pod start before that does not count against it.
     let admitted = spec.admitted.as_deref().and_then(|text| text.parse().ok());
+
     let annotations = member.object.metadata.annotations.as_ref();
     let annotation = |name: &str| annotations.and_then(|all| all.get(name));
     let (peer_url, second_peer_url) = facts.domain.peer_urls(&name, spec.transport.peer.listen);
-    let (data, (process, blocker)) = (data(facts), process(facts));
     let member_template = MemberTemplate {
         version: spec.version,
         options: spec.options.clone(),
         transport: spec.transport.clone(),
     };
+
+    let data = data(facts);
+    let (process, blocker) = process(facts);
+    let misplaced = match facts.volume_gone {
+        // A member that never started has no data to lose, but it needs a new volume all the same.
+        Some(reason) if !data.started => Some(reason.to_owned()),
+        _ => facts.misplaced.clone(),
+    };
+
     Incarnation {
         client_url: client_url(facts, &name),
         peer_url,
@@ -102,12 +112,7 @@ pub fn incarnation(facts: &Facts<'_>) -> Incarnation {
         awaits_service: pod.is_some_and(|pod| !pod.identity.deleting && pod.in_service != Some(true)),
         unready_since: pod.filter(|pod| !pod.ready.is).and_then(|pod| pod.ready.since.or(pod.created)),
         clock_offset: facts.clock_offset,
-        // A member that never started has no data to lose, but it needs a new volume all the same.
-        misplaced: facts
-            .volume_gone
-            .filter(|_| !data.started)
-            .map(str::to_owned)
-            .or_else(|| facts.misplaced.clone()),
+        misplaced,
         draining: draining(facts),
         returned: returned(facts),
         restart_requested: annotation(labels::RESTART)
@@ -122,11 +127,7 @@ pub fn incarnation(facts: &Facts<'_>) -> Incarnation {
 /// Returns the client URL with the desired scheme, or the first URL if the member does not listen on it.
 fn client_url(facts: &Facts<'_>, name: &MemberName) -> String {
     let listen = facts.member.object.spec.transport.client.listen;
-    let mut urls = render::client_urls(&name.0, &facts.domain.0, listen);
-    let desired = urls.iter().position(|url| Scheme::of(url) == facts.clients).unwrap_or_default();
-    if desired < urls.len() {
-        urls.swap_remove(desired)
-    } else {
-        String::new()
-    }
+    let urls = render::client_urls(&name.0, &facts.domain.0, listen);
+    let preferred = urls.iter().find(|url| Scheme::of(url) == facts.clients);
+    preferred.or(urls.first()).cloned().unwrap_or_default()
 }

@@ -35,29 +35,38 @@ pub fn process(facts: &Facts<'_>) -> (Process, Option<Blocker>) {
 
 /// Returns whether a member that was created a moment ago is in a stage that every start goes through.
 fn is_starting(facts: &Facts<'_>) -> bool {
-    let is_normal = match (facts.pod, facts.guard) {
-        (Some(pod), _) if pod.identity.deleting || pod.owner.as_ref() != Some(&facts.member.identity.uid) => {
-            false
-        }
+    is_in_normal_stage(facts)
+        && facts.setback.is_none()
+        && facts.volume_gone.is_none()
+        && facts.guard_blocker.is_none()
+        && elapsed(blocked_since(facts), facts.now) < START_PERIOD
+}
+
+fn is_in_normal_stage(facts: &Facts<'_>) -> bool {
+    if let Some(pod) = facts.pod
+        && (pod.identity.deleting || pod.owner.as_ref() != Some(&facts.member.identity.uid))
+    {
+        return false;
+    }
+
+    match (facts.pod, facts.guard) {
         // While a guard has to restore a backup, its message is either the progress or an error.
         (_, Some(guard)) => {
-            let restores = facts.member.object.spec.restores.is_some() && guard.told.is_some();
-            let waits = guard.phase == Phase::Waiting && !(restores && guard.why.is_some());
-            guard.unfit.is_none() && (waits || guard.phase == Phase::Resolving)
+            let is_restoring = facts.member.object.spec.restores.is_some() && guard.told.is_some();
+            let is_waiting = guard.phase == Phase::Waiting && !(is_restoring && guard.why.is_some());
+            guard.unfit.is_none() && (is_waiting || guard.phase == Phase::Resolving)
         }
         (Some(pod), None) => is_being_created(pod) && facts.pvc.is_none_or(|pvc| !pvc.identity.deleting),
         (None, None) if started(facts.member, facts.formed, None) => volume_problem(facts).is_none(),
         (None, None) => facts.pvc.is_none_or(PvcView::pending) || volume_problem(facts).is_none(),
-    };
-    is_normal
-        && facts.setback.or(facts.volume_gone).is_none()
-        && facts.guard_blocker.is_none()
-        && elapsed(since(facts), facts.now) < START_PERIOD
+    }
 }
 
 fn state(facts: &Facts<'_>) -> (Process, Option<Blocker>) {
-    let blocked_by = |reason: String, blocker| (Process::Blocked { why: reason, at: since(facts) }, blocker);
+    let blocked_by =
+        |reason: String, blocker| (Process::Blocked { why: reason, at: blocked_since(facts) }, blocker);
     let blocked = |reason: String| blocked_by(reason, None);
+
     if let Some(reason) = facts.volume_gone {
         return blocked_by(reason.to_owned(), Some(Blocker::Volume));
     }
@@ -66,6 +75,7 @@ fn state(facts: &Facts<'_>) -> (Process, Option<Blocker>) {
     {
         return blocked_by(reason, Some(Blocker::Volume));
     }
+
     let Some(pod) = facts.pod else {
         return match (facts.setback, volume_problem(facts)) {
             (Some(reason), _) => {
@@ -75,51 +85,68 @@ fn state(facts: &Facts<'_>) -> (Process, Option<Blocker>) {
             (None, None) => blocked("its Pod is being created".into()),
         };
     };
+
     // The process is about to exit, so it must not count as running.
     if pod.identity.deleting {
         return blocked_by(format!("its Pod is being deleted{}", on_node(pod)), Some(Blocker::Stopping));
     }
-    let adopted = facts.member.object.spec.admission.as_ref().is_some_and(Admission::is_over_data);
-    let is_own = pod.owner.as_ref() == Some(&facts.member.identity.uid)
-        || velero::is_orphaned_voter(pod, facts.formed);
-    if !is_own && adopted && velero::is_ownerless(pod) {
-        return blocked("its restored Pod is replaced as soon as that Pod has started".into());
+
+    if let Some(reason) = ownership_problem(facts, pod) {
+        return blocked(reason);
     }
-    if !is_own {
-        return blocked(format!(
-            "a Pod named {} already exists and is not managed by the operator; delete that Pod",
-            pod.identity.name
-        ));
+
+    if let Some(guard) = facts.guard
+        && pod.container.running.is_some()
+    {
+        return match from_guard(facts, guard) {
+            process @ Process::Blocked { .. } => (process, facts.guard_blocker.clone()),
+            process => (process, None),
+        };
     }
-    match facts.guard {
-        Some(guard) if pod.container.running.is_some() => {
-            let process = from_guard(facts, guard);
-            let blocker = facts
-                .guard_blocker
-                .clone()
-                .filter(|_| matches!(process, Process::Blocked { .. }));
-            (process, blocker)
-        }
-        // A missing Secret or ConfigMap looks like a volume that cannot be mounted.
-        _ if let Some(reason) = facts.setback
-            && (is_being_created(pod) || is_lost(&pod.container)) =>
-        {
-            blocked(format!("its Pod has not started: {reason}"))
-        }
-        _ => waiting(facts, pod).unwrap_or_else(|| {
-            (from_pod_status(pod), pod.unschedulable.as_ref().and(Some(Blocker::Unschedulable)))
-        }),
+
+    // A missing Secret or ConfigMap looks like a volume that cannot be mounted.
+    if let Some(reason) = facts.setback
+        && (is_being_created(pod) || is_lost(&pod.container))
+    {
+        return blocked(format!("its Pod has not started: {reason}"));
     }
+    if let Some(state) = waiting(facts, pod) {
+        return state;
+    }
+
+    let blocker = pod.unschedulable.is_some().then_some(Blocker::Unschedulable);
+    (from_pod_status(pod), blocker)
+}
+
+/// Describes a Pod that has the member's name, but does not belong to the member.
+fn ownership_problem(facts: &Facts<'_>, pod: &PodView) -> Option<String> {
+    if pod.owner.as_ref() == Some(&facts.member.identity.uid) || velero::is_orphaned_voter(pod, facts.formed)
+    {
+        return None;
+    }
+
+    let is_adopted = facts.member.object.spec.admission.as_ref().is_some_and(Admission::is_over_data);
+    if is_adopted && velero::is_ownerless(pod) {
+        return Some("its restored Pod is replaced as soon as that Pod has started".into());
+    }
+
+    Some(format!(
+        "a Pod named {} already exists and is not managed by the operator; delete that Pod",
+        pod.identity.name
+    ))
 }
 
 /// Describes a Pod that waits for a node, a volume or its network.
 fn waiting(facts: &Facts<'_>, pod: &PodView) -> Option<(Process, Option<Blocker>)> {
-    let (namespace, name) = (&facts.member.identity.namespace, &facts.member.identity.name);
-    let not_started = match is_lost(&pod.container) {
-        true => "its Pod has not started again since its node restarted".to_owned(),
-        false => format!("its Pod has not started{}", on_node(pod)),
+    let namespace = &facts.member.identity.namespace;
+    let name = &facts.member.identity.name;
+    let not_started = if is_lost(&pod.container) {
+        "its Pod has not started again since its node restarted".to_owned()
+    } else {
+        format!("its Pod has not started{}", on_node(pod))
     };
     let retries = "Kubernetes keeps trying, and waiting is usually enough";
+
     let (why, blocker) = match (&facts.pod_wait, &pod.unschedulable) {
         (Some(PodWait::Zone(zone)), Some(_)) => (
             format!("its disk is in zone {zone}, which has no node in service; add a node there"),
@@ -153,6 +180,7 @@ fn waiting(facts: &Facts<'_>, pod: &PodView) -> Option<(Process, Option<Blocker>
         ),
         _ => return None,
     };
+
     Some((Process::Blocked { why, at: pod.created.unwrap_or(Timestamp::UNIX_EPOCH) }, blocker))
 }
 
@@ -179,8 +207,9 @@ fn is_being_created(pod: &PodView) -> bool {
 
 /// Returns the process state that the guard reports.
 fn from_guard(facts: &Facts<'_>, guard: &GuardState) -> Process {
-    let blocked = |reason: String| Process::Blocked { why: reason, at: since(facts) };
+    let blocked = |reason: String| Process::Blocked { why: reason, at: blocked_since(facts) };
     let reason = || guard.why.clone().unwrap_or_else(|| "its guard is preparing the start".into());
+
     match guard.phase {
         Phase::Running => {
             Process::Running { since: guard.since.map_or(facts.now, |since| to_operator_clock(facts, since)) }
@@ -203,31 +232,32 @@ fn from_pod_status(pod: &PodView) -> Process {
     let at = pod.created.unwrap_or(Timestamp::UNIX_EPOCH);
     let blocked = |reason: String| Process::Blocked { why: reason, at };
     let ContainerView { running, waiting, ended: termination, restarts } = &pod.container;
+
     if let Some(since) = running {
         return Process::Running { since: *since };
     }
+
     // What the container is waiting for now matters more than an earlier exit.
-    if let Some(finished) = termination
-        .as_ref()
-        .filter(|_| waiting.as_ref().is_none_or(|(reason, _)| reason == BACK_OFF))
+    if let Some(termination) = termination
+        && waiting.as_ref().is_none_or(|(reason, _)| reason == BACK_OFF)
     {
-        let killed = if finished.reason == "OOMKilled" {
-            "out of memory: killed\n"
+        let (_, log) = ExitReport::split(&termination.message);
+        let last_words = if termination.reason == "OOMKilled" {
+            format!("out of memory: killed\n{log}")
+        } else if termination.code == KILLED {
+            // With cgroup v2, containerd may report a kill for lack of memory as a plain error.
+            format!("{log}\nkilled by SIGKILL (exit code 137), which usually means a lack of memory")
         } else {
-            ""
+            log.to_owned()
         };
-        // With cgroup v2, containerd may report a kill for lack of memory as a plain error.
-        let unexplained = if finished.code == KILLED && killed.is_empty() {
-            "\nkilled by SIGKILL (exit code 137), which usually means a lack of memory"
-        } else {
-            ""
-        };
+
         return Process::Exited {
-            at: finished.at.unwrap_or(at),
+            at: termination.at.unwrap_or(at),
             failures: (*restarts).max(1),
-            last_words: format!("{killed}{}{unexplained}", ExitReport::split(&finished.message).1),
+            last_words,
         };
     }
+
     if let Some(reason) = &pod.unschedulable {
         return blocked(format!("its Pod cannot be scheduled: {reason}"));
     }
@@ -243,17 +273,21 @@ fn from_pod_status(pod: &PodView) -> Process {
 
 /// Returns the refusal of a restore request from which no Pod can be rendered.
 fn invalid_restore(facts: &Facts<'_>) -> Option<Blocker> {
-    let refusal = render::selection(&facts.member.object).err();
-    refusal
-        .filter(|_| !started(facts.member, facts.formed, None))
-        .map(Blocker::RestoreRefused)
+    if started(facts.member, facts.formed, None) {
+        return None;
+    }
+    render::selection(&facts.member.object).err().map(Blocker::RestoreRefused)
 }
 
 /// Describes the state of the PVC, if it keeps a member from getting a Pod.
 fn volume_problem(facts: &Facts<'_>) -> Option<String> {
-    let (name, spec) = (&facts.member.identity.name, &facts.member.object.spec);
+    if ephemeral(facts) {
+        return None;
+    }
+
+    let name = &facts.member.identity.name;
+    let spec = &facts.member.object.spec;
     Some(match facts.pvc {
-        _ if ephemeral(facts) => return None,
         Some(pvc) if pvc.identity.deleting => format!("its PVC {name} is being deleted"),
         Some(pvc) if pvc.is_of_another(&spec.cluster_uid) => {
             format!("its PVC {name} belongs to another cluster")
@@ -274,13 +308,10 @@ fn on_node(pod: &PodView) -> String {
 
 /// Returns since when a member has been blocked: the creation time of its Pod, or of the EtcdMember if there
 /// is no Pod. The result is never before the start of a drain, because a new Pod follows the drain.
-fn since(facts: &Facts<'_>) -> Timestamp {
+fn blocked_since(facts: &Facts<'_>) -> Timestamp {
     let created = facts.member.object.metadata.creation_timestamp.as_ref().map(|time| time.0);
     let drained = facts.member.object.spec.draining.as_deref().and_then(|text| text.parse().ok());
-    facts
-        .pod
-        .and_then(|pod| pod.created)
-        .or(created)
-        .max(drained)
-        .unwrap_or(facts.now)
+    let pod_created = facts.pod.and_then(|pod| pod.created);
+
+    pod_created.or(created).max(drained).unwrap_or(facts.now)
 }

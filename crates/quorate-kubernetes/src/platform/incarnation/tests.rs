@@ -212,7 +212,7 @@ fn an_earlier_exit_does_not_hide_what_a_container_is_waiting_for() {
 #[test]
 fn a_member_whose_volume_is_gone_before_its_first_start_is_misplaced() {
     let gone = |fixture: &mut Fixture| {
-        (fixture.volume_gone, fixture.guard) = (Some("its volume is on node x".into()), None)
+        (fixture.volume_gone, fixture.guard) = (Some("its volume is on node x".into()), None);
     };
     let new = observed(|fixture| {
         gone(fixture);

@@ -34,17 +34,33 @@ pub(crate) fn origin(cluster: &EtcdCluster) -> String {
 
 /// Returns the former cluster if Velero restored this EtcdCluster and it has not formed since.
 pub(crate) fn former_cluster(cluster: &EtcdCluster) -> Option<FormerCluster<'_>> {
-    let restore = restore_of(cluster.labels()).filter(|_| formed(cluster).is_none())?;
-    let annotation = |name: &str| cluster.annotations().get(name);
-    let (uid, _) = annotation(labels::FORMED)?.split_once('/')?;
-    let recorded = annotation(ORIGIN).map(|origin| origin.split_once('/').unwrap_or((origin, "")));
-    let copied = recorded.is_some_and(|(_, seen)| seen == restore);
+    let restore = restore_of(cluster.labels())?;
+    if formed(cluster).is_some() {
+        return None;
+    }
+
+    let annotations = cluster.annotations();
+    let (uid, _) = annotations.get(labels::FORMED)?.split_once('/')?;
+    let (namespace, recorded_restore) = annotations
+        .get(ORIGIN)
+        .map(|origin| origin.split_once('/').unwrap_or((origin, "")))
+        .unzip();
+
+    let is_copy = recorded_restore == Some(&restore);
     // During a migration, some of the voters are not among the restored objects.
-    let migrating = annotation(labels::JOIN)
+    if is_copy || was_migrating(cluster) {
+        return None;
+    }
+
+    Some(FormerCluster { uid, namespace })
+}
+
+fn was_migrating(cluster: &EtcdCluster) -> bool {
+    cluster
+        .annotations()
+        .get(labels::JOIN)
         .and_then(|join| serde_json::from_str::<Join>(join.split_once('/')?.1).ok())
-        .is_some_and(|join| join.phase != JoinPhase::Finished);
-    (!copied && !migrating)
-        .then_some(FormerCluster { uid, namespace: recorded.map(|(namespace, _)| namespace) })
+        .is_some_and(|join| join.phase != JoinPhase::Finished)
 }
 
 #[cfg(test)]

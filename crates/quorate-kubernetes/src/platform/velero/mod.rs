@@ -56,12 +56,13 @@ pub(crate) fn is_orphaned_voter(pod: &PodView, formed: bool) -> bool {
 fn volumes(objects: &ClusterObjects, former: &FormerCluster<'_>) -> Option<Vec<Arc<PvcView>>> {
     let mut pvcs = objects.pvcs();
     pvcs.retain(|pvc| !pvc.identity.deleting);
-    let known = |pvc: &Arc<PvcView>| {
+
+    let has_only_own_volumes = pvcs.iter().all(|pvc| {
         pvc.cluster_uid
             .as_ref()
             .is_some_and(|uid| uid == former.uid || *uid == objects.uid)
-    };
-    pvcs.iter().all(known).then_some(pvcs)
+    });
+    has_only_own_volumes.then_some(pvcs)
 }
 
 fn is_adopted(member: &MemberView) -> bool {
@@ -81,12 +82,15 @@ impl KubernetesPlatform {
     /// # Errors
     /// Fails, so that no cluster forms, as long as neither is possible.
     pub(super) async fn resume_restored(&self, cluster: &EtcdCluster) -> Result<(), KubernetesError> {
-        let (objects, former) = (&self.objects, evidence::former_cluster(cluster));
-        let requested = cluster.spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.adopt);
+        let objects = &self.objects;
+        let former = evidence::former_cluster(cluster);
+        let is_adoption_requested = cluster.spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.adopt);
         let has_formed = formed(cluster).is_some();
-        if has_formed || requested || former.is_some() {
+
+        if has_formed || is_adoption_requested || former.is_some() {
             self.delete_restored_members(has_formed).await?;
         }
+
         let origin = evidence::origin(cluster);
         if has_formed && cluster.annotations().get(ORIGIN) != Some(&origin) {
             objects
@@ -94,27 +98,48 @@ impl KubernetesPlatform {
                 .annotate_cluster(&Identity::of(&cluster.metadata), ORIGIN, &origin)
                 .await?;
         }
+
         let Some(former) = former else {
             return Ok(());
         };
-        if let Some(namespace) = former.namespace.filter(|name| *name != objects.namespace && !requested) {
+        if let Some(namespace) = former.namespace
+            && namespace != objects.namespace
+            && !is_adoption_requested
+        {
             return Err(blocked_error(format!(
                 "Velero restored the cluster from namespace {namespace}, and its members still have their \
                  addresses there; {}, with spec.bootstrap.from to restore a backup",
                 self.reset_advice()
             )));
         }
+
+        self.check_restored_volumes(cluster, &former).await
+    }
+
+    /// Succeeds if the restored volumes may be adopted, or once they are set aside for `spec.bootstrap.from`.
+    async fn check_restored_volumes(
+        &self,
+        cluster: &EtcdCluster,
+        former: &FormerCluster<'_>,
+    ) -> Result<(), KubernetesError> {
         // Members that were not adopted are already bootstrapping from `spec.bootstrap.from`.
-        let members = objects.members();
-        let adopting = members.iter().all(|member| is_adopted(member));
-        let Some(pvcs) = volumes(objects, &former).filter(|_| adopting) else {
+        let members = self.objects.members();
+        if !members.iter().all(|member| is_adopted(member)) {
+            return Ok(());
+        }
+        let Some(pvcs) = volumes(&self.objects, former) else {
             return Ok(());
         };
+
         let contents = join_all(pvcs.iter().map(|pvc| self.content(pvc))).await;
         let names = |content| {
-            let found = pvcs.iter().zip(&contents).filter(|(_, one)| **one == content);
-            found.map(|(pvc, _)| pvc.identity.name.as_str()).collect::<Vec<_>>().join(", ")
+            let matching = pvcs.iter().zip(&contents).filter(|(_, actual)| **actual == content);
+            matching
+                .map(|(pvc, _)| pvc.identity.name.as_str())
+                .collect::<Vec<_>>()
+                .join(", ")
         };
+
         match verdict::verdict(&contents) {
             Verdict::Wait if members.is_empty() => Err(blocked_error(format!(
                 "waiting for etcd to start in the Pods that Velero restored ({}); if Velero has finished and \
@@ -128,9 +153,10 @@ impl KubernetesPlatform {
             Verdict::Lost => Err(blocked_error(format!(
                 "Velero restored the cluster without its data ({}), so it is not started; to restore a backup, \
                  set spec.bootstrap.from; to start empty, {}",
-                match pvcs.is_empty() {
-                    true => "it has no PVCs".to_owned(),
-                    false => format!("no keys in PVC {}", names(Content::Empty)),
+                if pvcs.is_empty() {
+                    "it has no PVCs".to_owned()
+                } else {
+                    format!("no keys in PVC {}", names(Content::Empty))
                 },
                 self.reset_advice()
             ))),
@@ -152,16 +178,19 @@ impl KubernetesPlatform {
         for member in objects.orphaned_members().iter().filter(|member| is_restored(objects, member)) {
             objects.writer.delete::<EtcdMember>(&member.identity).await?;
         }
+
         for member in objects.members().iter().filter(|member| is_adopted(member)) {
-            // A Pod is pending while Velero's init container waits for the files to be copied to the volume.
-            let replaceable = |pod: &Arc<PodView>| {
-                is_ownerless(pod) && pod.phase != "Pending" && !is_orphaned_voter(pod, formed)
+            let Some(pod) = objects.pod(&member.identity.name) else {
+                continue;
             };
-            if let Some(pod) = objects.pod(&member.identity.name).filter(replaceable) {
+
+            // A Pod is pending while Velero's init container waits for the files to be copied to the volume.
+            if is_ownerless(&pod) && pod.phase != "Pending" && !is_orphaned_voter(&pod, formed) {
                 objects.writer.delete::<Pod>(&pod.identity).await?;
                 info!(member = member.identity.name, "replacing a restored Pod");
             }
         }
+
         Ok(())
     }
 
@@ -174,6 +203,7 @@ impl KubernetesPlatform {
         let Some(pod) = pod else {
             return Content::Unknown;
         };
+
         let guard = guards.query(&pod).await.map(|(guard, _)| guard);
         match pod.owner {
             Some(_) => Content::in_own_pod(guard.as_ref()),
@@ -188,28 +218,27 @@ impl KubernetesPlatform {
         mut volumes: Vec<(Content, Arc<PvcView>)>,
     ) -> Result<(), KubernetesError> {
         let ClusterObjects { writer, namespace, name, .. } = &self.objects;
+
         // First, because the member controller would label a member's PVC again.
         for member in self.objects.members() {
             writer.delete::<EtcdMember>(&member.identity).await?;
         }
+
         // The empty volumes go last, so that the verdict is the same after an interruption.
         volumes.sort_by_key(|(content, _)| *content);
         for (_, pvc) in volumes {
             writer.detach_pvc(&pvc.identity, name).await?;
             info!(pvc = pvc.identity.name, "set a restored volume aside; restoring spec.bootstrap.from");
         }
-        for pod in writer
-            .stores
-            .pods
-            .of_cluster(namespace, name)
-            .iter()
-            .filter(|pod| is_ownerless(pod))
-        {
+
+        let pods = writer.stores.pods.of_cluster(namespace, name);
+        for pod in pods.iter().filter(|pod| is_ownerless(pod)) {
             // The restored Secret has no owner, so it would outlive the cluster.
             let secret = labels::member_secret(&pod.identity.name);
             self.shared.secrets.adopt(cluster, &secret, &render::owner(cluster)).await?;
             writer.delete::<Pod>(&pod.identity).await?;
         }
+
         Ok(())
     }
 }

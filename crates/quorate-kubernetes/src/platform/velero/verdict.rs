@@ -37,7 +37,11 @@ impl Content {
 
     /// Judges a volume by the guard of a Pod that the operator created, which never bootstraps on it.
     pub(super) fn in_own_pod(guard: Option<&GuardState>) -> Self {
-        guard.map_or(Self::Unknown, |guard| if guard.present { Self::Data } else { Self::Empty })
+        match guard {
+            Some(guard) if guard.present => Self::Data,
+            Some(_) => Self::Empty,
+            None => Self::Unknown,
+        }
     }
 }
 
@@ -56,6 +60,7 @@ pub(super) enum Verdict {
 pub(super) fn verdict(volumes: &[Content]) -> Verdict {
     let count = |content| volumes.iter().filter(|volume| **volume == content).count();
     let needed = quorum(volumes.len());
+
     if volumes.len() - count(Content::Empty) < needed {
         Verdict::Lost
     } else if count(Content::Data) < needed && count(Content::Awaited) > 0 {

@@ -34,8 +34,9 @@ pub fn fit(created: Option<&Storage>, pvc: Option<&PvcView>, desired: Option<&St
         return Fit::Fits;
     };
     if let Some(template) = &desired.volume_claim_template {
-        return pvc.map_or(Fit::Fits, |pvc| pvc_fit(pvc, &template.spec));
+        return pvc.map_or(Fit::Fits, |pvc| compare_pvc(pvc, &template.spec));
     }
+
     let created = created.and_then(|created| created.empty_dir.as_ref());
     match (created, &desired.empty_dir) {
         (Some(created), Some(desired)) if created != desired => {
@@ -48,7 +49,11 @@ pub fn fit(created: Option<&Storage>, pvc: Option<&PvcView>, desired: Option<&St
 /// Returns the replacement that shrinks a volume, if the spec allows it and has dropped below `satisfied`, the
 /// largest size that it has asked of this volume.
 pub fn shrinks(pvc: &PvcView, satisfied: &Quantity, desired: &Storage) -> Option<Fit> {
-    let size = smaller_size(pvc, desired).filter(|size| desired.replaces() && is_less(size, satisfied))?;
+    let size = smaller_size(pvc, desired)?;
+    if !desired.replaces() || !is_less(&size, satisfied) {
+        return None;
+    }
+
     Some(Fit::Replace(format!("its volume has {}, but the spec requests {size}", pvc.requested.as_ref()?)))
 }
 
@@ -60,10 +65,11 @@ pub fn smaller_size(pvc: &PvcView, desired: &Storage) -> Option<Quantity> {
 
 /// Returns whether a volume has reached the `desired` size, and has not been known to satisfy that size before.
 pub fn is_new_maximum(pvc: &PvcView, satisfied: Option<Quantity>, desired: &Quantity) -> bool {
-    pvc.capacity
+    let has_reached_size = pvc
+        .capacity
         .clone()
-        .is_some_and(|capacity| !is_less(&Quantity(capacity), desired))
-        && satisfied.is_none_or(|satisfied| is_less(&satisfied, desired))
+        .is_some_and(|capacity| !is_less(&Quantity(capacity), desired));
+    has_reached_size && satisfied.is_none_or(|satisfied| is_less(&satisfied, desired))
 }
 
 /// Returns whether two storage specs describe different volumes. Ignores the state of existing volumes.
@@ -72,24 +78,28 @@ pub fn volume_spec_differs(created: Option<&Storage>, desired: Option<&Storage>)
     created.map(volume) != desired.map(volume)
 }
 
-fn pvc_fit(pvc: &PvcView, desired: &ClaimSpec) -> Fit {
+fn compare_pvc(pvc: &PvcView, desired: &ClaimSpec) -> Fit {
     let class = pvc.class.as_deref().unwrap_or_default();
-    if let Some(other) = desired.storage_class_name.as_deref().filter(|desired| *desired != class) {
+    if let Some(other) = desired.storage_class_name.as_deref()
+        && other != class
+    {
         return Fit::Replace(format!("its PVC has StorageClass {class:?}, but the spec requests {other:?}"));
     }
+
     let default = [DEFAULT_MODE.to_owned()];
     let modes = if desired.access_modes.is_empty() {
         &default[..]
     } else {
         &desired.access_modes
     };
-    let same = modes.iter().all(|mode| pvc.access_modes.contains(mode))
+    let has_same_modes = modes.iter().all(|mode| pvc.access_modes.contains(mode))
         && pvc.access_modes.iter().all(|mode| modes.contains(mode));
-    if !same {
-        let has = pvc.access_modes.join(", ");
+    if !has_same_modes {
+        let current = pvc.access_modes.join(", ");
         let modes = modes.join(", ");
-        return Fit::Replace(format!("its PVC has access modes {has}, but the spec requests {modes}"));
+        return Fit::Replace(format!("its PVC has access modes {current}, but the spec requests {modes}"));
     }
+
     let size = &desired.resources.requests.storage;
     let Some(requested) = pvc.requested.clone().map(Quantity) else {
         return Fit::Fits;
@@ -97,7 +107,7 @@ fn pvc_fit(pvc: &PvcView, desired: &ClaimSpec) -> Fit {
     match requested.compare(size) {
         Some(Ordering::Less) => Fit::Larger { has: requested.0, wanted: size.clone() },
         Some(Ordering::Greater) if pvc.requested_by_operator => {
-            lower(pvc, &requested, size).map_or(Fit::Fits, Fit::Lower)
+            lowered_request(pvc, &requested, size).map_or(Fit::Fits, Fit::Lower)
         }
         _ => Fit::Fits,
     }
@@ -107,14 +117,14 @@ fn pvc_fit(pvc: &PvcView, desired: &ClaimSpec) -> Fit {
 ///
 /// Kubernetes accepts a lowered request only if it exceeds the current capacity. If the spec asks for no more
 /// than that capacity, the volume therefore grows by the smallest step that its StorageClass supports.
-fn lower(pvc: &PvcView, requested: &Quantity, desired: &Quantity) -> Option<Quantity> {
-    let has = Quantity(pvc.capacity.clone()?);
-    let least = if is_less(&has, desired) {
+fn lowered_request(pvc: &PvcView, requested: &Quantity, desired: &Quantity) -> Option<Quantity> {
+    let capacity = Quantity(pvc.capacity.clone()?);
+    let minimum = if is_less(&capacity, desired) {
         desired.clone()
     } else {
-        has.above()?
+        capacity.above()?
     };
-    is_less(&least, requested).then_some(least)
+    is_less(&minimum, requested).then_some(minimum)
 }
 
 fn is_less(size: &Quantity, other: &Quantity) -> bool {
@@ -124,16 +134,21 @@ fn is_less(size: &Quantity, other: &Quantity) -> bool {
 /// Returns a message if a volume is smaller than both its PVC's request and the spec. The expansion is either
 /// in progress or has failed.
 pub fn growing(pvc: &PvcView, desired: Option<&Storage>) -> Option<String> {
-    let (requested, has) = (Quantity(pvc.requested.clone()?), Quantity(pvc.capacity.clone()?));
+    let requested = Quantity(pvc.requested.clone()?);
+    let capacity = Quantity(pvc.capacity.clone()?);
     let desired = desired.and_then(|storage| storage.volume_claim_template.as_ref());
-    let enough = desired.is_some_and(|desired| !is_less(&has, &desired.spec.resources.requests.storage));
-    (is_less(&has, &requested) && !enough).then(|| {
-        format!(
-            "PVC {} requests {requested}, but its capacity is still {has}; if the expansion does not finish, \
-             check `kubectl describe pvc`",
-            pvc.identity.name
-        )
-    })
+
+    let satisfies_spec =
+        desired.is_some_and(|desired| !is_less(&capacity, &desired.spec.resources.requests.storage));
+    if satisfies_spec || !is_less(&capacity, &requested) {
+        return None;
+    }
+
+    Some(format!(
+        "PVC {} requests {requested}, but its capacity is still {capacity}; if the expansion does not finish, \
+         check `kubectl describe pvc`",
+        pvc.identity.name
+    ))
 }
 
 #[cfg(test)]

@@ -56,14 +56,18 @@ impl<T: Clone> LookupCache<T> {
         name: &str,
         lookup: impl Future<Output = Result<T, String>>,
     ) -> Result<T, String> {
-        let known = self.0.lock().get(name).cloned();
-        if let Some((_, response)) = known.filter(|(at, _)| at.elapsed() < CACHE_TTL) {
+        let cached = self.0.lock().get(name).cloned();
+        if let Some((at, response)) = cached
+            && at.elapsed() < CACHE_TTL
+        {
             return Ok(response);
         }
+
         let response = lookup.await?;
-        let mut all = self.0.lock();
-        all.retain(|_, (at, _)| at.elapsed() < CACHE_TTL);
-        all.insert(name.to_owned(), (Instant::now(), response.clone()));
+
+        let mut cache = self.0.lock();
+        cache.retain(|_, (at, _)| at.elapsed() < CACHE_TTL);
+        cache.insert(name.to_owned(), (Instant::now(), response.clone()));
         Ok(response)
     }
 }
@@ -84,8 +88,10 @@ pub struct Storage {
 impl Storage {
     /// Asks for a new volume, unless the member's PVC was requested exactly as its successor's would be.
     fn replace(&mut self, member: &MemberView, cluster: &EtcdCluster, reason: String) {
-        let (name, spec, desired) =
-            (&member.identity.name, &member.object.spec, cluster.spec.storage.as_ref());
+        let name = &member.identity.name;
+        let spec = &member.object.spec;
+        let desired = cluster.spec.storage.as_ref();
+
         let is_adopted = spec.admission.as_ref().is_some_and(Admission::is_over_data);
         let was_expanded = satisfied_size(member)
             .is_some_and(|size| Some(size) != quorate_api::Storage::volume_size(desired));
@@ -104,9 +110,11 @@ impl Storage {
     pub fn complete(&self, members: &mut [Incarnation]) {
         for member in members {
             member.shrinks_to = self.shrinking.get(&member.name.0).copied();
+
             // The scheduler reports only that the PVC is not bound.
-            if let (None, Process::Blocked { why, .. }, Some(cause)) =
-                (&member.admission, &mut member.process, &self.missing_class)
+            if member.admission.is_none()
+                && let Process::Blocked { why, .. } = &mut member.process
+                && let Some(cause) = &self.missing_class
             {
                 why.clone_from(cause);
             }
@@ -125,11 +133,15 @@ fn compare_with_spec<'c>(
     pvcs: &'c [Arc<PvcView>],
     cluster: &EtcdCluster,
 ) -> (Option<&'c PvcView>, Fit) {
-    let is_owned = |pvc: &&PvcView| pvc.identity.name == member.identity.name && !pvc.identity.deleting;
-    let pvc = pvcs.iter().map(|pvc| &**pvc).find(is_owned);
+    let pvc = pvcs
+        .iter()
+        .map(Arc::as_ref)
+        .find(|pvc| pvc.identity.name == member.identity.name && !pvc.identity.deleting);
     let desired = cluster.spec.storage.as_ref();
-    let smaller = pvc.and_then(|pvc| fit::shrinks(pvc, &satisfied_size(member)?, desired?));
-    (pvc, smaller.unwrap_or_else(|| fit::fit(member.object.spec.storage.as_ref(), pvc, desired)))
+
+    let shrink = pvc.and_then(|pvc| fit::shrinks(pvc, &satisfied_size(member)?, desired?));
+    let change = shrink.unwrap_or_else(|| fit::fit(member.object.spec.storage.as_ref(), pvc, desired));
+    (pvc, change)
 }
 
 /// Returns whether a PVC is bound to a volume that exists on one node only. Without permission to read volumes,
@@ -138,6 +150,7 @@ pub(super) async fn is_local(writer: &ApiWriter, pvc: &PvcView) -> Result<bool, 
     let Some(name) = &pvc.volume else {
         return Ok(false);
     };
+
     match writer.volume(name).await {
         Ok(volume) => Ok(volume.is_some_and(|volume| !nodes::node_labels(&volume).is_empty())),
         Err(error) if error.passes() => Err(error),
@@ -148,13 +161,86 @@ pub(super) async fn is_local(writer: &ApiWriter, pvc: &PvcView) -> Result<bool, 
 /// Returns the zone of a volume, if no node there is in service. The disk is not lost, because the zone can get new nodes.
 pub(super) async fn zone_without_nodes(writer: &ApiWriter, volume: &str) -> Option<String> {
     let (label, zone) = nodes::zone_label(&writer.volume(volume).await.ok()??)?;
-    writer
-        .nodes(&label, &zone)
-        .await
-        .ok()?
+    let zone_nodes = writer.nodes(&label, &zone).await.ok()?;
+    zone_nodes.iter().all(nodes::is_out_of_service).then_some(zone)
+}
+
+async fn look_up_location(writer: &ApiWriter, volume: &str) -> Result<VolumeLocation, CallError> {
+    let Some(persistent_volume) = writer.volume(volume).await? else {
+        let reason = format!("the volume {volume} of its PVC no longer exists");
+        return Ok(VolumeLocation { lost_reason: Some(reason), node: None });
+    };
+
+    let mut nodes_by_label = BTreeMap::new();
+    for (label, value) in nodes::node_labels(&persistent_volume) {
+        let matching = writer.nodes(&label, &value).await?;
+        nodes_by_label.insert((label, value), matching);
+    }
+
+    if let Some(reason) = nodes::lost_reason(&nodes_by_label) {
+        let reason = format!("its volume {volume} is on node {reason}");
+        return Ok(VolumeLocation { lost_reason: Some(reason), node: None });
+    }
+
+    let node = nodes_by_label.values().flatten().next().map(ResourceExt::name_any);
+    Ok(VolumeLocation { lost_reason: None, node })
+}
+
+/// Returns a message for each failure.
+async fn apply_deletion_policy(
+    writer: &ApiWriter,
+    cluster: &EtcdCluster,
+    pvcs: &[Arc<PvcView>],
+) -> Vec<String> {
+    let goes_with_cluster = render::deletes_pvcs_with(cluster);
+    let outdated = pvcs
         .iter()
-        .all(nodes::is_out_of_service)
-        .then_some(zone)
+        .filter(|pvc| pvc.goes_with_cluster != goes_with_cluster && !pvc.identity.deleting);
+
+    let mut failures = Vec::new();
+    for pvc in outdated {
+        let owner = render::waiting_owner(cluster);
+        if let Err(error) = writer.set_pvc_owner(&pvc.identity, &owner, goes_with_cluster).await {
+            let policy = cluster.spec.deletion_policy.as_deref().unwrap_or("Retain");
+            failures.push(format!("spec.deletionPolicy: {policy} is not applied: {error}"));
+        }
+    }
+
+    failures
+}
+
+/// Returns a message for each failure.
+async fn apply_pvc_metadata(writer: &ApiWriter, cluster: &EtcdCluster, pvcs: &[Arc<PvcView>]) -> Vec<String> {
+    let Some(metadata) = render::pvc_metadata(cluster.spec.storage.as_ref()) else {
+        return Vec::new();
+    };
+    let fingerprint = metadata.annotations.get(labels::FINGERPRINT);
+
+    let mut failures = Vec::new();
+    for pvc in pvcs.iter().filter(|pvc| pvc.fingerprint.as_ref() != fingerprint) {
+        let patch = json!({ "metadata": metadata });
+        if let Err(error) = writer.change::<PersistentVolumeClaim>(&pvc.identity, patch).await {
+            failures.push(error.to_string());
+        }
+    }
+
+    failures
+}
+
+/// Raises [`labels::VOLUME_SIZE`] once a member's volume has reached the size in the spec.
+async fn record_satisfied_size(
+    writer: &ApiWriter,
+    cluster: &EtcdCluster,
+    member: &MemberView,
+    pvc: &PvcView,
+) -> Result<(), CallError> {
+    if let Some(size) = quorate_api::Storage::volume_size(cluster.spec.storage.as_ref())
+        && fit::is_new_maximum(pvc, satisfied_size(member), &size)
+    {
+        let patch = json!({ "metadata": { "annotations": { labels::VOLUME_SIZE: size } } });
+        writer.change::<EtcdMember>(&member.identity, patch).await?;
+    }
+    Ok(())
 }
 
 impl Volumes {
@@ -168,36 +254,15 @@ impl Volumes {
         pod: Option<&PodView>,
         pvc: Option<&PvcView>,
     ) -> VolumeLocation {
-        let stranded = pod.is_some_and(|pod| pod.unschedulable.is_some());
-        let Some(volume) = pvc.and_then(|pvc| pvc.volume.as_ref()).filter(|_| stranded) else {
+        let is_unschedulable = pod.is_some_and(|pod| pod.unschedulable.is_some());
+        if !is_unschedulable {
+            return VolumeLocation::default();
+        }
+        let Some(volume) = pvc.and_then(|pvc| pvc.volume.as_ref()) else {
             return VolumeLocation::default();
         };
-        let lookup = async {
-            let found = match writer.volume(volume).await {
-                Ok(Some(found)) => found,
-                Ok(None) => {
-                    let gone = Some(format!("the volume {volume} of its PVC no longer exists"));
-                    return Ok(VolumeLocation { lost_reason: gone, node: None });
-                }
-                Err(_) => return Ok(VolumeLocation::default()),
-            };
-            let mut known = BTreeMap::new();
-            for label in nodes::node_labels(&found) {
-                let Ok(there) = writer.nodes(&label.0, &label.1).await else {
-                    return Ok(VolumeLocation::default());
-                };
-                known.insert(label, there);
-            }
-            let gone =
-                nodes::lost_reason(&known).map(|reason| format!("its volume {volume} is on node {reason}"));
-            let node = known
-                .values()
-                .flatten()
-                .next()
-                .filter(|_| gone.is_none())
-                .map(ResourceExt::name_any);
-            Ok(VolumeLocation { lost_reason: gone, node })
-        };
+
+        let lookup = async { Ok(look_up_location(writer, volume).await.unwrap_or_default()) };
         self.locations.get(volume, lookup).await.unwrap_or_default()
     }
 
@@ -210,54 +275,37 @@ impl Volumes {
         members: &[Arc<MemberView>],
         pvcs: &[Arc<PvcView>],
     ) -> BTreeSet<String> {
-        let mut refused = BTreeSet::new();
-        let is_deleted = render::deletes_pvcs_with(cluster);
-        for pvc in pvcs
-            .iter()
-            .filter(|pvc| pvc.goes_with_cluster != is_deleted && !pvc.identity.deleting)
-        {
-            if let Err(error) = writer
-                .set_pvc_owner(&pvc.identity, &render::waiting_owner(cluster), is_deleted)
-                .await
-            {
-                let policy = cluster.spec.deletion_policy.as_deref().unwrap_or("Retain");
-                refused.insert(format!("spec.deletionPolicy: {policy} is not applied: {error}"));
-            }
-        }
-        if let Some(more) = render::pvc_metadata(cluster.spec.storage.as_ref()) {
-            let mark = more.annotations.get(labels::FINGERPRINT);
-            for pvc in pvcs.iter().filter(|pvc| pvc.fingerprint.as_ref() != mark) {
-                let changed = writer
-                    .change::<PersistentVolumeClaim>(&pvc.identity, json!({ "metadata": more }))
-                    .await;
-                refused.extend(changed.err().map(|error| error.to_string()));
-            }
-        }
+        let mut failures = BTreeSet::new();
+        failures.extend(apply_deletion_policy(writer, cluster, pvcs).await);
+        failures.extend(apply_pvc_metadata(writer, cluster, pvcs).await);
+
         for member in members {
-            let (Some(pvc), fit) = compare_with_spec(member, pvcs, cluster) else {
+            let (Some(pvc), change) = compare_with_spec(member, pvcs, cluster) else {
                 continue;
             };
-            let desired = quorate_api::Storage::volume_size(cluster.spec.storage.as_ref());
-            if let Some(size) = desired.filter(|size| fit::is_new_maximum(pvc, satisfied_size(member), size))
-            {
-                let change = json!({ "metadata": { "annotations": { labels::VOLUME_SIZE: size } } });
-                let changed = writer.change::<EtcdMember>(&member.identity, change).await;
-                refused.extend(changed.err().map(|error| error.to_string()));
+
+            if let Err(error) = record_satisfied_size(writer, cluster, member, pvc).await {
+                failures.insert(error.to_string());
             }
-            let size = match fit {
-                Fit::Larger { wanted: desired, .. }
-                    if self.expansion_obstacle(writer, pvc).await == Ok(None) =>
-                {
-                    desired
-                }
-                Fit::Lower(size) => size,
-                _ => continue,
-            };
-            let change = json!({ "spec": { "resources": { "requests": { "storage": size.0 } } } });
-            let changed = writer.change::<PersistentVolumeClaim>(&pvc.identity, change).await;
-            refused.extend(changed.err().map(|error| error.to_string()));
+            if let Err(error) = self.resize(writer, pvc, change).await {
+                failures.insert(error.to_string());
+            }
         }
-        refused
+
+        failures
+    }
+
+    async fn resize(&self, writer: &ApiWriter, pvc: &PvcView, change: Fit) -> Result<(), CallError> {
+        let size = match change {
+            Fit::Larger { wanted: desired, .. } if self.expansion_obstacle(writer, pvc).await == Ok(None) => {
+                desired
+            }
+            Fit::Lower(size) => size,
+            _ => return Ok(()),
+        };
+
+        let patch = json!({ "spec": { "resources": { "requests": { "storage": size.0 } } } });
+        writer.change::<PersistentVolumeClaim>(&pvc.identity, patch).await
     }
 
     /// Compares the members' volumes with `spec.storage`.
@@ -270,14 +318,15 @@ impl Volumes {
     ) -> Storage {
         let missing_class = self.missing_class(writer, cluster, pvcs).await;
         let mut storage = Storage { missing_class, ..Storage::default() };
+
         for member in members {
             let name = &member.identity.name;
             match compare_with_spec(member, pvcs, cluster) {
                 (pvc, Fit::Replace(reason)) => {
                     let smaller = pvc.and_then(|pvc| fit::smaller_size(pvc, cluster.spec.storage.as_ref()?));
-                    storage
-                        .shrinking
-                        .extend(smaller.and_then(|size| Some((name.clone(), size.whole()?))));
+                    if let Some(bytes) = smaller.and_then(|size| size.whole()) {
+                        storage.shrinking.insert(name.clone(), bytes);
+                    }
                     storage.replace(member, cluster, reason);
                 }
                 (Some(_), Fit::Larger { has, .. }) if cluster.spec.paused => {
@@ -304,6 +353,7 @@ impl Volumes {
                 }
             }
         }
+
         storage
     }
 
@@ -327,15 +377,20 @@ impl Volumes {
     ) -> Option<String> {
         let template = cluster.spec.storage.as_ref()?.volume_claim_template.as_ref()?;
         let class = template.spec.storage_class_name.as_deref().filter(|class| !class.is_empty())?;
-        if pvcs
+
+        let is_in_use = pvcs
             .iter()
-            .any(|pvc| pvc.volume.is_some() && pvc.class.as_deref() == Some(class))
-        {
+            .any(|pvc| pvc.volume.is_some() && pvc.class.as_deref() == Some(class));
+        if is_in_use {
             return None;
         }
-        self.class(writer, class).await.ok()?.is_none().then(|| {
-            format!("StorageClass {class:?} does not exist; create it, or correct storageClassName in spec.storage")
-        })
+
+        match self.class(writer, class).await {
+            Ok(None) => Some(format!(
+                "StorageClass {class:?} does not exist; create it, or correct storageClassName in spec.storage"
+            )),
+            Ok(Some(_)) | Err(_) => None,
+        }
     }
 
     async fn class(&self, writer: &ApiWriter, name: &str) -> Result<Option<StorageClass>, String> {

@@ -18,18 +18,20 @@ pub(super) type NodeLabel = (String, String);
 pub(super) fn node_labels(volume: &PersistentVolume) -> BTreeSet<NodeLabel> {
     let terms = &volume.spec.node_affinity.required.node_selector_terms;
     // A node has to match only one term, so every term must be node-specific.
-    let all: Option<Vec<_>> = terms.iter().map(of_term).collect();
-    all.unwrap_or_default().into_iter().flatten().collect()
+    let labels_by_term: Option<Vec<_>> = terms.iter().map(node_labels_in_term).collect();
+    labels_by_term.unwrap_or_default().into_iter().flatten().collect()
 }
 
-fn of_term(term: &NodeSelectorTerm) -> Option<Vec<NodeLabel>> {
-    let names_a_node =
-        |key: &String| key.split_once('/').is_some_and(|(_, name)| NODE_LABEL_NAMES.contains(&name));
-    let named = term
+fn node_labels_in_term(term: &NodeSelectorTerm) -> Option<Vec<NodeLabel>> {
+    let rule = term
         .match_expressions
         .iter()
-        .find(|rule| names_a_node(&rule.key) && rule.operator == "In")?;
-    Some(named.values.iter().map(|value| (named.key.clone(), value.clone())).collect())
+        .find(|rule| is_node_label(&rule.key) && rule.operator == "In")?;
+    Some(rule.values.iter().map(|value| (rule.key.clone(), value.clone())).collect())
+}
+
+fn is_node_label(key: &str) -> bool {
+    key.split_once('/').is_some_and(|(_, name)| NODE_LABEL_NAMES.contains(&name))
 }
 
 /// Returns the zone label of a volume that can be attached in one zone only.
@@ -44,6 +46,7 @@ pub(super) fn zone_label(volume: &PersistentVolume) -> Option<NodeLabel> {
     let [zone] = &rule.values[..] else {
         return None;
     };
+
     Some((rule.key.clone(), zone.clone()))
 }
 
@@ -54,15 +57,22 @@ pub(super) fn is_out_of_service(node: &Node) -> bool {
 /// Returns why a node-local volume is lost, given the nodes that match each of its labels. Returns `None` if
 /// any of these nodes exists and is not marked as out of service.
 pub(super) fn lost_reason(nodes: &BTreeMap<NodeLabel, Vec<Node>>) -> Option<String> {
-    let lost = nodes.iter().map(|((label, value), nodes)| match nodes.is_empty() {
-        true => Some(format!("{value}, which no longer exists (no node has the label {label}={value})")),
-        false => nodes
-            .iter()
-            .all(is_out_of_service)
-            .then(|| format!("{value}, which has the taint {OUT_OF_SERVICE}")),
-    });
-    let lost = lost.collect::<Option<Vec<_>>>()?;
-    (!lost.is_empty()).then(|| lost.join("; "))
+    if nodes.is_empty() {
+        return None;
+    }
+
+    let mut reasons = Vec::new();
+    for ((label, value), matching) in nodes {
+        if matching.is_empty() {
+            reasons.push(format!("{value}, which no longer exists (no node has the label {label}={value})"));
+        } else if matching.iter().all(is_out_of_service) {
+            reasons.push(format!("{value}, which has the taint {OUT_OF_SERVICE}"));
+        } else {
+            return None;
+        }
+    }
+
+    Some(reasons.join("; "))
 }
 
 #[cfg(test)]

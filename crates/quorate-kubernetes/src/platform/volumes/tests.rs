@@ -61,9 +61,10 @@ async fn change(State(server): State<Server>, Path(name): Path<String>, change: 
         assert_eq!(owner["uid"], "uid-of-demo");
         state.owner_changes.push((name.clone(), owner["$patch"] != "delete"));
         let pvc = state.pvcs.get_mut(&name).unwrap();
-        pvc["metadata"]["ownerReferences"] = match owner["$patch"] == "delete" {
-            true => json!([]),
-            false => json!([owner]),
+        pvc["metadata"]["ownerReferences"] = if owner["$patch"] == "delete" {
+            json!([])
+        } else {
+            json!([owner])
         };
         return pvc.to_string();
     }
@@ -146,9 +147,10 @@ async fn settle_as(volumes: &Volumes, server: &Server, writer: &ApiWriter, desir
         |name| MemberView::of(serde_json::from_value::<EtcdMember>(member(server, name)).unwrap()).into();
     let members = NAMES.map(view);
     // Like a reconcile pass, skip `ensure` while the cluster is paused.
-    let refused = match desired.spec.paused {
-        true => BTreeSet::new(),
-        false => volumes.ensure(writer, desired, &members, &pvcs(server)).await,
+    let refused = if desired.spec.paused {
+        BTreeSet::new()
+    } else {
+        volumes.ensure(writer, desired, &members, &pvcs(server)).await
     };
     let mut storage = volumes.observe(writer, desired, &members, &pvcs(server)).await;
     storage.refused.extend(refused);
