@@ -22,6 +22,7 @@ impl BackOff {
     pub(crate) fn after(self, failures: u32, key: &Key) -> Duration {
         let doublings = failures.saturating_sub(1).min(16);
         let delay = self.first.saturating_mul(1 << doublings).min(self.longest);
+
         let mut hasher = DefaultHasher::new();
         (failures, key).hash(&mut hasher);
         let [share, ..] = hasher.finish().to_le_bytes();

@@ -77,8 +77,9 @@ pub(crate) async fn run(
     let ClusterController { shared, queue, .. } = &controller;
     let connected = ConnectionLimit::new(MAX_CONNECTED_BUSY);
     let mut tasks: JoinSet<Key> = JoinSet::new();
-    let mut known: BTreeMap<Key, (String, AbortHandle)> = BTreeMap::new();
+    let mut running: BTreeMap<Key, (String, AbortHandle)> = BTreeMap::new();
     let mut fingerprints: BTreeMap<Key, u64> = BTreeMap::new();
+
     loop {
         let key = tokio::select! {
             event = events.recv() => match event {
@@ -95,27 +96,34 @@ pub(crate) async fn run(
                 }
             },
         };
+
         let existing = shared
             .writer
             .stores
             .clusters
             .get(&key.namespace, &key.name)
             .filter(|view| !view.identity.deleting);
+
         // Most events are updates of the status, for which no member has to read its Secrets.
         let fingerprint = existing.as_deref().map(cluster_fingerprint);
-        if fingerprints.remove(&key) != fingerprint {
+        let previous_fingerprint = match fingerprint {
+            Some(fingerprint) => fingerprints.insert(key.clone(), fingerprint),
+            None => fingerprints.remove(&key),
+        };
+        if previous_fingerprint != fingerprint {
             controller.enqueue_members(&key);
         }
-        fingerprints.extend(fingerprint.map(|fingerprint| (key.clone(), fingerprint)));
+
         let uid = existing.map(|view| view.identity.uid.clone());
-        if let Some((old, task)) = known.get(&key) {
-            if uid.as_ref() == Some(old) && !task.is_finished() {
+        if let Some((task_uid, task)) = running.get(&key) {
+            if uid.as_ref() == Some(task_uid) && !task.is_finished() {
                 continue;
             }
             task.abort();
             queue.forget(&key);
-            known.remove(&key);
+            running.remove(&key);
         }
+
         if let Some(uid) = uid {
             let task = Task {
                 controller: controller.clone(),
@@ -127,11 +135,12 @@ pub(crate) async fn run(
             };
             let span = info_span!("cluster", namespace = key.namespace, name = key.name);
             let handle = tasks.spawn(task.run().instrument(span));
-            known.insert(key, (uid, handle));
+            running.insert(key, (uid, handle));
         }
-        let few = known.len() <= FEW_CLUSTERS;
-        connected.settled(few);
-        shared.guards.keep(few);
+
+        let has_few_clusters = running.len() <= FEW_CLUSTERS;
+        connected.settled(has_few_clusters);
+        shared.guards.keep(has_few_clusters);
     }
 }
 
@@ -167,14 +176,15 @@ impl Task {
         let mut engine = Engine::new(platform, Policy::kubernetes(), Arc::clone(&self.metrics), published)
             .sharing(self.connected.clone());
         let recorder = EventRecorder::new(events.clone(), self.regarding());
+
         info!("started reconciling cluster");
         let mut driver = TaskDriver {
-            seen: Seen::of(&engine.platform().objects),
+            last_start: PassStart::new(&engine.platform().objects),
             task: self,
             recorder,
             before: None,
-            began: Instant::now(),
-            resynced: Instant::now(),
+            began_at: Instant::now(),
+            resynced_at: Instant::now(),
             is_published: true,
             unpublished: None,
         };
@@ -184,38 +194,38 @@ impl Task {
 }
 
 /// The state of a cluster at the start of its last pass.
-struct Seen {
+struct PassStart {
     generation: Option<i64>,
     /// The fingerprint of the cluster's objects, if it was settled. During an operation, they change all the time.
     objects: Option<u64>,
 }
 
-impl Seen {
-    fn of(objects: &ClusterObjects) -> Self {
+impl PassStart {
+    fn new(objects: &ClusterObjects) -> Self {
         let generation = objects.cluster().ok().and_then(|cluster| cluster.metadata.generation);
         Self { generation, objects: Some(objects.fingerprint()) }
     }
 
     /// Returns whether the spec has been edited since, or something has happened to a settled cluster.
     fn is_outdated(&self, objects: &ClusterObjects) -> bool {
-        let now = Self::of(objects);
-        self.generation != now.generation || (self.objects.is_some() && self.objects != now.objects)
+        let current = Self::new(objects);
+        self.generation != current.generation || (self.objects.is_some() && self.objects != current.objects)
     }
 }
 
 struct TaskDriver {
-    seen: Seen,
+    last_start: PassStart,
     task: Task,
     recorder: EventRecorder,
     /// The status before the pass in progress. Boxed, so that an idle cluster reserves no memory for it.
     before: Option<Box<ClusterStatus>>,
     /// When the pass in progress began.
-    began: Instant,
+    began_at: Instant,
     /// Whether the EtcdCluster shows the result of that pass.
     is_published: bool,
     unpublished: Option<Unpublished>,
     /// When all members were last enqueued.
-    resynced: Instant,
+    resynced_at: Instant,
 }
 
 impl Driver<KubernetesPlatform> for TaskDriver {
@@ -229,20 +239,23 @@ impl Driver<KubernetesPlatform> for TaskDriver {
 
     async fn begin(&mut self, engine: &Engine<KubernetesPlatform>) -> Turn<Self::Guard> {
         let Task { controller, slots, metrics, key, .. } = &self.task;
-        if let Some(rest) = controller.shared.writer.terminating.backoff(&key.namespace) {
-            tokio::time::sleep(rest).await;
+        if let Some(remaining) = controller.shared.writer.terminating.backoff(&key.namespace) {
+            tokio::time::sleep(remaining).await;
         }
+
         let _waiting = metrics.operator().waiting(NAME);
         let platform = engine.platform();
         let is_urgent = async {
-            while !self.seen.is_outdated(&platform.objects) {
+            while !self.last_start.is_outdated(&platform.objects) {
                 platform.changed().await;
             }
         };
         let slot = slots.acquire_in_turn(is_urgent).await;
-        self.seen = Seen::of(&platform.objects);
+
+        self.last_start = PassStart::new(&platform.objects);
         self.before = engine.status().cloned().map(Box::new);
-        (self.began, self.is_published) = (Instant::now(), true);
+        self.began_at = Instant::now();
+        self.is_published = true;
         Turn::Run((slot, controller.health.pass(key.to_string())))
     }
 
@@ -272,7 +285,7 @@ impl Driver<KubernetesPlatform> for TaskDriver {
         warn!(%error, "failed to update the EtcdCluster status");
         let Task { controller, key, .. } = &self.task;
         self.unpublished
-            .get_or_insert_with(|| Unpublished::new(&controller.health, key.to_string(), self.began));
+            .get_or_insert_with(|| Unpublished::new(&controller.health, key.to_string(), self.began_at));
         self.is_published = false;
         false
     }
@@ -285,19 +298,21 @@ impl Driver<KubernetesPlatform> for TaskDriver {
         if self.is_published {
             self.unpublished = None;
         }
-        if self.resynced.elapsed() >= MEMBER_RESYNC && !platform.skips_secrets() {
-            self.resynced = Instant::now();
+        if self.resynced_at.elapsed() >= MEMBER_RESYNC && !platform.skips_secrets() {
+            self.resynced_at = Instant::now();
             self.task.controller.enqueue_members(&self.task.key);
         }
         if !result.is_ok_and(|pass| pass.decision == Decision::Settled) {
-            self.seen.objects = None;
+            self.last_start.objects = None;
         }
+
         let before = self.before.take();
         if let Ok(pass) = result {
             self.task.metrics.operator().reconciled(NAME, "done");
             self.recorder
                 .record_pass(before.as_deref(), &pass.status, &pass.decision, &pass.outcomes);
         }
+
         ControlFlow::Continue(())
     }
 }

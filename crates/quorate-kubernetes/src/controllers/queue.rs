@@ -43,6 +43,7 @@ impl WorkQueue {
             Watched::OfMember => self.enqueue_member(identity.key()),
             Watched::OfCluster => {}
         }
+
         if let Some(cluster) = &identity.cluster {
             self.wake(&Key::new(&identity.namespace, cluster));
         }

@@ -75,17 +75,22 @@ impl<'c> Controller<'c> {
         due: BoxStream<'c, Key>,
         reconcile: &'c (dyn Fn(Key) -> BoxFuture<'c, Requeue> + Sync),
     ) {
-        let (name, metrics) = (self.name, self.metrics.map(Metrics::operator));
+        let name = self.name;
+        let metrics = self.metrics.map(Metrics::operator);
+
         // `applier` skips a request that is not in this store, so it holds each key until its turn comes.
         let (scheduled, mut writer) = reflector::store::<Request>();
         writer.apply_watcher_event(&Event::InitDone);
-        let (writer, waiting) = (&Mutex::new(writer), &Mutex::new(HashMap::new()));
-        let failures = &Mutex::new(HashMap::<Key, (u32, LastError)>::new());
+        let writer = &Mutex::new(writer);
+
+        let waiting = &Mutex::new(HashMap::new());
+        let failures = &Failures::default();
         let slots = &Slots::new(self.workers);
         let requeue = move |key: &Key, delay: Duration| {
             writer.lock().apply_watcher_event(&Event::Apply(request(key)));
             Action::requeue(delay)
         };
+
         let requests = due.map(move |key| {
             writer.lock().apply_watcher_event(&Event::Apply(request(&key)));
             let reference = ObjectRef::<Request>::new(&key.name).within(&key.namespace);
@@ -94,14 +99,17 @@ impl<'c> Controller<'c> {
             }
             Ok::<_, Infallible>(reference)
         });
+
         let start = move |object: Arc<Request>, _: Arc<()>| {
             let key = Identity::of(object.meta()).key();
             writer.lock().apply_watcher_event(&Event::Delete(request(&key)));
+
             // Without a parent, because the span of `applier` names the arbitrary kind.
             let span = info_span!(parent: None, "reconcile", controller = name);
             let work = async move {
                 let _slot = slots.acquire().await;
                 waiting.lock().remove(&key);
+
                 let result = match reconcile(key.clone()).await {
                     Err(error) if error.is_caused_by_deletion() => Ok(Some(SKIP_DURATION)),
                     result => result,
@@ -109,25 +117,13 @@ impl<'c> Controller<'c> {
                 if let Some(metrics) = metrics {
                     metrics.reconciled(name, if result.is_ok() { "done" } else { "failed" });
                 }
-                let mut failures = failures.lock();
-                let delay = match result {
-                    Ok(delay) => {
-                        failures.remove(&key);
-                        delay
-                    }
-                    Err(error) => {
-                        let (count, last_error) = failures.entry(key.clone()).or_default();
-                        *count += 1;
-                        if last_error.is_new(&error.to_string()) {
-                            warn!(object = %key, %error, "failed to reconcile; retrying");
-                        }
-                        Some(BACKOFF.after(*count, &key))
-                    }
-                };
+
+                let delay = failures.record(&key, result);
                 Ok::<_, Infallible>(delay.map_or_else(Action::await_change, |delay| requeue(&key, delay)))
             };
             work.instrument(span).boxed()
         };
+
         let concurrency = self.workers.max(1).saturating_mul(PER_SLOT);
         let config = Config::default().concurrency(u16::try_from(concurrency).unwrap_or(u16::MAX));
         let mut results =
@@ -136,6 +132,31 @@ impl<'c> Controller<'c> {
         while results.next().await.is_some() {
             // A reconciliation that finds nothing to do never awaits, and a resync runs thousands of them.
             tokio::task::yield_now().await;
+        }
+    }
+}
+
+/// The number of consecutive failures of each key, and its last error.
+#[derive(Default)]
+struct Failures(Mutex<HashMap<Key, (u32, LastError)>>);
+
+impl Failures {
+    /// Records the result of a reconciliation, and returns the delay until the next one.
+    fn record(&self, key: &Key, result: Requeue) -> Option<Duration> {
+        let mut failures = self.0.lock();
+        match result {
+            Ok(delay) => {
+                failures.remove(key);
+                delay
+            }
+            Err(error) => {
+                let (count, last_error) = failures.entry(key.clone()).or_default();
+                *count += 1;
+                if last_error.is_new(&error.to_string()) {
+                    warn!(object = %key, %error, "failed to reconcile; retrying");
+                }
+                Some(BACKOFF.after(*count, key))
+            }
         }
     }
 }

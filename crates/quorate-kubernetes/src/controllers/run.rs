@@ -91,6 +91,7 @@ pub async fn run_with_lease(
     lease: Option<String>,
 ) -> Result<(), RunError> {
     let Context { client, metrics, health, workers, .. } = context;
+
     let stores = Arc::new(Stores::default());
     let (clusters_due, clusters) = mpsc::unbounded_channel();
     let (members_due, members) = mpsc::unbounded_channel();
@@ -99,11 +100,12 @@ pub async fn run_with_lease(
         let queue = Arc::clone(&queue);
         Arc::new(move |watched, identity| queue.enqueue(watched, identity))
     };
-    let (synced, mut known) = mpsc::unbounded_channel();
+
+    let (synced, mut sync_events) = mpsc::unbounded_channel();
     let mut tasks = JoinSet::new();
     watch::start(&mut tasks, &client, &context.namespaces, &stores, &on_change, &synced);
     tokio::select! {
-        Some(()) = known.recv() => {}
+        Some(()) = sync_events.recv() => {}
         ended = tasks.join_next() => return Err(task_error(ended)),
     }
     info!(
@@ -112,6 +114,7 @@ pub async fn run_with_lease(
         "caches synced for at least one watched namespace"
     );
     health.stage(Stage::Synced);
+
     let (events, sender) = events::channel(client.clone(), &context.identity, Arc::clone(&metrics));
     let writer = ApiWriter::new(client.clone(), stores);
     let shared = Arc::new(Shared {
@@ -126,6 +129,7 @@ pub async fn run_with_lease(
         users: UserStore::new(&context.namespaces),
     });
     let shared = OperatorState::with_lease(shared, lease);
+
     let mut spawn = |name: &'static str, work: Pin<Box<dyn Future<Output = ()> + Send>>| {
         let guard = health.task(name);
         tasks.spawn(async move {
@@ -134,13 +138,15 @@ pub async fn run_with_lease(
             name
         });
     };
+
     spawn("events", Box::pin(sender.run()));
+
     let controller = Arc::new(MemberController::new(Arc::clone(&shared)).with_image_pull(&image_pull));
     spawn("members", Box::pin(member::run::run(controller, Arc::clone(&metrics), members, workers)));
-    spawn(
-        "users",
-        Box::pin(user::run::run(Arc::clone(&shared), Arc::clone(&queue), client.clone(), events.clone())),
-    );
+
+    let users = user::run::run(Arc::clone(&shared), Arc::clone(&queue), client.clone(), events.clone());
+    spawn("users", Box::pin(users));
+
     let backups = backup::run::run(
         Arc::clone(&shared),
         Arc::clone(&queue),
@@ -150,8 +156,10 @@ pub async fn run_with_lease(
         workers,
     );
     spawn("backups", Box::pin(backups));
+
     let controller = ClusterController { shared, queue, events, metrics, health: Arc::clone(&health) };
     spawn("clusters", Box::pin(cluster::run(controller, clusters, workers)));
+
     Err(task_error(tasks.join_next().await))
 }
 

@@ -9,7 +9,7 @@ use tokio::{
 
 /// How long a reconciliation keeps its slot. The slots bound the use of CPU and memory, and after this time it is only waiting
 /// for a webhook or a member, which must not hold up other clusters.
-const TENURE: Duration = Duration::from_secs(3);
+const MAX_HOLD_TIME: Duration = Duration::from_secs(3);
 
 /// The slots of one controller.
 #[derive(Clone)]
@@ -19,7 +19,7 @@ pub(super) struct Slots {
     routine: Arc<Mutex<()>>,
 }
 
-/// A slot, which is released when it is dropped or after [`TENURE`].
+/// A slot, which is released when it is dropped or after [`MAX_HOLD_TIME`].
 pub(super) struct Slot {
     _holder: JoinSet<()>,
 }
@@ -41,9 +41,11 @@ impl Slots {
     }
 
     pub(super) async fn acquire(&self) -> Slot {
-        let (permit, mut holder) = (Arc::clone(&self.permits).acquire_owned().await, JoinSet::new());
+        let permit = Arc::clone(&self.permits).acquire_owned().await;
+
+        let mut holder = JoinSet::new();
         holder.spawn(async move {
-            tokio::time::sleep(TENURE).await;
+            tokio::time::sleep(MAX_HOLD_TIME).await;
             drop(permit);
         });
         Slot { _holder: holder }

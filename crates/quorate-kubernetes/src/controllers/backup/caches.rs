@@ -35,12 +35,14 @@ impl WorkerView {
             .iter()
             .find_map(|label| pod.labels().get(*label));
         let identity = Identity { cluster: cluster.cloned(), ..Identity::of(&pod.metadata) };
+
         // Each cluster keeps several such Pods for their logs, and their EtcdBackups never read them from the cache.
         if has_terminated(&pod)
             && pod.owner_references().iter().any(|owner| owner.kind == EtcdBackup::kind(&()))
         {
             pod = Pod::default();
         }
+
         Self { identity, pod }
     }
 
@@ -66,10 +68,11 @@ pub(super) fn is_owned_by(pod: &Pod, owner: &impl ResourceExt) -> bool {
 
 /// Returns whether the operator created the Pod to work with backups.
 pub(super) fn is_managed(pod: &Pod) -> bool {
-    let has = |label: &str| pod.labels().contains_key(label);
-    (has(labels::BACKUP_OF) || has(labels::RECORDS))
-        && pod
-            .labels()
+    let pod_labels = pod.labels();
+    let works_with_backups =
+        pod_labels.contains_key(labels::BACKUP_OF) || pod_labels.contains_key(labels::RECORDS);
+    works_with_backups
+        && pod_labels
             .get(labels::APP_MANAGED_BY)
             .is_some_and(|manager| manager == labels::MANAGER)
 }
@@ -91,8 +94,8 @@ impl<'c> Caches<'c> {
 
     /// Returns the EtcdBackups of a cluster.
     pub fn backups_of(&self, cluster: &Key) -> Vec<Arc<EtcdBackup>> {
-        let all = self.backups.of_cluster(&cluster.namespace, &cluster.name);
-        all.iter().filter_map(|backup| backup.object.clone()).collect()
+        let backups = self.backups.of_cluster(&cluster.namespace, &cluster.name);
+        backups.iter().filter_map(|backup| backup.object.clone()).collect()
     }
 
     /// Returns the voters that hold the cluster's current data. A member that is being restored with replacement

@@ -81,9 +81,9 @@ pub struct Checks {
 }
 
 /// Returns whether two stores are at the same location, whichever Secrets they use.
-pub fn same_location(one: &BackupStore, other: &BackupStore) -> bool {
-    one.claim_name == other.claim_name
-        && one.address("").trim_end_matches('/') == other.address("").trim_end_matches('/')
+pub fn same_location(left: &BackupStore, right: &BackupStore) -> bool {
+    left.claim_name == right.claim_name
+        && left.address("").trim_end_matches('/') == right.address("").trim_end_matches('/')
 }
 
 impl Checks {
@@ -93,12 +93,15 @@ impl Checks {
         let offset = (seed % INTERVAL.cast_unsigned()).cast_signed();
         let found = reported.newest.filter(|backup| backup.is_of(subject.cluster_id));
         let expected = found.clone().map(|backup| VerifiedBackup { restorable: None, ..backup });
-        let range = found
+
+        let checked_at = found
             .as_ref()
-            .and_then(|backup| backup.restorable.as_ref())
-            .filter(|_| reported.failure.is_none());
-        let checked = range.and_then(|range| range.checked.parse().ok());
-        let due = checked.map_or(Timestamp::UNIX_EPOCH, |checked| next_slot(checked, offset));
+            .and_then(|backup| backup.restorable.as_ref()?.checked.parse().ok());
+        let due = match checked_at {
+            Some(checked_at) if reported.failure.is_none() => next_slot(checked_at, offset),
+            _ => Timestamp::UNIX_EPOCH,
+        };
+
         let result = Some(StoreCheck {
             expected: location(expected.as_ref()),
             newest: found,
@@ -127,28 +130,41 @@ impl Checks {
         now: Timestamp,
     ) {
         if subject != self.subject {
-            if subject.cluster_id != self.subject.cluster_id
-                || !same_location(&subject.store, &self.subject.store)
-            {
-                (self.expected, self.result) = (None, None);
-            }
-            (self.subject, self.attempt, self.problems, self.due) = (subject, None, 0, now);
-            self.repair = Repair::default();
+            self.change_subject(subject, now);
         }
+
         // A cause that arises during a check calls for another check after it.
         if self.attempt.is_some() {
             return;
         }
-        let (known, changed) = (self.known(taken), causes.has_changed_since(&self.causes));
+
+        let known = self.newest_known(taken);
+        let has_new_cause = causes.has_changed_since(&self.causes);
         self.causes = causes;
+
         // The clock may have been set back.
         let is_due = now >= self.due || is_future(self.due, next_slot(now, self.offset));
-        if changed || is_due || known != self.expected {
+        if has_new_cause || is_due || known != self.expected {
             let found = self.result.as_ref().and_then(|result| result.newest.clone());
             let found = found.map(|backup| VerifiedBackup { restorable: None, ..backup });
-            let expected = self.known(newest(known.into_iter().chain(found)).as_ref());
+            let expected = self.newest_known(newest(known.into_iter().chain(found)).as_ref());
             self.attempt = Some(Attempt { started_at: now, expected, pod: None });
         }
+    }
+
+    fn change_subject(&mut self, subject: Subject, now: Timestamp) {
+        let has_same_backups = subject.cluster_id == self.subject.cluster_id
+            && same_location(&subject.store, &self.subject.store);
+        if !has_same_backups {
+            self.expected = None;
+            self.result = None;
+        }
+
+        self.subject = subject;
+        self.attempt = None;
+        self.problems = 0;
+        self.due = now;
+        self.repair = Repair::default();
     }
 
     /// Returns whether no check is in progress or due.
@@ -158,15 +174,18 @@ impl Checks {
 
     /// Returns the name of the Pod of the check in progress.
     pub fn pod(&self) -> Option<&str> {
-        self.attempt.as_ref()?.pod.as_ref()?.1.as_deref().ok()
+        let (_, pod) = self.attempt.as_ref()?.pod.as_ref()?;
+        pod.as_deref().ok()
     }
 
     /// Returns the location for the Pod to expect, if a Pod is to be created now.
     pub fn needs_pod(&self, now: Timestamp) -> Option<Option<String>> {
         let attempt = self.attempt.as_ref()?;
-        let waits =
-            |(tried, pod): &(Timestamp, Result<_, _>)| pod.is_ok() || elapsed(*tried, now) < CREATE_INTERVAL;
-        (!attempt.pod.as_ref().is_some_and(waits)).then(|| location(attempt.expected.as_ref()))
+        match &attempt.pod {
+            Some((_, Ok(_))) => None,
+            Some((tried_at, Err(_))) if elapsed(*tried_at, now) < CREATE_INTERVAL => None,
+            _ => Some(location(attempt.expected.as_ref())),
+        }
     }
 
     /// Records the name of the Pod that was created, or the reason that none was.
@@ -181,6 +200,7 @@ impl Checks {
         let Some(attempt) = &mut self.attempt else {
             return;
         };
+
         let waiting = match (progress, &mut attempt.pod) {
             (Some(PodProgress::Exited { message, .. }), _) => {
                 return self.finish(serde_json::from_str(&message).map_err(|_| message), now);
@@ -196,6 +216,7 @@ impl Checks {
             }
             (None, None) => return,
         };
+
         if elapsed(attempt.started_at, now) > TIMEOUT {
             self.finish(Err(format!("no result within {} minutes: {waiting}", TIMEOUT.as_secs() / 60)), now);
         }
@@ -206,9 +227,11 @@ impl Checks {
         let Some(Attempt { expected, .. }) = self.attempt.take() else {
             return;
         };
+
         let Checked { status: result, needs_backup } =
             result.unwrap_or_else(|reason| StoreCheck::failed(None, &reason).into());
         self.repair.note(needs_backup);
+
         let has_problem = result.problem.is_some() || needs_backup;
         self.problems = if has_problem {
             self.problems.saturating_add(1)
@@ -218,20 +241,21 @@ impl Checks {
         // A problem is checked again sooner, so that a brief one has cleared before an alert fires.
         let retry = retry_delay(self.problems).and_then(|delay| now.checked_add(delay).ok());
         self.due = retry.unwrap_or(Timestamp::MAX).min(next_slot(now, self.offset));
+
         self.result = Some(StoreCheck { expected: location(expected.as_ref()), ..result });
         self.expected = expected;
     }
 
     /// Adds the result of the last check to what the EtcdBackups show.
     pub fn merge(&self, backups: Backups) -> Backups {
-        let newest = self.known(backups.newest.as_ref());
+        let newest = self.newest_known(backups.newest.as_ref());
         Backups { newest, ..backups }.checked(Some(self.subject.cluster_id), self.result.as_ref())
     }
 
     /// Returns the newer of `other` and the backup that the last check looked for.
-    fn known(&self, other: Option<&VerifiedBackup>) -> Option<VerifiedBackup> {
-        let all = other.into_iter().chain(&self.expected);
-        newest(all.filter(|backup| backup.is_of(self.subject.cluster_id)).cloned())
+    fn newest_known(&self, other: Option<&VerifiedBackup>) -> Option<VerifiedBackup> {
+        let candidates = other.into_iter().chain(&self.expected);
+        newest(candidates.filter(|backup| backup.is_of(self.subject.cluster_id)).cloned())
     }
 }
 

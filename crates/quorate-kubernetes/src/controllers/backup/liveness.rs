@@ -35,8 +35,9 @@ pub struct Liveness {
 impl Liveness {
     /// Forgets the responses of any other process than the one in `pod`.
     pub fn of(self, pod: &Pod) -> Self {
-        let process =
-            (pod.uid(), container(pod).and_then(|status| status.state.running.as_ref()?.started_at));
+        let started_at = container(pod).and_then(|status| status.state.running.as_ref()?.started_at);
+        let process = (pod.uid(), started_at);
+
         if process == self.process {
             self
         } else {
@@ -48,16 +49,23 @@ impl Liveness {
     pub fn is_due(&self, now: Timestamp) -> bool {
         let is_unreachable = self.report.is_none() && self.is_silent();
         let is_recent = self.silence.is_some_and(|(_, last)| elapsed(last, now) < UNREACHABLE_INTERVAL);
-        self.process.1.is_some() && !(is_unreachable && is_recent)
+        let (_, started_at) = &self.process;
+        started_at.is_some() && !(is_unreachable && is_recent)
     }
 
     /// Records the result of a request.
     pub fn note(&mut self, response: Option<RecorderReport>, now: Timestamp) {
-        self.silence = response.is_none().then(|| (self.silence.map_or(now, |(first, _)| first), now));
-        if let Some(report) = response {
-            self.confirmed = report.records.then_some(now).or(self.confirmed);
-            self.report = Some(report);
+        let Some(report) = response else {
+            let first_failure = self.silence.map_or(now, |(first, _)| first);
+            self.silence = Some((first_failure, now));
+            return;
+        };
+
+        self.silence = None;
+        if report.records {
+            self.confirmed = Some(now);
         }
+        self.report = Some(report);
     }
 
     /// Returns whether the recorder has to be replaced, because it or its kubelet has gone silent.
@@ -86,8 +94,11 @@ impl Liveness {
 
     /// Returns the state of a recorder that is not lost.
     pub fn recording(&self, pod: &Pod, now: Timestamp) -> Recording {
+        if self.confirmed.is_some_and(|time| elapsed(time, now) <= TOLERANCE) {
+            return Recording::Works;
+        }
+
         match &self.report {
-            _ if self.confirmed.is_some_and(|time| elapsed(time, now) <= TOLERANCE) => Recording::Works,
             Some(RecorderReport { error: Some(error), .. }) => Recording::Fails(error.clone()),
             Some(_) if self.silence.is_some() => Recording::Fails(silent(pod)),
             None if is_ready(pod) => Recording::Works,
@@ -115,9 +126,11 @@ fn unconfirmed(pod: &Pod, now: Timestamp) -> Recording {
     let is_overdue = pod
         .creation_timestamp()
         .is_some_and(|created| elapsed(created.0, now) > RECORDER_TIMEOUT * 3 / 2);
-    match (progress(pod), container(pod).and_then(|status| status.last_state.terminated.as_ref())) {
+    let last_exit = container(pod).and_then(|status| status.last_state.terminated.as_ref());
+
+    match (progress(pod), last_exit) {
         (PodProgress::Exited { message, .. } | PodProgress::Lost(message), _) => Recording::Fails(message),
-        (_, Some(end)) => Recording::Fails(exit_message(pod, end)),
+        (_, Some(exit)) => Recording::Fails(exit_message(pod, exit)),
         (PodProgress::Starts(reason), _) if is_overdue => Recording::Fails(reason),
         _ => Recording::Starts,
     }

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Pod;
 use kube::{Resource, ResourceExt};
-use quorate_api::{EtcdBackup, EtcdBackupStatus};
+use quorate_api::{EtcdBackup, EtcdBackupStatus, EtcdCluster};
 use quorate_plan::status::ConditionType;
 use tracing::info;
 
@@ -22,7 +23,7 @@ use crate::{
         store::{Entry, Key},
     },
     controllers::reconcile::Requeue,
-    error::CallError,
+    error::{CallError, RenderError},
     events::{EventDraft, EventSender, Kind},
     labels, render,
 };
@@ -41,32 +42,36 @@ pub(super) async fn reconcile(key: Key, caches: &Caches<'_>, events: Option<&Eve
     let Some(backup) = found.as_deref().filter(|backup| backup.metadata.deletion_timestamp.is_none()) else {
         return Ok(None);
     };
-    let (before, writer) = (backup.status.clone().unwrap_or_default(), &caches.shared.writer);
+
+    let writer = &caches.shared.writer;
+    let before = backup.status.clone().unwrap_or_default();
     let annotated = annotated_result(backup);
-    let finished = Some(before.clone())
-        .filter(EtcdBackupStatus::is_over)
-        .or_else(|| annotated.clone());
-    let (now, stage) = match finished {
-        Some(finished) => (finished, None),
-        None => {
-            let stage = advance(backup, &before, caches).await?;
-            (status(&stage, &before, Timestamp::now()), Some(stage))
-        }
+
+    let (after, stage) = if before.is_over() {
+        (before.clone(), None)
+    } else if let Some(result) = &annotated {
+        (result.clone(), None)
+    } else {
+        let stage = advance(backup, &before, caches).await?;
+        (status(&stage, &before, Timestamp::now()), Some(stage))
     };
-    let now = with_health(now, backup.metadata.generation);
-    if now != before {
-        caches.backups.learn_entry(Entry::of_parsed(
-            Ok(writer.write_backup_status(backup, &now).await?),
-            BackupView::of,
-        ));
+    let after = with_health(after, backup.metadata.generation);
+
+    if after != before {
+        let updated = writer.write_backup_status(backup, &after).await?;
+        caches.backups.learn_entry(Entry::of_parsed(Ok(updated), BackupView::of));
     }
-    if let Some((events, event)) = events.zip(stage.as_ref().and_then(|_| event(&before, &now))) {
+    if stage.is_some()
+        && let Some(events) = events
+        && let Some(event) = event(&before, &after)
+    {
         events.send(&backup.object_ref(&()), event);
     }
-    if now.is_over() && annotated.is_none() {
-        let annotated = writer.write_backup_result(backup, &result_annotation(backup, &now)).await?;
+    if after.is_over() && annotated.is_none() {
+        let annotated = writer.write_backup_result(backup, &result_annotation(backup, &after)).await?;
         caches.backups.learn_entry(Entry::of_parsed(Ok(annotated), BackupView::of));
     }
+
     Ok(match stage {
         None | Some(Stage::Finished(_)) => None,
         Some(Stage::Waiting(_)) => Some(WAIT_INTERVAL),
@@ -75,27 +80,24 @@ pub(super) async fn reconcile(key: Key, caches: &Caches<'_>, events: Option<&Eve
 }
 
 /// Returns the Event for a change of the status: the backup has to wait, has started or has finished.
-fn event(before: &EtcdBackupStatus, now: &EtcdBackupStatus) -> Option<EventDraft> {
-    let reported = terminal_condition(now).or(now.conditions.first())?;
-    let reason = Reason::of(reported);
-    if reason == Some(Reason::Starting)
-        || before.conditions.first().is_some_and(|old| Reason::of(old) == reason)
-    {
+fn event(before: &EtcdBackupStatus, after: &EtcdBackupStatus) -> Option<EventDraft> {
+    let condition = terminal_condition(after).or(after.conditions.first())?;
+    let reason = Reason::of(condition);
+    let is_unchanged = before.conditions.first().is_some_and(|old| Reason::of(old) == reason);
+    if is_unchanged || reason == Some(Reason::Starting) {
         return None;
     }
-    let kind = if now.is("Failed") || reason == Some(Reason::Waiting) {
+
+    let kind = if after.is("Failed") || reason == Some(Reason::Waiting) {
         Kind::Warning
     } else {
         Kind::Normal
     };
-    let note = now
-        .place
-        .iter()
-        .chain([&reported.message])
-        .map(String::as_str)
-        .collect::<Vec<_>>()
-        .join(": ");
-    Some(EventDraft { kind, reason: reported.reason.clone(), note, action: "Backup".to_owned() })
+    let note = match &after.place {
+        Some(location) => format!("{location}: {}", condition.message),
+        None => condition.message.clone(),
+    };
+    Some(EventDraft { kind, reason: condition.reason.clone(), note, action: "Backup".to_owned() })
 }
 
 /// Creates the Pod of an unfinished backup if necessary, and returns the stage that it has reached.
@@ -104,7 +106,9 @@ async fn advance(
     before: &EtcdBackupStatus,
     caches: &Caches<'_>,
 ) -> Result<Stage, CallError> {
-    let (writer, name) = (&caches.shared.writer, backup.name_any());
+    let writer = &caches.shared.writer;
+    let name = backup.name_any();
+
     // The cache would miss a Pod of somebody else that has this name.
     let pod = writer.pod(&backup.namespace().unwrap_or_default(), &name).await?;
     let stage = match &pod {
@@ -122,6 +126,7 @@ async fn advance(
              another name"
         ))),
     };
+
     let Some(reason) = start_timed_out(&stage, before, Timestamp::now()) else {
         return Ok(stage);
     };
@@ -132,37 +137,25 @@ async fn advance(
 }
 
 async fn create_pod(backup: &EtcdBackup, caches: &Caches<'_>) -> Result<Stage, CallError> {
-    let (namespace, name, shared) =
-        (backup.namespace().unwrap_or_default(), &backup.spec.cluster, caches.shared);
+    let namespace = backup.namespace().unwrap_or_default();
+    let name = &backup.spec.cluster;
+    let shared = caches.shared;
     let Some(view) = shared.writer.stores.clusters.get(&namespace, name) else {
         return Ok(Stage::Waiting(format!("EtcdCluster {name} not found in namespace {namespace}")));
     };
-    let policy = view.object.as_ref().ok().and_then(|cluster| cluster.spec.backup.as_ref());
+
+    let cluster = view.object.as_ref().ok();
+    let policy = cluster.and_then(|cluster| cluster.spec.backup.as_ref());
     if let Some(reason) = policy.and_then(render::unusable_encryption) {
         return Ok(Stage::Finished(Err(reason)));
     }
-    let rendered = view.object.as_ref().ok().and_then(|cluster| {
-        published_id(cluster)?;
-        let status = cluster
-            .status
-            .as_ref()
-            .filter(|status| status.holds(ConditionType::Available))?;
-        let members = caches.voters(cluster);
-        let members: Vec<_> = members.iter().map(|member| &member.object).collect();
-        render::backup_pod_with_lineage(
-            backup,
-            Some(status),
-            render::lineage(cluster),
-            policy,
-            &members,
-            &shared.render_context(&namespace),
-        )
-    });
-    let pod = match rendered {
+
+    let pod = match cluster.and_then(|cluster| render_pod(backup, cluster, caches)) {
         Some(Ok(pod)) => pod,
         Some(Err(error)) => return Ok(Stage::Finished(Err(error.to_string()))),
         None => return Ok(Stage::Waiting(format!("EtcdCluster {name} is not available"))),
     };
+
     match shared.writer.create_backup_pod(&pod, backup.spec.pod_template.as_ref()).await {
         Ok(pod) => {
             info!(backup = backup.name_any(), namespace, "created backup Pod");
@@ -175,6 +168,30 @@ async fn create_pod(backup: &EtcdBackup, caches: &Caches<'_>) -> Result<Stage, C
         ))),
         Err(error) => Err(error),
     }
+}
+
+/// Returns `None` unless the cluster is available.
+fn render_pod(
+    backup: &EtcdBackup,
+    cluster: &EtcdCluster,
+    caches: &Caches<'_>,
+) -> Option<Result<Pod, RenderError>> {
+    let status = cluster.status.as_ref()?;
+    if published_id(cluster).is_none() || !status.holds(ConditionType::Available) {
+        return None;
+    }
+
+    let members = caches.voters(cluster);
+    let members: Vec<_> = members.iter().map(|member| &member.object).collect();
+    let context = caches.shared.render_context(&backup.namespace().unwrap_or_default());
+    render::backup_pod_with_lineage(
+        backup,
+        Some(status),
+        render::lineage(cluster),
+        cluster.spec.backup.as_ref(),
+        &members,
+        &context,
+    )
 }
 
 #[cfg(test)]

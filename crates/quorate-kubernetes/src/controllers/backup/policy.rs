@@ -20,13 +20,13 @@ use quorate_plan::{
     EtcdVersion,
     backlog::{Backlog, Base},
     backups::{Backups, Recording, newest},
-    status::ConditionType,
+    status::{ClusterStatus, ConditionType},
 };
 use tokio::time::Instant;
 use tracing::info;
 
 use super::{
-    caches::{Caches, is_managed, is_owned_by, published_id},
+    caches::{Caches, WorkerView, is_managed, is_owned_by, published_id},
     check::{Causes, Checks, Subject, same_location},
     credentials,
     recorder::{self, Recorders},
@@ -73,32 +73,46 @@ impl<'p> Policies<'p> {
 
     /// Returns the clusters that may need work without an event, and drops the state of deleted clusters.
     pub(super) fn to_resync(&self) -> Vec<Key> {
-        let Caches { shared, recorders, workers, .. } = self.caches;
+        self.forget_deleted_clusters();
+
+        let mut keys = self.caches.shared.writer.stores.clusters.keys();
+        let now = Timestamp::now();
+        let minute = now.as_second() / 60;
+        let last_minute = std::mem::replace(&mut *self.minute.lock(), minute);
+        let is_new_minute = minute != last_minute;
+
+        keys.retain(|key| self.needs_resync(key, is_new_minute, now));
+        keys
+    }
+
+    fn forget_deleted_clusters(&self) {
+        let shared = self.caches.shared;
         shared.backups.lock().retain(|key, _| self.cluster(key).is_some());
         self.checks.lock().retain(|key, _| self.cluster(key).is_some());
         self.recorders.retain(|key| self.cluster(key).is_some());
         self.slots.lock().retain(|key| self.cluster(key).is_some());
         shared.backlogs.lock().retain(|key, _| self.cluster(key).is_some());
-        let mut keys = shared.writer.stores.clusters.keys();
-        let now = Timestamp::now();
-        let minute = now.as_second() / 60;
-        let is_new_minute = std::mem::replace(&mut *self.minute.lock(), minute) != minute;
-        keys.retain(|key| {
-            let Some(cluster) = self.cluster(key) else {
-                return false;
-            };
-            let may_be_due = match cluster.spec.backup {
-                // A schedule is due only when a minute begins, and evaluating it is most of the cost of a resync.
-                Some(_) => is_new_minute || !self.awaits_only_schedule(key, now),
-                None => shared.backups.lock().get(key) != Some(&Backups::default()),
-            };
-            may_be_due
-                || [recorders, workers]
-                    .iter()
-                    .any(|pods| !pods.of_cluster(&key.namespace, &key.name).is_empty())
-                || credentials::are_awaited(&cluster)
-        });
-        keys
+    }
+
+    fn needs_resync(&self, key: &Key, is_new_minute: bool, now: Timestamp) -> bool {
+        let Caches { shared, recorders, workers, .. } = self.caches;
+        let Some(cluster) = self.cluster(key) else {
+            return false;
+        };
+
+        let may_be_due = match cluster.spec.backup {
+            // A schedule is due only when a minute begins, and evaluating it is most of the cost of a resync.
+            Some(_) => is_new_minute || !self.awaits_only_schedule(key, now),
+            None => shared.backups.lock().get(key) != Some(&Backups::default()),
+        };
+        if may_be_due {
+            return true;
+        }
+
+        let has_pods = [recorders, workers]
+            .iter()
+            .any(|pods| !pods.of_cluster(&key.namespace, &key.name).is_empty());
+        has_pods || credentials::are_awaited(&cluster)
     }
 
     /// Returns whether a cluster is idle, and has no recorder, no backup to retry and no store check due.
@@ -119,7 +133,10 @@ impl<'p> Policies<'p> {
     /// Returns a cluster unless it is being deleted or cannot be parsed.
     fn cluster(&self, key: &Key) -> Option<Arc<EtcdCluster>> {
         let view = self.caches.shared.writer.stores.clusters.get(&key.namespace, &key.name)?;
-        view.object.as_ref().ok().filter(|_| !view.identity.deleting).cloned()
+        if view.identity.deleting {
+            return None;
+        }
+        view.object.as_ref().ok().cloned()
     }
 
     /// Reconciles the policy of one cluster.
@@ -127,92 +144,118 @@ impl<'p> Policies<'p> {
         let Some(cluster) = self.cluster(&key) else {
             return Ok(None);
         };
-        let all = self.caches.backups_of(&key);
-        let mut known = of_backups(&all, Timestamp::now());
-        let unusable = cluster.spec.backup.as_ref().and_then(render::unusable_policy);
+
+        let policy = cluster.spec.backup.as_ref();
+        let active_policy = if cluster.spec.paused || cluster.spec.asleep {
+            None
+        } else {
+            policy
+        };
+        let policy_error = policy.and_then(render::unusable_policy);
+        let backups = self.caches.backups_of(&key);
+        let mut summary = of_backups(&backups, Timestamp::now());
+
         let recording = recorder::reconcile(&self.recorders, self.caches, &key, &cluster).await;
-        known.recording = recording.unwrap_or_else(|error| Some(Recording::Fails(error.to_string())));
-        let backlog = self
-            .backlog(&key, &cluster, &all)
-            .filter(|_| known.recording == Some(Recording::Works));
-        let backlogs = &self.caches.shared.backlogs;
-        match backlog {
-            Some(backlog) => backlogs.lock().insert(key.clone(), backlog),
-            None => backlogs.lock().remove(&key),
+        summary.recording = recording.unwrap_or_else(|error| Some(Recording::Fails(error.to_string())));
+        let backlog = match summary.recording {
+            Some(Recording::Works) => self.backlog(&key, &cluster, &backups),
+            _ => None,
         };
-        let active = cluster
-            .spec
-            .backup
-            .as_ref()
-            .filter(|_| !cluster.spec.paused && !cluster.spec.asleep);
-        if let Err(error) = self
-            .schedule(&key, (&cluster, active.filter(|_| unusable.is_none())), all.clone(), backlog)
-            .await
+        self.publish_backlog(&key, backlog);
+
+        if let Some(policy) = active_policy
+            && policy_error.is_none()
         {
-            known.failure = Some(error.to_string());
-        }
-        let before = self.checks.lock().get(&key).cloned();
-        let finished = before.as_ref().and_then(Checks::pod).map(str::to_owned);
-        let checks = match &cluster.spec.backup {
-            Some(policy) => {
-                // A backup in another store says nothing about what this store can restore.
-                let here = all.iter().filter(|backup| same_location(&backup.spec.store, &policy.store));
-                let here = of_backups(&Vec::from_iter(here.cloned()), Timestamp::now());
-                (known.newest, known.failure) = (here.newest, known.failure.or(here.failure));
-                match unusable {
-                    None => self.check(&key, &cluster, policy, &all, &known, before).await,
-                    Some(_) => None,
-                }
+            if let Err(error) = self.schedule(&key, &cluster, policy, backups.clone(), backlog).await {
+                summary.failure = Some(error.to_string());
             }
-            None => None,
+        } else {
+            self.slots.lock().release(&key);
+        }
+
+        if let Some(policy) = policy {
+            // A backup in another store says nothing about what this store can restore.
+            let in_store = backups.iter().filter(|backup| same_location(&backup.spec.store, &policy.store));
+            let store_summary = of_backups(&Vec::from_iter(in_store.cloned()), Timestamp::now());
+            summary.newest = store_summary.newest;
+            summary.failure = summary.failure.or(store_summary.failure);
+        }
+
+        let previous_checks = self.checks.lock().get(&key).cloned();
+        let previous_pod = previous_checks.as_ref().and_then(Checks::pod).map(str::to_owned);
+        let checks = match policy {
+            Some(policy) if policy_error.is_none() => {
+                self.check(&key, &cluster, policy, &backups, &summary, previous_checks).await
+            }
+            _ => None,
         };
-        let running = checks.as_ref().and_then(Checks::pod).map(str::to_owned);
-        match checks {
-            Some(checks) => {
-                known = checks.merge(known);
-                self.checks.lock().insert(key.clone(), checks);
-            }
-            None => drop(self.checks.lock().remove(&key)),
+        let running_pod = checks.as_ref().and_then(Checks::pod).map(str::to_owned);
+        if let Some(checks) = checks {
+            summary = checks.merge(summary);
+            self.checks.lock().insert(key.clone(), checks);
+        } else {
+            self.checks.lock().remove(&key);
         }
-        // The Secret is read only while a Pod may be waiting for it, so that an idle cluster causes no requests.
-        let is_recorder_down = known.recording.as_ref().is_some_and(|state| *state != Recording::Works);
-        let writer = &self.caches.shared.writer;
-        if let Some(policy) = active.filter(|_| running.is_some() || is_recorder_down)
-            && let Some(missing) = writer
-                .missing_secret(&key.namespace, &policy.store, policy.pod_template.as_ref())
-                .await
-        {
-            if is_recorder_down {
-                known.recording = Some(Recording::Fails(missing.clone()));
-            }
-            known.failure = Some(missing);
+
+        if let Some(policy) = active_policy {
+            self.report_missing_secret(&key, policy, running_pod.is_some(), &mut summary)
+                .await;
         }
-        let schedule = cluster
-            .spec
-            .backup
-            .as_ref()
-            .and_then(|policy| schedule::not_applied(&policy.schedule));
-        known.failure = unusable.or(schedule).or(known.failure);
-        if self
-            .caches
-            .shared
-            .backups
-            .lock()
-            .insert(key.clone(), known.clone())
-            .unwrap_or_default()
-            != known
-        {
-            self.queue.wake(&key);
-        }
+        let schedule_error = policy.and_then(|policy| schedule::not_applied(&policy.schedule));
+        summary.failure = policy_error.or(schedule_error).or(summary.failure);
+        self.publish_summary(&key, &summary);
+
         if !cluster.spec.paused {
-            self.delete_unused_pods(&key, &cluster, finished.filter(|name| Some(name) != running.as_ref()))
-                .await?;
+            let finished_pod = previous_pod.filter(|name| Some(name) != running_pod.as_ref());
+            self.delete_unused_pods(&key, &cluster, finished_pod).await?;
             self.publish_image(&cluster).await?;
             if credentials::are_awaited(&cluster) {
                 credentials::adopt(self.caches.shared, &cluster).await?;
             }
         }
+
         Ok(None)
+    }
+
+    fn publish_backlog(&self, key: &Key, backlog: Option<Backlog>) {
+        let mut backlogs = self.caches.shared.backlogs.lock();
+        match backlog {
+            Some(backlog) => backlogs.insert(key.clone(), backlog),
+            None => backlogs.remove(key),
+        };
+    }
+
+    /// Passes the state of a cluster's backups to the cluster controller.
+    fn publish_summary(&self, key: &Key, summary: &Backups) {
+        let previous = self.caches.shared.backups.lock().insert(key.clone(), summary.clone());
+        if previous.unwrap_or_default() != *summary {
+            self.queue.wake(key);
+        }
+    }
+
+    async fn report_missing_secret(
+        &self,
+        key: &Key,
+        policy: &BackupPolicy,
+        has_check_pod: bool,
+        summary: &mut Backups,
+    ) {
+        // The Secret is read only while a Pod may be waiting for it, so that an idle cluster causes no requests.
+        let is_recorder_down = summary.recording.as_ref().is_some_and(|state| *state != Recording::Works);
+        if !has_check_pod && !is_recorder_down {
+            return;
+        }
+
+        let writer = &self.caches.shared.writer;
+        let template = policy.pod_template.as_ref();
+        let Some(message) = writer.missing_secret(&key.namespace, &policy.store, template).await else {
+            return;
+        };
+
+        if is_recorder_down {
+            summary.recording = Some(Recording::Fails(message.clone()));
+        }
+        summary.failure = Some(message);
     }
 
     /// Reports that nothing is known about a cluster's backups, instead of leaving the last status in place.
@@ -223,76 +266,100 @@ impl<'p> Policies<'p> {
         let Some(policy) = &cluster.spec.backup else {
             return;
         };
+
         let reason =
             "the operator cannot list EtcdBackups or Pods; check its log, its permissions and the CRDs";
-        let known = Backups {
+        let summary = Backups {
             newest: cluster.status.as_ref().and_then(|status| status.backup.clone()),
             failure: Some(reason.to_owned()),
             recording: policy.continuous.then(|| Recording::Fails(reason.to_owned())),
         };
-        self.caches.shared.backups.lock().insert(key.clone(), known);
+        self.caches.shared.backups.lock().insert(key.clone(), summary);
     }
 
     /// Returns the backlog of the change log. If the recorder is unreachable, the status shows the revisions.
-    fn backlog(&self, key: &Key, cluster: &EtcdCluster, all: &[Arc<EtcdBackup>]) -> Option<Backlog> {
-        let (id, status, policy) =
-            (published_id(cluster)?, cluster.status.as_ref()?, cluster.spec.backup.as_ref()?);
-        let here = all.iter().filter(|backup| same_location(&backup.spec.store, &policy.store));
-        let backups = here.filter_map(|backup| verified(backup)).chain(status.backup.clone());
-        let base = newest(backups.filter(|backup| backup.is_of(id))).as_ref().and_then(Base::of);
-        let reported = self.recorders.backlog(key).map(|backlog| backlog.after(base));
-        reported.or_else(|| Some(Backlog { base: base?, until: status.revision?, bytes: None }))
+    fn backlog(&self, key: &Key, cluster: &EtcdCluster, backups: &[Arc<EtcdBackup>]) -> Option<Backlog> {
+        let cluster_id = published_id(cluster)?;
+        let status = cluster.status.as_ref()?;
+        let policy = cluster.spec.backup.as_ref()?;
+
+        let candidates = backups
+            .iter()
+            .filter(|backup| same_location(&backup.spec.store, &policy.store))
+            .filter_map(|backup| verified(backup))
+            .chain(status.backup.clone())
+            .filter(|backup| backup.is_of(cluster_id));
+        let base = newest(candidates).as_ref().and_then(Base::of);
+
+        match self.recorders.backlog(key) {
+            Some(backlog) => Some(backlog.after(base)),
+            None => Some(Backlog { base: base?, until: status.revision?, bytes: None }),
+        }
     }
 
     /// Creates an EtcdBackup if one is due and has a slot, and deletes the scheduled EtcdBackups that are old or
-    /// superseded. Without a policy, no backups are to be taken.
+    /// superseded.
     async fn schedule(
         &self,
         key: &Key,
-        (cluster, policy): (&EtcdCluster, Option<&BackupPolicy>),
+        cluster: &EtcdCluster,
+        policy: &BackupPolicy,
         mut scheduled: Vec<Arc<EtcdBackup>>,
         backlog: Option<Backlog>,
     ) -> Result<(), CallError> {
-        let Some(policy) = policy else {
-            self.slots.lock().release(key);
-            return Ok(());
-        };
         let writer = &self.caches.shared.writer;
         scheduled.retain(|backup| is_scheduled(backup));
-        let of_cluster: added::Cluster = writer.stores.clusters.added(key);
-        let (settings, now) = (of_cluster.spec.backup.extra_backups.settings(), Timestamp::now());
-        let extra = || next_extra((cluster, policy, settings?), &backlog?, &scheduled, now);
+        let added_fields: added::Cluster = writer.stores.clusters.added(key);
+        let now = Timestamp::now();
         let needs_repair = self.needs_repair(key, cluster);
-        let repair = || needs_repair.then(|| next_repair(cluster, policy, &scheduled, now)).flatten();
-        let due = next(cluster, policy, &scheduled, now).or_else(repair).or_else(extra);
+
+        let mut due = next(cluster, policy, &scheduled, now);
+        if due.is_none() && needs_repair {
+            due = next_repair(cluster, policy, &scheduled, now);
+        }
+        if due.is_none()
+            && let Some(settings) = added_fields.spec.backup.extra_backups.settings()
+            && let Some(backlog) = &backlog
+        {
+            due = next_extra((cluster, policy, settings), backlog, &scheduled, now);
+        }
+
         if let Some(backup) = self.admit(key, due, &scheduled) {
             let added =
-                added::Backup { spec: of_cluster.spec.backup.backup_spec(), ..added::Backup::default() };
-            let created = writer.create_backup(&Extended { released: backup, added }).await;
-            created.inspect_err(|_| self.slots.lock().release(key))?;
-            if let Some(checks) = self.checks.lock().get_mut(key).filter(|_| needs_repair) {
+                added::Backup { spec: added_fields.spec.backup.backup_spec(), ..added::Backup::default() };
+            if let Err(error) = writer.create_backup(&Extended { released: backup, added }).await {
+                self.slots.lock().release(key);
+                return Err(error);
+            }
+
+            if needs_repair && let Some(checks) = self.checks.lock().get_mut(key) {
                 checks.repair.begin();
             }
         }
+
         for backup in [expired(&scheduled), superseded(policy, &scheduled)].concat() {
             writer.delete_of_backups(&*backup).await?;
         }
+
         Ok(())
     }
 
     /// Returns the backup that is `due` if it has a slot, and keeps the cluster's slot up to date.
     fn admit(&self, key: &Key, due: Option<EtcdBackup>, scheduled: &[Arc<EtcdBackup>]) -> Option<EtcdBackup> {
-        let (mut slots, now) = (self.slots.lock(), Instant::now());
+        let mut slots = self.slots.lock();
+        let now = Instant::now();
         if let Some(backup) = due {
-            return slots.acquire(key, &backup.name_any(), now).then_some(backup);
+            let has_slot = slots.acquire(key, &backup.name_any(), now);
+            return has_slot.then_some(backup);
         }
-        match scheduled
+
+        let unfinished = scheduled
             .iter()
-            .find(|backup| backup.status.as_ref().is_none_or(|status| !status.is_over()))
-        {
+            .find(|backup| backup.status.as_ref().is_none_or(|status| !status.is_over()));
+        match unfinished {
             Some(backup) => {
-                let runs = backup.status.as_ref().is_some_and(|status| unstarted(status).is_none());
-                slots.hold(key, &backup.name_any(), runs, now);
+                let is_running = backup.status.as_ref().is_some_and(|status| unstarted(status).is_none());
+                slots.hold(key, &backup.name_any(), is_running, now);
             }
             None => slots.release(key),
         }
@@ -301,14 +368,18 @@ impl<'p> Policies<'p> {
 
     /// Returns whether the checks of the store call for a backup. It waits until a downgrade has reached all members.
     fn needs_repair(&self, key: &Key, cluster: &EtcdCluster) -> bool {
-        let is_readable = |version: EtcdVersion| {
-            self.caches
-                .voters(cluster)
-                .iter()
-                .all(|member| member.object.spec.version.minor() <= version.minor())
+        let is_due = self.checks.lock().get(key).is_some_and(|checks| checks.repair.is_due());
+        is_due && !self.is_downgrading(cluster)
+    }
+
+    fn is_downgrading(&self, cluster: &EtcdCluster) -> bool {
+        let Some(version) = version(cluster) else {
+            return false;
         };
-        self.checks.lock().get(key).is_some_and(|checks| checks.repair.is_due())
-            && version(cluster).is_none_or(is_readable)
+        self.caches
+            .voters(cluster)
+            .iter()
+            .any(|member| member.object.spec.version.minor() > version.minor())
     }
 
     /// Advances the checks of a cluster's store. Returns `None` until the cluster has formed.
@@ -317,60 +388,62 @@ impl<'p> Policies<'p> {
         key: &Key,
         cluster: &EtcdCluster,
         policy: &BackupPolicy,
-        all: &[Arc<EtcdBackup>],
-        known: &Backups,
+        backups: &[Arc<EtcdBackup>],
+        summary: &Backups,
         before: Option<Checks>,
     ) -> Option<Checks> {
-        let (cluster_id, status, now) = (published_id(cluster)?, cluster.status.as_ref()?, Timestamp::now());
+        let cluster_id = published_id(cluster)?;
+        let status = cluster.status.as_ref()?;
+        let now = Timestamp::now();
+        let is_recording = summary.recording == Some(Recording::Works);
+
         let template = render::fingerprint(&(&policy.pod_template, &cluster.spec.version));
         let subject = Subject { cluster_id, store: policy.store.clone(), template };
         let causes = Causes {
-            finished: last_finished(all).map(|(backup, _)| backup.name_any()),
+            finished: last_finished(backups).map(|(backup, _)| backup.name_any()),
             request: cluster.annotations().get(labels::CHECK_BACKUPS).cloned(),
-            recording: known.recording == Some(Recording::Works),
+            recording: is_recording,
             asleep: status.holds(ConditionType::Asleep),
         };
+
         let mut checks = before.unwrap_or_else(|| {
-            let elsewhere = all.iter().filter(|backup| !same_location(&backup.spec.store, &policy.store));
-            let elsewhere: Vec<_> = elsewhere.filter_map(|backup| Some(verified(backup)?.place)).collect();
-            let failed = status.get(ConditionType::BackedUp).filter(|condition| condition.is_false());
-            let reported = Backups {
-                newest: status.backup.clone().filter(|backup| !elsewhere.contains(&backup.place)),
-                failure: failed.map(|condition| condition.message.clone()),
-                recording: None,
-            };
+            let reported = published_summary(status, policy, backups);
             let seed = u64::from_str_radix(&render::fingerprint(&key.to_string()), 16).unwrap_or_default();
             Checks::resume(subject.clone(), causes.clone(), reported, seed)
         });
         if cluster.spec.paused {
             return Some(checks);
         }
+
         let pod = checks.pod().and_then(|name| self.caches.workers.get(&key.namespace, name));
         let progress = match pod {
             Some(view) => Some(self.caches.shared.writer.explained_progress(&view.pod).await),
             None => None,
         };
         checks.follow(progress, now);
-        checks.observe(subject, causes, known.newest.as_ref(), now);
-        if let Some(expected) = checks.needs_pod(now) {
-            let request = CheckRequest {
-                cluster_id,
-                provenance: render::lineage(cluster),
-                version: version(cluster),
-                expected,
-            };
-            let check = RecorderCheck { store: policy.store.address(VOLUME), request };
-            if known.recording == Some(Recording::Works)
-                && let Some(checked) = self.recorders.check(key, &check).await
-            {
-                checks.finish(Ok(checked), now);
-                return Some(checks);
-            }
-            match self.create_check_pod(cluster, policy, &check.request).await {
-                Ok(created) => checks.created(created, now),
-                Err(invalid) => checks.finish(Err(invalid), now),
-            }
+
+        checks.observe(subject, causes, summary.newest.as_ref(), now);
+        let Some(expected) = checks.needs_pod(now) else {
+            return Some(checks);
+        };
+
+        let request = CheckRequest {
+            cluster_id,
+            provenance: render::lineage(cluster),
+            version: version(cluster),
+            expected,
+        };
+        let check = RecorderCheck { store: policy.store.address(VOLUME), request };
+        if is_recording && let Some(checked) = self.recorders.check(key, &check).await {
+            checks.finish(Ok(checked), now);
+            return Some(checks);
         }
+
+        match self.create_check_pod(cluster, policy, &check.request).await {
+            Ok(created) => checks.created(created, now),
+            Err(invalid) => checks.finish(Err(invalid), now),
+        }
+
         Some(checks)
     }
 
@@ -383,24 +456,23 @@ impl<'p> Policies<'p> {
     ) -> Result<Result<String, String>, String> {
         let members = self.caches.voters(cluster);
         let members: Vec<_> = members.iter().map(|member| &member.object).collect();
-        let around = self.caches.shared.render_context(&cluster.namespace().unwrap_or_default());
+        let context = self.caches.shared.render_context(&cluster.namespace().unwrap_or_default());
         let task = StoreTask::Check { cluster_id: request.cluster_id, expected: request.expected.as_deref() };
         let Some(pod) =
-            render::store_pod(task, &policy.store, policy.pod_template.as_ref(), &members, &around)
+            render::store_pod(task, &policy.store, policy.pod_template.as_ref(), &members, &context)
         else {
             return Ok(Err("the cluster has no members".to_owned()));
         };
         let mut pod = pod.map_err(|error| error.to_string())?;
+
         let mut options = TaskOptions::announcing(request.provenance);
-        options
-            .arguments
-            .extend(request.version.map(|version| format!("--etcd-version={version}")));
+        if let Some(version) = request.version {
+            options.arguments.push(format!("--etcd-version={version}"));
+        }
         options.apply(&mut pod);
-        Ok(self
-            .caches
-            .create_pod(&self.caches.workers, &pod, Some(policy))
-            .await
-            .map_err(|error| error.to_string()))
+
+        let created = self.caches.create_pod(&self.caches.workers, &pod, Some(policy)).await;
+        Ok(created.map_err(|error| error.to_string()))
     }
 
     /// Deletes the Pod of a `finished` check, abandoned Pods, Pods that were restored without their owner, and Pods that
@@ -411,28 +483,23 @@ impl<'p> Policies<'p> {
         cluster: &EtcdCluster,
         finished: Option<String>,
     ) -> Result<(), CallError> {
-        let (Caches { recorders, workers, shared, .. }, now) = (self.caches, Timestamp::now());
-        for view in [recorders, workers]
-            .into_iter()
-            .flat_map(|pods| pods.of_cluster(&key.namespace, &key.name))
-        {
-            shared.writer.reschedule(&view.pod).await?;
+        let Caches { recorders, workers, shared, .. } = self.caches;
+        let now = Timestamp::now();
+
+        for store in [recorders, workers] {
+            for view in store.of_cluster(&key.namespace, &key.name) {
+                shared.writer.reschedule(&view.pod).await?;
+            }
         }
-        for (store, short_lived) in [(recorders, false), (workers, true)] {
-            for view in store
-                .of_cluster(&key.namespace, &key.name)
-                .iter()
-                .filter(|view| !view.identity.deleting)
-            {
-                let (pod, name) = (&view.pod, &view.identity.name);
-                let ownerless = is_managed(pod) && pod.owner_references().is_empty();
-                let age = if pod.annotations().contains_key(TASK) {
-                    TASK_DEADLINE
-                } else {
-                    ABANDONED_AFTER
-                };
-                let abandoned = short_lived && is_owned_by(pod, cluster) && view.is_older_than(age, now);
-                if ownerless || abandoned {
+
+        for (store, is_short_lived) in [(recorders, false), (workers, true)] {
+            let pods = store.of_cluster(&key.namespace, &key.name);
+            for view in pods.iter().filter(|view| !view.identity.deleting) {
+                let name = &view.identity.name;
+                let is_ownerless = is_managed(&view.pod) && view.pod.owner_references().is_empty();
+                let is_left_behind = is_ownerless || (is_short_lived && is_abandoned(view, cluster, now));
+
+                if is_left_behind {
                     info!(
                         cluster = key.name,
                         namespace = key.namespace,
@@ -440,24 +507,54 @@ impl<'p> Policies<'p> {
                         "deleting a Pod that was left behind"
                     );
                 }
-                if ownerless || abandoned || finished.as_ref() == Some(name) {
+                if is_left_behind || finished.as_ref() == Some(name) {
                     self.caches.delete_pod(store, view).await?;
                 }
             }
         }
+
         Ok(())
     }
 
     /// Keeps the annotation [`labels::OPERATOR_IMAGE`] up to date. A sleeping cluster has no Pod that names the image.
     async fn publish_image(&self, cluster: &EtcdCluster) -> Result<(), CallError> {
-        let (shared, reported) = (self.caches.shared, cluster.annotations().get(labels::OPERATOR_IMAGE));
-        if (cluster.spec.backup.is_none() && reported.is_none()) || reported == Some(&shared.image) {
+        let shared = self.caches.shared;
+        let published = cluster.annotations().get(labels::OPERATOR_IMAGE);
+        let is_needed = cluster.spec.backup.is_some() || published.is_some();
+        if !is_needed || published == Some(&shared.image) {
             return Ok(());
         }
+
         shared
             .writer
             .annotate_cluster(&Identity::of(&cluster.metadata), labels::OPERATOR_IMAGE, &shared.image)
             .await
+    }
+}
+
+/// Returns whether a Pod that reads the store has outlived its creator.
+fn is_abandoned(view: &WorkerView, cluster: &EtcdCluster, now: Timestamp) -> bool {
+    let max_age = if view.pod.annotations().contains_key(TASK) {
+        TASK_DEADLINE
+    } else {
+        ABANDONED_AFTER
+    };
+    is_owned_by(&view.pod, cluster) && view.is_older_than(max_age, now)
+}
+
+/// Returns the backup and the failure in a cluster's status, without a backup that is in another store.
+fn published_summary(status: &ClusterStatus, policy: &BackupPolicy, backups: &[Arc<EtcdBackup>]) -> Backups {
+    let other_locations: Vec<_> = backups
+        .iter()
+        .filter(|backup| !same_location(&backup.spec.store, &policy.store))
+        .filter_map(|backup| Some(verified(backup)?.place))
+        .collect();
+    let failure = status.get(ConditionType::BackedUp).filter(|condition| condition.is_false());
+
+    Backups {
+        newest: status.backup.clone().filter(|backup| !other_locations.contains(&backup.place)),
+        failure: failure.map(|condition| condition.message.clone()),
+        recording: None,
     }
 }
 

@@ -47,6 +47,16 @@ const POLICY_WORKERS: usize = 32;
 /// The name of the watch of EtcdBackups. The watches of Pods are named after their labels.
 const BACKUPS: &str = "etcdbackups";
 
+/// The watches that have completed a list, each with its namespace.
+type ListedWatches = Mutex<BTreeSet<(&'static str, Option<String>)>>;
+
+fn is_fully_listed(listed: &ListedWatches, namespace: &str) -> bool {
+    let listed = listed.lock();
+    [BACKUPS, RECORDS, BACKUP_OF]
+        .into_iter()
+        .all(|watch| listed.contains(&(watch, None)) || listed.contains(&(watch, Some(namespace.to_owned()))))
+}
+
 /// Runs the backup controller for these namespaces, or for all namespaces if the list is empty. If the
 /// EtcdBackup CRD is not installed or the operator may not list EtcdBackups, the controller keeps retrying. `slots` is
 /// the number of scheduled backups that run at a time.
@@ -62,12 +72,14 @@ pub(crate) async fn run(
     let policies = &Policies::new(caches, &queue, slots);
     let (backups_due, backups) = mpsc::unbounded_channel();
     let (clusters_due, clusters) = mpsc::unbounded_channel();
-    // The watches that have completed a list, each with its namespace.
-    let listed = &Mutex::new(BTreeSet::<(&str, Option<String>)>::new());
+
+    let listed = &ListedWatches::default();
     let watches = join_all(scopes(&namespaces).into_iter().map(|namespace| {
-        let (backups_due, clusters_due, scope) = (&backups_due, &clusters_due, namespace.clone());
-        let changed = move |watch: &'static str, complete: bool, objects: &[Identity]| {
-            if complete {
+        let backups_due = &backups_due;
+        let clusters_due = &clusters_due;
+        let scope = namespace.clone();
+        let on_change = move |watch: &'static str, is_listed: bool, objects: &[Identity]| {
+            if is_listed {
                 listed.lock().insert((watch, scope.clone()));
             }
             for object in objects {
@@ -80,43 +92,50 @@ pub(crate) async fn run(
                 }
             }
         };
-        let pods = |label, store| {
-            let changed = changed.clone();
+
+        let watch_pods = |label, store| {
+            let on_change = on_change.clone();
             let notify = move |change: Change<WorkerView>| {
-                changed(label, matches!(change, Change::Listed(_)), change.identities());
+                on_change(label, matches!(change, Change::Listed(_)), change.identities());
             };
             follow(client.clone(), namespace.clone(), Some(label), WorkerView::of, store, notify)
         };
-        let (recorders, workers) = (pods(RECORDS, &caches.recorders), pods(BACKUP_OF, &caches.workers));
+        let recorders = watch_pods(RECORDS, &caches.recorders);
+        let workers = watch_pods(BACKUP_OF, &caches.workers);
+
         let view = |object: DeserializeGuard<Extended<EtcdBackup, added::Backup>>| {
             Entry::of_parsed(object.0, BackupView::of)
         };
         let notify = move |change: Change<BackupView>| {
-            changed(BACKUPS, matches!(change, Change::Listed(_)), change.identities());
+            on_change(BACKUPS, matches!(change, Change::Listed(_)), change.identities());
         };
-        join3(follow(client.clone(), namespace, None, view, &caches.backups, notify), recorders, workers)
+        let backups = follow(client.clone(), namespace, None, view, &caches.backups, notify);
+
+        join3(backups, recorders, workers)
     }));
+
     let backups = triggers(backups, pending);
     let clusters = triggers(clusters, || async move {
         sleep(RESYNC_INTERVAL).await;
         policies.to_resync()
     });
-    let backup = |key: Key| pod::reconcile(key, caches, events.as_ref()).boxed();
+
+    let reconcile_backup = |key: Key| pod::reconcile(key, caches, events.as_ref()).boxed();
     let started = Instant::now();
-    let policy = |key: Key| {
+    let reconcile_policy = |key: Key| {
         // Until everything is listed, it is unknown which backups are due and which Pods exist.
-        let has = |watch| {
-            [None, Some(key.namespace.clone())]
-                .into_iter()
-                .any(|scope| listed.lock().contains(&(watch, scope)))
-        };
-        let ready = [BACKUPS, RECORDS, BACKUP_OF].into_iter().all(has);
-        if !ready && started.elapsed() > LIST_TIMEOUT {
+        let is_ready = is_fully_listed(listed, &key.namespace);
+        if !is_ready && started.elapsed() > LIST_TIMEOUT {
             policies.report_unlisted(&key);
         }
+
         let clusters_due = &clusters_due;
         let work = async move {
-            let result = if ready { policies.reconcile(key).await } else { Ok(None) };
+            let result = if is_ready {
+                policies.reconcile(key).await
+            } else {
+                Ok(None)
+            };
             for next in policies.admissible() {
                 let _ = clusters_due.send(next);
             }
@@ -124,9 +143,10 @@ pub(crate) async fn run(
         };
         work.boxed()
     };
+
     tokio::select! {
         _ = watches => {}
-        () = Controller::new("backups").run(backups, &backup) => {}
-        () = Controller::new("backup policies").workers(POLICY_WORKERS).run(clusters, &policy) => {}
+        () = Controller::new("backups").run(backups, &reconcile_backup) => {}
+        () = Controller::new("backup policies").workers(POLICY_WORKERS).run(clusters, &reconcile_policy) => {}
     }
 }

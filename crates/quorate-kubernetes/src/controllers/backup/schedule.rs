@@ -25,7 +25,17 @@ pub fn next(
     if !are_over(backups) {
         return None;
     }
+
     let backups = &Vec::from_iter(backups.iter().filter(|backup| !is_extra(backup)).cloned());
+    next_scheduled(cluster, policy, backups, now).or_else(|| next_retry(cluster, policy, backups, now))
+}
+
+fn next_scheduled(
+    cluster: &EtcdCluster,
+    policy: &BackupPolicy,
+    backups: &[Arc<EtcdBackup>],
+    now: Timestamp,
+) -> Option<EtcdBackup> {
     let times = backups
         .iter()
         .filter_map(|backup| backup.creation_timestamp())
@@ -35,37 +45,49 @@ pub fn next(
         .filter(|time| !is_future(*time, now))
         .max()
         .unwrap_or_default();
+
     let schedule = schedule::spread(&policy.schedule, &Identity::of(&cluster.metadata).key().to_string());
     while let Due::Since(time) = schedule::due(&schedule, last, now) {
         // The backup of this time exists if the clocks of the operator and the API server have differed.
         let backup = render::scheduled_backup(cluster, policy, time);
-        let same = backups.iter().find(|other| other.metadata.name == backup.metadata.name);
-        match same
-            .and_then(|other| finished(other))
-            .filter(|end| *end >= time && !is_future(*end, now))
-        {
-            Some(end) => last = end,
-            None => return Some(with_unused_name(backup, backups)),
+        let existing = backups.iter().find(|other| other.metadata.name == backup.metadata.name);
+        match existing.and_then(|other| finished_at(other)) {
+            Some(end) if end >= time && !is_future(end, now) => last = end,
+            _ => return Some(with_unused_name(backup, backups)),
         }
     }
+
+    None
+}
+
+fn next_retry(
+    cluster: &EtcdCluster,
+    policy: &BackupPolicy,
+    backups: &[Arc<EtcdBackup>],
+    now: Timestamp,
+) -> Option<EtcdBackup> {
     let (failed, _) = last_finished(backups).filter(|(_, end)| end.kind == "Failed")?;
-    let earlier = failed
+    let earlier_failures = failed
         .annotations()
         .get(labels::RETRY)
         .and_then(|count| count.parse::<u32>().ok());
-    let failures = earlier.unwrap_or_default().saturating_add(1);
-    let finished = finished(failed)?;
+    let failures = earlier_failures.unwrap_or_default().saturating_add(1);
+    let failed_at = finished_at(failed)?;
+
     // A corrected spec is tried at once, even if the retries are used up.
-    let due = match is_outdated(failed, policy) {
-        true => finished,
-        false => finished.checked_add(schedule::retry_delay(failures)?).ok()?,
+    let due = if is_outdated(failed, policy) {
+        failed_at
+    } else {
+        failed_at.checked_add(schedule::retry_delay(failures)?).ok()?
     };
-    (due <= now).then(|| {
-        let mut retry = render::scheduled_backup(cluster, policy, due);
-        retry.metadata.name = Some(format!("{}-retry{failures}", retry.name_any()));
-        retry.annotations_mut().insert(labels::RETRY.to_owned(), failures.to_string());
-        retry
-    })
+    if due > now {
+        return None;
+    }
+
+    let mut retry = render::scheduled_backup(cluster, policy, due);
+    retry.metadata.name = Some(format!("{}-retry{failures}", retry.name_any()));
+    retry.annotations_mut().insert(labels::RETRY.to_owned(), failures.to_string());
+    Some(retry)
 }
 
 /// Returns the EtcdBackup to create because a restore would fail, unless one of `backups` is unfinished.
@@ -75,22 +97,26 @@ pub fn next_repair(
     backups: &[Arc<EtcdBackup>],
     now: Timestamp,
 ) -> Option<EtcdBackup> {
+    if !are_over(backups) {
+        return None;
+    }
+
     let mut backup = render::scheduled_backup(cluster, policy, now);
     backup.metadata.name = Some(format!("{}-repair", backup.name_any()));
-    are_over(backups).then(|| with_unused_name(backup, backups))
+    Some(with_unused_name(backup, backups))
 }
 
 fn with_unused_name(mut backup: EtcdBackup, backups: &[Arc<EtcdBackup>]) -> EtcdBackup {
     let name = backup.name_any();
-    let mut names = [name.clone()]
-        .into_iter()
-        .chain((2..=backups.len() + 1).map(|number| format!("{name}-{number}")));
+    let numbered = (2..=backups.len() + 1).map(|number| format!("{name}-{number}"));
+    let mut names = std::iter::once(name.clone()).chain(numbered);
+
     backup.metadata.name = names.find(|name| backups.iter().all(|other| other.name_any() != *name));
     backup
 }
 
 /// Returns when a backup finished, by the operator's clock.
-fn finished(backup: &EtcdBackup) -> Option<Timestamp> {
+fn finished_at(backup: &EtcdBackup) -> Option<Timestamp> {
     terminal_condition(backup.status.as_ref()?)?.last_transition_time.parse().ok()
 }
 
@@ -106,11 +132,13 @@ pub fn next_extra(
         .filter_map(|backup| terminal_condition(backup.status.as_ref()?))
         .collect();
     ends.sort_by_key(|end| Reverse(&end.last_transition_time));
+
     let ended = ends.first().and_then(|end| end.last_transition_time.parse().ok());
     let failures = ends.iter().take_while(|end| end.kind == "Failed").map(|_| 1).sum();
     if !are_over(backups) || !extra.is_due(backlog, Attempts { ended, failures }, now) {
         return None;
     }
+
     // The name does not depend on the present, so an outdated cache cannot cause a duplicate.
     let due = ended.max(Some(backlog.base.time))?.checked_add(extra.interval).ok()?;
     let mut backup = render::scheduled_backup(cluster, policy, due);
@@ -143,31 +171,32 @@ fn is_outdated(backup: &EtcdBackup, policy: &BackupPolicy) -> bool {
 
 /// Returns the backups that have not started and whose spec is outdated. Once they are deleted, they are due again.
 pub fn superseded(policy: &BackupPolicy, backups: &[Arc<EtcdBackup>]) -> Vec<Arc<EtcdBackup>> {
-    let waits = |backup: &EtcdBackup| backup.status.as_ref().and_then(unstarted).is_some();
     backups
         .iter()
-        .filter(|backup| waits(backup) && is_outdated(backup, policy))
+        .filter(|backup| backup.status.as_ref().and_then(unstarted).is_some())
+        .filter(|backup| is_outdated(backup, policy))
         .cloned()
         .collect()
 }
 
 /// Returns the finished EtcdBackups that exceed the [`HISTORY`] limit. Extra backups count separately.
 pub fn expired(backups: &[Arc<EtcdBackup>]) -> Vec<Arc<EtcdBackup>> {
-    let mut all = backups.to_vec();
-    all.sort_by_key(|backup| Reverse(backup.metadata.creation_timestamp.as_ref().map(|time| time.0)));
-    let finished = |kind: &'static str, extra: bool| {
-        let is =
-            move |backup: &&Arc<EtcdBackup>| backup.status.as_ref().is_some_and(|status| status.is(kind));
-        all.iter()
-            .filter(is)
-            .filter(|backup| is_extra(backup) == extra)
-            .skip(HISTORY)
-            .cloned()
-            .collect::<Vec<_>>()
-    };
-    [false, true]
-        .map(|extra| [finished("Complete", extra), finished("Failed", extra)].concat())
-        .concat()
+    let mut newest_first = backups.to_vec();
+    newest_first
+        .sort_by_key(|backup| Reverse(backup.metadata.creation_timestamp.as_ref().map(|time| time.0)));
+
+    let mut expired = Vec::new();
+    for extra in [false, true] {
+        for kind in ["Complete", "Failed"] {
+            let group = newest_first
+                .iter()
+                .filter(|backup| backup.status.as_ref().is_some_and(|status| status.is(kind)))
+                .filter(|backup| is_extra(backup) == extra);
+            expired.extend(group.skip(HISTORY).cloned());
+        }
+    }
+
+    expired
 }
 
 #[cfg(test)]

@@ -40,10 +40,12 @@ impl Slots {
         if self.holders.get(cluster).is_some_and(|holder| holder.backup == backup) {
             return true;
         }
+
         self.holders.remove(cluster);
         let last = self.queue.keys().next_back().copied().unwrap_or_default();
         let ticket = *self.tickets.entry(cluster.clone()).or_insert(last + 1);
         self.queue.insert(ticket, cluster.clone());
+
         let is_next = self.admissible(now).any(|next| next == cluster);
         if is_next {
             self.hold(cluster, backup, false, now);
@@ -58,10 +60,13 @@ impl Slots {
     }
 
     /// Notes that a cluster has an unfinished backup, which an earlier operator process may have created.
-    pub fn hold(&mut self, cluster: &Key, backup: &str, runs: bool, now: Instant) {
-        let same = self.holders.get(cluster).filter(|holder| holder.backup == backup);
-        let (since, limit) =
-            (same.map_or(now, |holder| holder.since), if runs { RUN_LIMIT } else { START_LIMIT });
+    pub fn hold(&mut self, cluster: &Key, backup: &str, is_running: bool, now: Instant) {
+        let since = match self.holders.get(cluster) {
+            Some(holder) if holder.backup == backup => holder.since,
+            _ => now,
+        };
+        let limit = if is_running { RUN_LIMIT } else { START_LIMIT };
+
         self.release(cluster);
         self.holders
             .insert(cluster.clone(), Holder { backup: backup.to_owned(), since, limit });
@@ -77,8 +82,14 @@ impl Slots {
 
     /// Releases the clusters that no longer exist.
     pub fn retain(&mut self, exists: impl Fn(&Key) -> bool) {
-        let all = self.holders.keys().chain(self.tickets.keys());
-        for cluster in Vec::from_iter(all.filter(|cluster| !exists(cluster)).cloned()) {
+        let deleted: Vec<_> = self
+            .holders
+            .keys()
+            .chain(self.tickets.keys())
+            .filter(|cluster| !exists(cluster))
+            .cloned()
+            .collect();
+        for cluster in deleted {
             self.release(&cluster);
         }
     }

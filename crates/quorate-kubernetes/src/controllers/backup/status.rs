@@ -65,6 +65,14 @@ impl Reason {
             Self::NotVerified => "NotVerified",
         }
     }
+
+    fn is_complete(self) -> bool {
+        matches!(self, Self::Verified | Self::NotVerified)
+    }
+
+    fn is_failure(self) -> bool {
+        matches!(self, Self::Failed | Self::VerificationFailed)
+    }
 }
 
 /// Returns the stage that a backup Pod has reached.
@@ -101,8 +109,8 @@ pub fn unstarted(status: &EtcdBackupStatus) -> Option<&Condition> {
 }
 
 /// Returns the backup that finished last, and the condition that ended it.
-pub fn last_finished(all: &[Arc<EtcdBackup>]) -> Option<(&EtcdBackup, &Condition)> {
-    let finished = all
+pub fn last_finished(backups: &[Arc<EtcdBackup>]) -> Option<(&EtcdBackup, &Condition)> {
+    let finished = backups
         .iter()
         .filter_map(|backup| Some((&**backup, terminal_condition(backup.status.as_ref()?)?)));
     finished.max_by_key(|(_, end)| (&end.last_transition_time, &end.kind))
@@ -119,9 +127,11 @@ pub fn result_annotation(backup: &EtcdBackup, status: &EtcdBackupStatus) -> Stri
 /// Returns the result in the annotation [`labels::RESULT`]. A copy under another name is a new backup, and has none.
 pub fn annotated_result(backup: &EtcdBackup) -> Option<EtcdBackupStatus> {
     let (name, result) = backup.annotations().get(labels::RESULT)?.split_once('/')?;
-    serde_json::from_str(result)
-        .ok()
-        .filter(|result: &EtcdBackupStatus| name == backup.name_any() && result.is_over())
+    if name != backup.name_any() {
+        return None;
+    }
+
+    serde_json::from_str(result).ok().filter(EtcdBackupStatus::is_over)
 }
 
 /// Returns the failure message if a backup has not started within [`START_TIMEOUT`].
@@ -129,40 +139,53 @@ pub fn start_timed_out(stage: &Stage, before: &EtcdBackupStatus, now: Timestamp)
     let (Stage::Waiting(reason) | Stage::Starting(reason)) = stage else {
         return None;
     };
+
     let since = before.conditions.first()?.last_transition_time.parse().ok()?;
-    (elapsed(since, now) > START_TIMEOUT).then(|| {
-        format!("the backup did not start within {} minutes: {reason}", START_TIMEOUT.as_secs() / 60)
-    })
+    if elapsed(since, now) <= START_TIMEOUT {
+        return None;
+    }
+
+    Some(format!("the backup did not start within {} minutes: {reason}", START_TIMEOUT.as_secs() / 60))
 }
 
 /// Returns the verified backup that an EtcdBackup has produced.
 pub fn verified(backup: &EtcdBackup) -> Option<VerifiedBackup> {
     let status = backup.status.as_ref().filter(|status| status.verified)?;
-    let (location, time) = (status.place.clone()?, status.time.clone()?);
     Some(VerifiedBackup {
-        place: location,
+        place: status.place.clone()?,
         revision: status.revision?,
         bytes: status.bytes?,
-        time,
+        time: status.time.clone()?,
         restorable: None,
     })
 }
 
 /// Summarizes a cluster's EtcdBackups: the newest verified backup, and the failure if a scheduled backup cannot
 /// start or the last backup to finish failed.
-pub fn of_backups(all: &[Arc<EtcdBackup>], now: Timestamp) -> Backups {
-    let stuck = all.iter().filter(|backup| is_scheduled(backup)).find_map(|object| {
-        let first = unstarted(object.status.as_ref()?)?;
-        (elapsed(first.last_transition_time.parse().ok()?, now) > START_WARNING)
-            .then(|| format!("EtcdBackup {} cannot start: {}", object.name_any(), first.message))
-    });
-    let failed = last_finished(all).filter(|(_, end)| end.kind == "Failed");
+pub fn of_backups(backups: &[Arc<EtcdBackup>], now: Timestamp) -> Backups {
+    let start_failure = backups
+        .iter()
+        .filter(|backup| is_scheduled(backup))
+        .find_map(|backup| start_warning(backup, now));
+    let last_failure = last_finished(backups)
+        .filter(|(_, end)| end.kind == "Failed")
+        .map(|(backup, end)| format!("EtcdBackup {}: {}", backup.name_any(), end.message));
+
     Backups {
-        newest: newest(all.iter().filter_map(|item| verified(item))),
-        failure: stuck
-            .or(failed.map(|(object, end)| format!("EtcdBackup {}: {}", object.name_any(), end.message))),
+        newest: newest(backups.iter().filter_map(|backup| verified(backup))),
+        failure: start_failure.or(last_failure),
         recording: None,
     }
+}
+
+fn start_warning(backup: &EtcdBackup, now: Timestamp) -> Option<String> {
+    let condition = unstarted(backup.status.as_ref()?)?;
+    let since = condition.last_transition_time.parse().ok()?;
+    if elapsed(since, now) <= START_WARNING {
+        return None;
+    }
+
+    Some(format!("EtcdBackup {} cannot start: {}", backup.name_any(), condition.message))
 }
 
 /// Adds what kstatus reads, and with it Helm and Flux: the observed generation, and the conditions `Ready`, `Stalled`
@@ -176,41 +199,41 @@ pub fn with_health(mut status: EtcdBackupStatus, generation: Option<i64>) -> Etc
         let derived = [named("Ready", complete), named("Stalled", failed), reconciling];
         status.conditions.extend(derived);
     }
+
     EtcdBackupStatus { observed_generation: generation, ..status }
+}
+
+/// Returns the reason and the message for the conditions.
+fn describe(stage: &Stage) -> (Reason, String) {
+    match stage {
+        Stage::Waiting(reason) => (Reason::Waiting, reason.clone()),
+        Stage::Starting(reason) => (Reason::Starting, reason.clone()),
+        Stage::Running => {
+            (Reason::Running, "the backup is running; see the Pod's log for progress".to_owned())
+        }
+        Stage::Finished(Err(error)) => (Reason::Failed, error.clone()),
+        Stage::Finished(Ok(outcome)) => describe_outcome(outcome),
+    }
+}
+
+fn describe_outcome(outcome: &Outcome) -> (Reason, String) {
+    if let Some(reason) = &outcome.unproven {
+        return (Reason::VerificationFailed, reason.clone());
+    }
+    if outcome.manifest.verified.is_none() {
+        return (Reason::NotVerified, "the backup is complete; verification was not requested".to_owned());
+    }
+
+    let mut message = "a test restore of the backup matched the cluster's data".to_owned();
+    if let Some(older) = &outcome.older {
+        message += &format!("; other backups: {older}");
+    }
+    (Reason::Verified, message)
 }
 
 /// Returns the EtcdBackup status for a stage. A condition's transition time changes only with its status.
 pub fn status(stage: &Stage, before: &EtcdBackupStatus, now: Timestamp) -> EtcdBackupStatus {
-    let outcome = match stage {
-        Stage::Finished(Ok(outcome)) => Some(outcome),
-        _ => None,
-    };
-    let manifest = outcome.map(|outcome| &outcome.manifest);
-    let (complete, failed, reason, message) = match stage {
-        Stage::Waiting(reason) => (false, false, Reason::Waiting, reason.clone()),
-        Stage::Starting(reason) => (false, false, Reason::Starting, reason.clone()),
-        Stage::Running => (
-            false,
-            false,
-            Reason::Running,
-            "the backup is running; see the Pod's log for progress".to_owned(),
-        ),
-        Stage::Finished(Err(error)) => (false, true, Reason::Failed, error.clone()),
-        Stage::Finished(Ok(outcome)) => match (&outcome.unproven, outcome.manifest.verified) {
-            (Some(reason), _) => (false, true, Reason::VerificationFailed, reason.clone()),
-            (None, Some(_)) => {
-                let proof = "a test restore of the backup matched the cluster's data".to_owned();
-                let older = outcome.older.iter().map(|older| format!("; other backups: {older}"));
-                (true, false, Reason::Verified, [proof].into_iter().chain(older).collect())
-            }
-            (None, None) => (
-                true,
-                false,
-                Reason::NotVerified,
-                "the backup is complete; verification was not requested".to_owned(),
-            ),
-        },
-    };
+    let (reason, message) = describe(stage);
     let condition = |kind: &str, holds: bool| {
         let status = if holds { "True" } else { "False" };
         let same = before.conditions.iter().find(|old| old.kind == kind && old.status == status);
@@ -224,16 +247,26 @@ pub fn status(stage: &Stage, before: &EtcdBackupStatus, now: Timestamp) -> EtcdB
             observed_generation: None,
         }
     };
-    let bytes = manifest.and_then(|backup| i64::try_from(backup.size).ok());
+
+    let outcome = match stage {
+        Stage::Finished(Ok(outcome)) => Some(outcome),
+        _ => None,
+    };
+    let manifest = outcome.map(|outcome| &outcome.manifest);
+    let bytes = manifest.and_then(|manifest| i64::try_from(manifest.size).ok());
+
     EtcdBackupStatus {
         observed_generation: None,
-        conditions: vec![condition("Complete", complete), condition("Failed", failed)],
+        conditions: vec![
+            condition("Complete", reason.is_complete()),
+            condition("Failed", reason.is_failure()),
+        ],
         place: outcome.map(|outcome| outcome.place.clone()),
-        revision: manifest.map(|item| item.revision),
+        revision: manifest.map(|manifest| manifest.revision),
         bytes,
         size: bytes.map(amount),
-        time: manifest.map(|item| format!("{:.3}", item.time)),
-        verified: manifest.is_some_and(|backup| backup.verified.is_some()),
+        time: manifest.map(|manifest| format!("{:.3}", manifest.time)),
+        verified: manifest.is_some_and(|manifest| manifest.verified.is_some()),
     }
 }
 

@@ -51,13 +51,33 @@ struct MemberObjects {
     started: bool,
 }
 
-fn find(stores: &Stores, Key { namespace, name }: &Key) -> Option<MemberObjects> {
+impl MemberObjects {
+    /// A member that never ran still gets its Pod: a cluster forms, and a learner joins, before hibernation.
+    fn is_asleep(&self) -> bool {
+        let Ok(cluster) = &self.cluster.object else {
+            return false;
+        };
+        self.started && cluster.spec.asleep && formed::formed_with(cluster, &self.member.object).is_some()
+    }
+}
+
+fn is_late(pod: &PodView) -> bool {
+    pod.container.running.is_none()
+        && pod.created.is_some_and(|at| elapsed(at, Timestamp::now()) >= POD_STARTUP)
+}
+
+fn find_objects(stores: &Stores, Key { namespace, name }: &Key) -> Option<MemberObjects> {
     let member = stores.members.get(namespace, name)?.readable()?;
     let cluster = stores.clusters.get(namespace, &member.object.spec.cluster)?;
+
     // A member without its cluster is about to be garbage collected.
     let is_own = cluster.identity.uid == member.object.spec.cluster_uid && !cluster.identity.deleting;
-    let paused = cluster.object.as_ref().is_ok_and(|cluster| cluster.spec.paused);
-    (is_own && !paused).then(|| MemberObjects {
+    let is_paused = cluster.object.as_ref().is_ok_and(|cluster| cluster.spec.paused);
+    if !is_own || is_paused {
+        return None;
+    }
+
+    Some(MemberObjects {
         pod: stores.pods.get(namespace, name),
         pvc: stores.claims.get(namespace, name),
         started: incarnation::started(&member, formed::may_have_formed(&cluster, &member.object), None),
@@ -69,8 +89,8 @@ fn find(stores: &Stores, Key { namespace, name }: &Key) -> Option<MemberObjects>
 /// Returns whether the member still exists and has not been discarded, so that it still needs a volume.
 fn still_needs_volume(stores: &Stores, member: &MemberView) -> bool {
     let Identity { namespace, name, uid, .. } = &member.identity;
-    let now = stores.members.get(namespace, name).and_then(|entry| entry.readable());
-    now.is_some_and(|now| now.identity.uid == *uid && !now.object.spec.discarded)
+    let current = stores.members.get(namespace, name).and_then(|entry| entry.readable());
+    current.is_some_and(|current| current.identity.uid == *uid && !current.object.spec.discarded)
 }
 
 /// A PVC that is not bound yet.
@@ -117,10 +137,11 @@ impl MemberController {
         if self.shared.writer.terminating.backoff(namespace).is_some() {
             return Ok(None);
         }
-        let Some(MemberObjects { member, cluster, pod, pvc, started }) = find(stores, key) else {
+        let Some(MemberObjects { member, cluster, pod, pvc, started }) = find_objects(stores, key) else {
             self.state.rejected_certificates.lock().remove(key);
             return Ok(None);
         };
+
         if !member.object.labels().contains_key(labels::CLUSTER) {
             self.label::<EtcdMember>(&member.identity, &member).await?;
         }
@@ -128,9 +149,11 @@ impl MemberController {
             let change = json!({ "metadata": { "annotations": { labels::IMAGE_PULL: self.image_pull } } });
             self.shared.writer.change::<EtcdMember>(&member.identity, change).await?;
         }
+
         if plan::needs_live_read(&member, pod.as_deref(), pvc.as_deref(), started) {
             self.shared.writer.refresh(namespace, &member.object.spec.cluster, name).await?;
         }
+
         // An EtcdCluster that cannot be parsed has no certificate settings to apply.
         let renewed = match &cluster.object {
             Ok(cluster) => self.state.certificates(cluster).ensure_member_secret(&member).await,
@@ -143,18 +166,23 @@ impl MemberController {
             Err(_) => return renewed,
             Ok(_) => {}
         }
+
         // The member may have been discarded in the meantime, and a PVC created for it would be leaked.
-        let Some(found) = find(stores, key) else {
+        let Some(objects) = find_objects(stores, key) else {
             return Ok(None);
         };
-        let delay = self.complete(&found).await?;
-        if let Some(owners) = render::owners_to_wait(&found.member.object) {
+        let delay = self.ensure_objects(&objects).await?;
+        if let Some(owners) = render::owners_to_wait(&objects.member.object) {
             let change = json!({ "metadata": { "ownerReferences": owners } });
-            self.shared.writer.change::<EtcdMember>(&found.member.identity, change).await?;
+            self.shared
+                .writer
+                .change::<EtcdMember>(&objects.member.identity, change)
+                .await?;
         }
-        let trial = renewed?;
-        self.explain_wait(&found).await?;
-        Ok(delay.into_iter().chain(trial).min())
+
+        let trial_delay = renewed?;
+        self.explain_wait(&objects).await?;
+        Ok(delay.into_iter().chain(trial_delay).min())
     }
 
     /// Fails if the member's Pod has been waiting for a while, and an object that it needs is missing.
@@ -162,53 +190,44 @@ impl MemberController {
         &self,
         MemberObjects { member, pod, .. }: &MemberObjects,
     ) -> Result<(), KubernetesError> {
-        let is_late = |pod: &PodView| {
-            pod.container.running.is_none()
-                && pod.created.is_some_and(|at| elapsed(at, Timestamp::now()) >= POD_STARTUP)
-        };
         if !pod.as_deref().is_some_and(is_late) {
             return Ok(());
         }
-        let pod = Box::new(render::pod(
-            &member.object,
-            true,
-            &self.shared.render_context(&member.identity.namespace),
-        )?);
+
+        let context = self.shared.render_context(&member.identity.namespace);
+        let pod = Box::new(render::pod(&member.object, true, &context)?);
         Box::pin(references::check(&self.shared.writer, &pod)).await
     }
 
     /// Creates the member's missing PVC and Pod, restores their labels, and deletes a terminated Pod.
-    async fn complete(&self, found: &MemberObjects) -> Requeue {
-        let MemberObjects { member, pod, pvc, started, cluster } = found;
-        // A member that never ran still gets its Pod: a cluster forms, and a learner joins, before
-        // hibernation.
-        let asleep = *started
-            && cluster
-                .object
-                .as_ref()
-                .is_ok_and(|item| item.spec.asleep && formed::formed_with(item, &member.object).is_some());
+    async fn ensure_objects(&self, objects: &MemberObjects) -> Requeue {
+        let MemberObjects { member, pod, pvc, started, .. } = objects;
+        let is_asleep = objects.is_asleep();
         let Identity { namespace, name, .. } = &member.identity;
         let key = member.identity.key();
         if pod.as_ref().is_some_and(|pod| pod.ready.is) {
             self.attempts.succeeded(&key);
         }
+
         let mut delay = None;
-        for act in plan::decide(member, pod.as_deref(), pvc.as_deref(), *started) {
-            if matches!(act, MemberPlan::MakePod | MemberPlan::DeletePod { .. })
-                && let Some(left) = self.attempts.pause(&key, Instant::now())
+        for action in plan::decide(member, pod.as_deref(), pvc.as_deref(), *started) {
+            if matches!(action, MemberPlan::MakePod | MemberPlan::DeletePod { .. })
+                && let Some(remaining) = self.attempts.pause(&key, Instant::now())
             {
                 // During the backoff, a Pod that the kubelet rejected is kept so that its status shows the
                 // reason.
-                delay = Some(left);
+                delay = Some(remaining);
                 continue;
             }
-            match act {
+
+            match action {
                 MemberPlan::MakeClaim => {
                     if let Some(pvc) = render::pvc(&member.object) {
                         let created =
                             self.shared.writer.create_for_member::<PersistentVolumeClaim>(&pvc).await;
                         self.refresh_if_exists(member, created).await?;
                     }
+
                     let stores = &self.shared.writer.stores;
                     if !still_needs_volume(stores, member) {
                         // The member was discarded concurrently, by a step that did not see this PVC.
@@ -218,29 +237,13 @@ impl MemberController {
                         return Ok(None);
                     }
                 }
-                MemberPlan::MakePod if asleep => {}
+                MemberPlan::MakePod if is_asleep => {}
                 MemberPlan::MakePod => {
                     delay = self.time_to_bind(namespace, name).await;
-                    if delay.is_some() {
-                        continue;
+                    if delay.is_none() {
+                        self.create_pod(objects).await?;
+                        delay = Some(POD_STARTUP);
                     }
-
-                    let mut pod =
-                        render::pod(&member.object, *started, &self.shared.render_context(namespace))?;
-                    if cluster
-                        .object
-                        .as_ref()
-                        .is_ok_and(|cluster| requires_initial_check(&cluster.spec))
-                    {
-                        render::require_initial_check(&mut pod);
-                    }
-
-                    let template = member.object.spec.pod_template.as_ref();
-                    let created = self.shared.writer.create_member_pod(&pod, template).await;
-                    self.refresh_if_exists(member, created).await?;
-                    self.attempts.record_creation(key.clone(), Instant::now());
-                    delay = Some(POD_STARTUP);
-                    info!(member = name, namespace, "created member Pod");
                 }
                 MemberPlan::LabelPod => {
                     if let Some(pod) = pod {
@@ -264,7 +267,28 @@ impl MemberController {
                 }
             }
         }
+
         Ok(delay)
+    }
+
+    async fn create_pod(&self, objects: &MemberObjects) -> Result<(), KubernetesError> {
+        let MemberObjects { member, started, cluster, .. } = objects;
+        let Identity { namespace, name, .. } = &member.identity;
+
+        let mut pod = render::pod(&member.object, *started, &self.shared.render_context(namespace))?;
+        if let Ok(cluster) = &cluster.object
+            && requires_initial_check(&cluster.spec)
+        {
+            render::require_initial_check(&mut pod);
+        }
+
+        let template = member.object.spec.pod_template.as_ref();
+        let created = self.shared.writer.create_member_pod(&pod, template).await;
+        self.refresh_if_exists(member, created).await?;
+
+        self.attempts.record_creation(member.identity.key(), Instant::now());
+        info!(member = name, namespace, "created member Pod");
+        Ok(())
     }
 
     /// Records an eviction for the cluster's status, because the evicted Pod is deleted at once.
@@ -286,6 +310,7 @@ impl MemberController {
             .writer
             .change::<K>(object, json!({ "metadata": { "labels": selector } }))
             .await?;
+
         let Identity { name, namespace, .. } = object;
         info!(kind = %K::kind(&()), name, namespace, "restored missing cluster labels");
         Ok(())
@@ -294,31 +319,26 @@ impl MemberController {
     /// Returns how much longer creating the Pod should wait for its new PVC to be bound, if at all.
     async fn time_to_bind(&self, namespace: &str, name: &str) -> Option<Duration> {
         let key = Key::new(namespace, name);
-        let binding = || self.binding.lock();
-        let Some(pvc) = self
-            .shared
-            .writer
-            .stores
-            .claims
-            .get(namespace, name)
-            .filter(|pvc| pvc.pending())
-        else {
-            binding().remove(&key);
+        let pvc = self.shared.writer.stores.claims.get(namespace, name);
+        let Some(pvc) = pvc.filter(|pvc| pvc.pending()) else {
+            self.binding.lock().remove(&key);
             return None;
         };
         let class = pvc.class.as_ref()?;
-        let known = binding().get(&key).cloned();
-        let Binding { since, mode } = match known {
-            Some(known) => known,
+
+        let cached = self.binding.lock().get(&key).cloned();
+        let Binding { since, mode } = match cached {
+            Some(binding) => binding,
             None => {
                 let since = Instant::now();
                 // If the StorageClass cannot be read, create the Pod, whose status then shows any problem.
                 let class = self.shared.writer.class(class).await.ok().flatten();
-                let found = Binding { since, mode: class.map(|class| class.volume_binding_mode) };
-                binding().insert(key.clone(), found.clone());
-                found
+                let binding = Binding { since, mode: class.map(|class| class.volume_binding_mode) };
+                self.binding.lock().insert(key.clone(), binding.clone());
+                binding
             }
         };
+
         plan::time_to_bind(&mode?, since.elapsed())
     }
 

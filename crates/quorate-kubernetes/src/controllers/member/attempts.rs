@@ -30,10 +30,11 @@ struct Attempt {
 impl Attempts {
     /// Records that a Pod was created for the member.
     pub fn record_creation(&self, member: Key, now: Instant) {
-        let mut all = self.0.lock();
-        all.retain(|_, last| now.duration_since(last.created_at) < ATTEMPT_MAX_AGE);
-        let count = all.get(&member).map_or(0, |last| last.count) + 1;
-        all.insert(member, Attempt { created_at: now, count });
+        let mut attempts = self.0.lock();
+        attempts.retain(|_, last| now.duration_since(last.created_at) < ATTEMPT_MAX_AGE);
+
+        let count = attempts.get(&member).map_or(0, |last| last.count) + 1;
+        attempts.insert(member, Attempt { created_at: now, count });
     }
 
     /// Resets the backoff because the member's Pod became ready.

@@ -3,10 +3,7 @@
 
 use std::time::Duration;
 
-use crate::cache::{
-    cached::{MemberView, PodView, PvcView},
-    store::Identity,
-};
+use crate::cache::cached::{MemberView, PodView, PvcView};
 
 /// An action on one of a member's objects.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,18 +31,16 @@ pub fn needs_live_read(
     pvc: Option<&PvcView>,
     started: bool,
 ) -> bool {
-    let unseen = |identity: &Identity| identity.cluster.is_none();
-    let missing = started && pvc.is_none() && !ephemeral(member);
-    missing || pod.is_some_and(|pod| unseen(&pod.identity)) || pvc.is_some_and(|pvc| unseen(&pvc.identity))
+    let is_pvc_missing = started && pvc.is_none() && !is_ephemeral(member);
+    let is_pod_unlabeled = pod.is_some_and(|pod| pod.identity.cluster.is_none());
+    let is_pvc_unlabeled = pvc.is_some_and(|pvc| pvc.identity.cluster.is_none());
+
+    is_pvc_missing || is_pod_unlabeled || is_pvc_unlabeled
 }
 
-fn ephemeral(member: &MemberView) -> bool {
-    member
-        .object
-        .spec
-        .storage
-        .as_ref()
-        .is_some_and(|storage| storage.empty_dir.is_some())
+fn is_ephemeral(member: &MemberView) -> bool {
+    let storage = member.object.spec.storage.as_ref();
+    storage.is_some_and(|storage| storage.empty_dir.is_some())
 }
 
 /// Returns the actions that a member needs. `started` is whether etcd ever ran on the member's volume. If so,
@@ -60,20 +55,23 @@ pub fn decide(
     if spec.discarded || member.identity.deleting {
         return Vec::new();
     }
+
     let mut actions = Vec::new();
-    match pvc {
-        _ if ephemeral(member) => {}
-        // The PVC is being deleted, and a Pod that mounts it would only block the deletion.
-        Some(pvc) if pvc.identity.deleting => return Vec::new(),
-        // Never mount the PVC of another or a previous cluster. The member's status reports the conflict.
-        Some(pvc) if pvc.is_of_another(&spec.cluster_uid) => return Vec::new(),
-        Some(pvc) if pvc.identity.cluster.is_none() || pvc.cluster_uid.is_none() => {
-            actions.push(MemberPlan::LabelClaim);
+    if !is_ephemeral(member) {
+        match pvc {
+            // The PVC is being deleted, and a Pod that mounts it would only block the deletion.
+            Some(pvc) if pvc.identity.deleting => return Vec::new(),
+            // Never mount the PVC of another or a previous cluster. The member's status reports the conflict.
+            Some(pvc) if pvc.is_of_another(&spec.cluster_uid) => return Vec::new(),
+            Some(pvc) if pvc.identity.cluster.is_none() || pvc.cluster_uid.is_none() => {
+                actions.push(MemberPlan::LabelClaim);
+            }
+            Some(_) => {}
+            None if started => return Vec::new(),
+            None => actions.push(MemberPlan::MakeClaim),
         }
-        Some(_) => {}
-        None if started => return Vec::new(),
-        None => actions.push(MemberPlan::MakeClaim),
     }
+
     match pod {
         None => actions.push(MemberPlan::MakePod),
         Some(pod) if pod.owner.as_ref() != Some(&member.identity.uid) => {}
@@ -88,6 +86,7 @@ pub fn decide(
         Some(pod) if pod.identity.cluster.is_none() => actions.push(MemberPlan::LabelPod),
         Some(_) => {}
     }
+
     actions
 }
 
@@ -101,9 +100,10 @@ const BINDING_TIMEOUT: Duration = Duration::from_secs(10);
 /// With `Immediate` binding, the scheduler may assign the Pod just before the kubelet sees that the PVC is
 /// bound. The kubelet then retries only after ten seconds or more.
 pub fn time_to_bind(mode: &str, waited: Duration) -> Option<Duration> {
-    BINDING_TIMEOUT
-        .checked_sub(waited)
-        .filter(|left| mode == "Immediate" && !left.is_zero())
+    if mode != "Immediate" {
+        return None;
+    }
+    BINDING_TIMEOUT.checked_sub(waited).filter(|remaining| !remaining.is_zero())
 }
 
 #[cfg(test)]
@@ -111,6 +111,7 @@ mod tests {
     use quorate_api::{EtcdMember, EtcdMemberSpec};
 
     use super::*;
+    use crate::cache::store::Identity;
 
     fn member() -> MemberView {
         let spec: EtcdMemberSpec = serde_json::from_value(serde_json::json!({

@@ -9,8 +9,9 @@ use tokio::sync::mpsc;
 use super::apply::MemberController;
 use crate::{
     cache::store::Key,
-    controllers::reconcile::{Controller, triggers},
+    controllers::reconcile::{Controller, Requeue, triggers},
     error::KubernetesError,
+    platform::cluster::OperatorState,
 };
 
 /// Runs the member controller. Members are reconciled independently, so a failing member delays no other.
@@ -20,30 +21,37 @@ pub async fn run(
     events: mpsc::UnboundedReceiver<Key>,
     workers: usize,
 ) {
-    let (controller, shared) = (&controller, &controller.state);
+    let controller = &controller;
     let due = triggers(events, pending);
     let reconcile = |key: Key| {
         async move {
             let result = controller.reconcile(&key).await;
-            let quota = match &result {
-                Err(KubernetesError::Call(error)) => error.exceeded_quota(),
-                _ => None,
-            };
-            match quota {
-                Some(quota) => shared.exceeded_quotas.lock().insert(key.clone(), quota),
-                None => shared.exceeded_quotas.lock().remove(&key),
-            };
-            match &result {
-                Ok(_) => shared.setbacks.lock().remove(&key),
-                Err(error) => shared.setbacks.lock().insert(key, error.to_string()),
-            };
+            publish_result(&controller.state, key, &result);
             result
         }
         .boxed()
     };
+
     Controller::new("members")
         .workers(workers)
         .metrics(&metrics)
         .run(due, &reconcile)
         .await;
+}
+
+/// Tells the cluster controller why a member's objects could not be created.
+fn publish_result(state: &OperatorState, key: Key, result: &Requeue) {
+    let quota = match result {
+        Err(KubernetesError::Call(error)) => error.exceeded_quota(),
+        _ => None,
+    };
+    match quota {
+        Some(quota) => state.exceeded_quotas.lock().insert(key.clone(), quota),
+        None => state.exceeded_quotas.lock().remove(&key),
+    };
+
+    match result {
+        Ok(_) => state.setbacks.lock().remove(&key),
+        Err(error) => state.setbacks.lock().insert(key, error.to_string()),
+    };
 }

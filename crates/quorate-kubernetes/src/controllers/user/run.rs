@@ -39,28 +39,31 @@ pub(crate) async fn run(
     client: Client,
     events: EventSender,
 ) {
-    let (shared, queue) = (&*shared, &*queue);
+    let shared = &*shared;
+    let queue = &*queue;
     let UserStore { all, unlisted, changed, .. } = &shared.users;
     let (clusters_due, clusters) = mpsc::unbounded_channel();
+
     let namespaces = unlisted.lock().clone();
     let watches = join_all(namespaces.into_iter().map(|namespace| {
-        let (scope, clusters_due) = (namespace.clone(), &clusters_due);
-        let forms = &shared.credential_specs;
-        let view = move |user: Extended<EtcdUser, added::User>| Entry::of(user, |user| forms.record(user));
+        let scope = namespace.clone();
+        let clusters_due = &clusters_due;
+        let credential_specs = &shared.credential_specs;
+        let view = move |user: Extended<EtcdUser, added::User>| {
+            Entry::of(user, |user| credential_specs.record(user))
+        };
+
         follow(client.clone(), namespace, None, view, all, move |change: Change<UserView>| {
             if let Change::Deleted(user) = &change {
-                forms.forget(user);
+                credential_specs.forget(user);
             }
+
             match change {
                 Change::Listed(_) => {
                     unlisted.lock().remove(&scope);
-                    shared
-                        .writer
-                        .stores
-                        .clusters
-                        .keys()
-                        .iter()
-                        .for_each(|cluster| queue.wake(cluster));
+                    for cluster in shared.writer.stores.clusters.keys() {
+                        queue.wake(&cluster);
+                    }
                     changed.notify_one();
                 }
                 // A status update needs no pass over the cluster.
@@ -72,6 +75,7 @@ pub(crate) async fn run(
             }
         })
     }));
+
     let secrets = &UserSecrets::new(shared, events);
     let clusters = triggers(clusters, || async move {
         sleep(MIN_INTERVAL).await;
@@ -79,6 +83,7 @@ pub(crate) async fn run(
         secrets.clusters()
     });
     let reconcile = |cluster: Key| secrets.reconcile(cluster).boxed();
+
     tokio::select! {
         _ = watches => {}
         () = Controller::new("users").run(clusters, &reconcile) => {}

@@ -24,6 +24,7 @@ use crate::{
     },
     certificates::UserSource,
     controllers::reconcile::Requeue,
+    error::CallError,
     events::{EventDraft, EventSender, Kind},
     platform::cluster::OperatorState,
 };
@@ -37,21 +38,21 @@ const CHECK_TTL: Duration = Duration::from_secs(600);
 type Unready = Option<(&'static str, String)>;
 
 /// The result of the last check of a user's Secret.
-struct Checked {
+struct SecretCheck {
     at: Instant,
     /// The user's generation, [`UserSource::mark`] and the user's password.
     inputs: (Option<i64>, String, Option<Password>),
     expires: Result<Option<Timestamp>, String>,
 }
 
-impl Checked {
+impl SecretCheck {
     fn is_recent(&self) -> bool {
-        self.at.elapsed()
-            < if self.expires.is_ok() {
-                CHECK_TTL
-            } else {
-                RESYNC_INTERVAL
-            }
+        let ttl = if self.expires.is_ok() {
+            CHECK_TTL
+        } else {
+            RESYNC_INTERVAL
+        };
+        self.at.elapsed() < ttl
     }
 }
 
@@ -59,8 +60,8 @@ impl Checked {
 #[derive(Default)]
 struct Round {
     /// The previous round's checks, keyed by user UID.
-    before: BTreeMap<String, Checked>,
-    checked: BTreeMap<String, Checked>,
+    before: BTreeMap<String, SecretCheck>,
+    checked: BTreeMap<String, SecretCheck>,
     source: Option<UserSource>,
 }
 
@@ -70,7 +71,7 @@ pub(super) struct UserSecrets<'u> {
     shared: &'u OperatorState,
     events: EventSender,
     /// The checks of each cluster's last round.
-    checked: Mutex<BTreeMap<Key, BTreeMap<String, Checked>>>,
+    checked: Mutex<BTreeMap<Key, BTreeMap<String, SecretCheck>>>,
 }
 
 impl<'u> UserSecrets<'u> {
@@ -80,46 +81,67 @@ impl<'u> UserSecrets<'u> {
 
     /// Returns the clusters whose users may need work without an event, and drops the checks of clusters without users.
     pub(super) fn clusters(&self) -> Vec<Key> {
-        let (all, mut checked) = (&self.shared.users.all, self.checked.lock());
-        let mut clusters = all.clusters();
+        let users = &self.shared.users.all;
+        let mut checked = self.checked.lock();
+        let mut clusters = users.clusters();
         checked.retain(|cluster, _| clusters.binary_search(cluster).is_ok());
-        let is_checked = |user: &Arc<UserView>| {
-            let last = checked.get(&user.cluster).and_then(|checks| checks.get(&user.identity.uid));
-            last.is_some_and(Checked::is_recent)
-        };
+
         clusters.retain(|cluster| {
             let is_idle = self.shared.idle.lock().contains(cluster);
-            !is_idle || !all.of_cluster(&cluster.namespace, &cluster.name).iter().all(is_checked)
+            if !is_idle {
+                return true;
+            }
+
+            users.of_cluster(&cluster.namespace, &cluster.name).iter().any(|user| {
+                let last = checked.get(&user.cluster).and_then(|checks| checks.get(&user.identity.uid));
+                !last.is_some_and(SecretCheck::is_recent)
+            })
         });
         clusters
     }
 
     /// Reconciles the users that refer to a cluster, which may not exist. A failing user delays no other.
     pub(super) async fn reconcile(&self, cluster: Key) -> Requeue {
-        let (shared, all) = (self.shared, &self.shared.users.all);
+        let users = &self.shared.users.all;
         let before = self.checked.lock().remove(&cluster).unwrap_or_default();
-        let (mut round, mut result) = (Round { before, ..Round::default() }, Ok(None));
-        for user in all.of_cluster(&cluster.namespace, &cluster.name) {
+        let mut round = Round { before, ..Round::default() };
+
+        let mut result = Ok(None);
+        for user in users.of_cluster(&cluster.namespace, &cluster.name) {
             // The user may have changed while the users before it were reconciled.
-            let user = all.get(&user.identity.namespace, &user.identity.name);
+            let user = users.get(&user.identity.namespace, &user.identity.name);
             let Some(user) = user.filter(|user| user.cluster == cluster && !user.identity.deleting) else {
                 continue;
             };
-            let status = status(&user, round.reconcile(shared, &user).await);
-            if let Some(status) = status.filter(|status| *status != user.status) {
-                match shared.writer.write_user_status(&user.identity, &status).await {
-                    Ok(written) => {
-                        if let Some(event) = event(&user.status, &status) {
-                            self.events.send(&regarding(&written), event);
-                        }
-                        all.learn_entry(Entry::of(written, |user| shared.credential_specs.record(user)));
-                    }
-                    Err(error) => result = Err(error.into()),
-                }
+
+            let outcome = round.reconcile(self.shared, &user).await;
+            let Some(status) = status(&user, outcome) else {
+                continue;
+            };
+            if let Err(error) = self.update_status(&user, &status).await {
+                result = Err(error.into());
             }
         }
+
         self.checked.lock().insert(cluster, round.checked);
         result
+    }
+
+    async fn update_status(&self, user: &UserView, status: &EtcdUserStatus) -> Result<(), CallError> {
+        if *status == user.status {
+            return Ok(());
+        }
+
+        let shared = self.shared;
+        let updated = shared.writer.write_user_status(&user.identity, status).await?;
+        if let Some(event) = event(&user.status, status) {
+            self.events.send(&regarding(&updated), event);
+        }
+        shared
+            .users
+            .all
+            .learn_entry(Entry::of(updated, |user| shared.credential_specs.record(user)));
+        Ok(())
     }
 }
 
@@ -131,43 +153,49 @@ impl Round {
         shared: &OperatorState,
         user: &UserView,
     ) -> Result<(Option<Timestamp>, bool), Unready> {
-        let found = shared.writer.stores.clusters.get(&user.cluster.namespace, &user.cluster.name);
-        let found = found.ok_or_else(|| no_cluster(user))?;
-        let cluster = found.object.as_ref().map_err(|_| None)?;
+        let view = shared.writer.stores.clusters.get(&user.cluster.namespace, &user.cluster.name);
+        let view = view.ok_or_else(|| no_cluster(user))?;
+        let cluster = view.object.as_ref().map_err(|_| None)?;
         if !user.is_allowed(cluster) {
             return Err(no_cluster(user));
         }
-        let (certificates, form) = (shared.certificates(cluster), shared.credential_specs.of(user));
-        let (mut desired, mut password) = (user.permissions.clone(), None);
-        if let Some(source) = &form.password {
+
+        let certificates = shared.certificates(cluster);
+        let spec = shared.credential_specs.of(user);
+        let mut desired = user.permissions.clone();
+        let mut password = None;
+        if let Some(source) = &spec.password {
             let admin = certificates.password().await.ok().flatten().ok_or(None)?;
             let user_password = shared.secrets.user_password(user, source, &admin).await;
-            let own = user_password.map_err(|error| Some(("NoPassword", error)))?;
-            if own.is_too_long() {
+            let user_password = user_password.map_err(|error| Some(("NoPassword", error)))?;
+            if user_password.is_too_long() {
                 let reason = format!(
                     "the password is longer than the {MAX_PASSWORD_BYTES} bytes that etcd accepts; an existing user \
                      keeps its password"
                 );
                 return Err(Some(("NoPassword", reason)));
             }
-            desired.push(admin.mark(&user.name(), &own));
-            password = Some(own);
+
+            desired.push(admin.mark(&user.name(), &user_password));
+            password = Some(user_password);
         }
+
         let store = in_etcd(shared, user, &desired, cluster)?;
         if self.source.is_none() {
             self.source = certificates.of_users(store.password_role.is_some()).await;
         }
         let source = self.source.as_ref().ok_or(None)?;
-        let of = (user.generation, source.mark(), password.clone());
-        let holds = |last: &Checked| last.inputs == of && last.is_recent();
-        let checked = match self.before.remove(&user.identity.uid).filter(holds) {
-            Some(last) => last,
-            None => Checked {
+
+        let inputs = (user.generation, source.mark(), password.clone());
+        let checked = match self.before.remove(&user.identity.uid) {
+            Some(last) if last.inputs == inputs && last.is_recent() => last,
+            _ => SecretCheck {
                 at: Instant::now(),
-                inputs: of,
-                expires: certificates.ensure_user_secret(user, &form.secret, password, source).await,
+                inputs,
+                expires: certificates.ensure_user_secret(user, &spec.secret, password, source).await,
             },
         };
+
         let expires = checked.expires.clone();
         self.checked.insert(user.identity.uid.clone(), checked);
         let expires = expires.map_err(|error| Some(("NoSecret", error)))?;
@@ -200,8 +228,12 @@ fn in_etcd(
     if let Some(missing) = shared.missing_role(cluster) {
         return Err(Some(("ClusterNotReady", missing.to_string())));
     }
+    if cluster.spec.paused {
+        return Err(None);
+    }
+
     let store = shared.users.in_etcd.lock().get(&cluster.uid().unwrap_or_default()).cloned();
-    let store = store.filter(|_| !cluster.spec.paused).ok_or(None)?;
+    let store = store.ok_or(None)?;
     match store.state(&user.name(), desired) {
         UserState::Ready => Ok(store),
         // A restore, a new password or a manual change has undone what the status reports.
@@ -221,26 +253,27 @@ fn in_etcd(
 
 /// Fails if the user's credentials are known not to work, or if etcd cannot confirm them.
 fn check_access(shared: &OperatorState, user: &UserView, cluster: &EtcdCluster) -> Result<(), Unready> {
-    if cluster
-        .status
-        .as_ref()
-        .is_some_and(|status| status.holds(ConditionType::QuorumLost))
+    if let Some(status) = &cluster.status
+        && status.holds(ConditionType::QuorumLost)
     {
         return Err(Some(("ClusterNotReady", "the cluster has lost quorum".into())));
     }
-    let (name, uid) = (user.name(), cluster.uid().unwrap_or_default());
-    if shared
+
+    let name = user.name();
+    let uid = cluster.uid().unwrap_or_default();
+    let is_rejected = shared
         .rejected_logins
         .lock()
         .get(&uid)
-        .is_some_and(|rejected| rejected.contains(&name))
-    {
+        .is_some_and(|rejected| rejected.contains(&name));
+    if is_rejected {
         let message = format!(
             "etcd rejects the password in the Secret; run `etcdctl user delete {name}`, and the operator creates \
              the user again"
         );
         return Err(Some(("LoginFailed", message)));
     }
+
     Ok(())
 }
 
@@ -251,16 +284,10 @@ fn status(user: &UserView, outcome: Result<(Option<Timestamp>, bool), Unready>) 
         .and_then(|(expires, _)| *expires)
         .map(|expires| format!("{expires:.0}"));
     let (status, (reason, message)) = match outcome {
-        Ok((_, true)) => ("True", ("Granted", "the user exists in etcd and its Secret is ready".into())),
-        Ok((_, false)) => (
-            "True",
-            (
-                "AuthDisabled",
-                "the Secret is ready, but grants access to all keys while authentication is disabled".into(),
-            ),
-        ),
+        Ok((_, is_auth_enabled)) => ("True", ready_reason(is_auth_enabled)),
         Err(unready) => ("False", unready?),
     };
+
     let before = user.status.conditions.first().filter(|condition| condition.status == status);
     let condition = Condition {
         kind: ConditionType::Ready.to_string(),
@@ -276,6 +303,17 @@ fn status(user: &UserView, outcome: Result<(Option<Timestamp>, bool), Unready>) 
     Some(EtcdUserStatus { expires, conditions: vec![condition] })
 }
 
+fn ready_reason(is_auth_enabled: bool) -> (&'static str, String) {
+    if is_auth_enabled {
+        ("Granted", "the user exists in etcd and its Secret is ready".into())
+    } else {
+        (
+            "AuthDisabled",
+            "the Secret is ready, but grants access to all keys while authentication is disabled".into(),
+        )
+    }
+}
+
 /// Returns the reference to an EtcdUser that its Events use.
 fn regarding(user: &EtcdUser) -> ObjectReference {
     ObjectReference { resource_version: None, ..user.object_ref(&()) }
@@ -284,20 +322,21 @@ fn regarding(user: &EtcdUser) -> ObjectReference {
 /// Returns the Event for a status update that changes the reason of the `Ready` condition.
 fn event(before: &EtcdUserStatus, after: &EtcdUserStatus) -> Option<EventDraft> {
     let ready = after.conditions.first()?;
-    before
-        .conditions
-        .first()
-        .is_none_or(|before| before.reason != ready.reason)
-        .then(|| EventDraft {
-            kind: if ready.is_true() || ready.reason == UPDATING {
-                Kind::Normal
-            } else {
-                Kind::Warning
-            },
-            reason: ready.reason.clone(),
-            note: ready.message.clone(),
-            action: ready.kind.clone(),
-        })
+    if before.conditions.first().is_some_and(|before| before.reason == ready.reason) {
+        return None;
+    }
+
+    let kind = if ready.is_true() || ready.reason == UPDATING {
+        Kind::Normal
+    } else {
+        Kind::Warning
+    };
+    Some(EventDraft {
+        kind,
+        reason: ready.reason.clone(),
+        note: ready.message.clone(),
+        action: ready.kind.clone(),
+    })
 }
 
 #[cfg(test)]
