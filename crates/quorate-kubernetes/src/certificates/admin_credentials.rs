@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use kube::ResourceExt;
 use quorate_etcd::OperatorIdentity;
 use quorate_member::guard::protocol::SnapshotCredentials;
-use quorate_pki::{Password, Request};
+use quorate_pki::{Password, Request, SecretKey};
 use quorate_plan::{OPERATOR, Side, auth::ADMIN};
 
 use super::{CLIENT_ENTRIES, ClusterCertificates, EntryNames};
@@ -14,6 +14,22 @@ use crate::{error::KubernetesError, labels, render};
 
 /// The lifetime of a certificate that a guard borrows. It is checked only when the snapshot starts.
 const TEMPORARY_LIFETIME: Duration = Duration::from_secs(3600);
+
+/// Returns a certificate and key with which a guard can act as the operator.
+fn borrowed_key_pair(identity: OperatorIdentity) -> Option<(String, SecretKey)> {
+    match identity {
+        OperatorIdentity::Signed(authorities) => {
+            let request = Request { common_name: OPERATOR.into(), names: Vec::new() };
+            let issued = authorities
+                .issuer()?
+                .issue(&request, Timestamp::now(), TEMPORARY_LIFETIME)
+                .ok()?;
+            Some((issued.certificate, issued.key))
+        }
+        OperatorIdentity::Kept(stored) => Some((stored.certificate, stored.key)),
+        OperatorIdentity::Nothing => None,
+    }
+}
 
 impl ClusterCertificates<'_> {
     /// Returns the operator's credentials, sealed for the guard of `member`.
@@ -28,24 +44,12 @@ impl ClusterCertificates<'_> {
         let member_certificate =
             read(labels::member_secret(member), EntryNames::of_member(Side::Client)).await?;
         let stored = read(labels::client_secret(&self.cluster.name_any()), CLIENT_ENTRIES).await?;
-        let credentials = match self.source(Side::Client).await.operator_identity(stored) {
-            OperatorIdentity::Signed(authorities) => authorities.issuer().and_then(|issuer| {
-                let request = Request { common_name: OPERATOR.into(), names: Vec::new() };
-                issuer
-                    .issue(&request, Timestamp::now(), TEMPORARY_LIFETIME)
-                    .ok()
-                    .map(|issued| (issued.certificate, issued.key))
-            }),
-            OperatorIdentity::Kept(stored) => Some((stored.certificate, stored.key)),
-            OperatorIdentity::Nothing => None,
-        };
-        let sealed =
-            member_certificate
-                .zip(credentials)
-                .and_then(|(member_certificate, (certificate, key))| {
-                    SnapshotCredentials { certificate, key: key.reveal().into(), password }
-                        .seal(&member_certificate.key)
-                });
+        let identity = self.source(Side::Client).await.operator_identity(stored);
+
+        let sealed = borrowed_key_pair(identity).and_then(|(certificate, key)| {
+            let credentials = SnapshotCredentials { certificate, key: key.reveal().into(), password };
+            credentials.seal(&member_certificate?.key)
+        });
         sealed.ok_or_else(|| KubernetesError::Refused {
             name: self.cluster.name_any(),
             why: format!(
@@ -56,9 +60,10 @@ impl ClusterCertificates<'_> {
 
     /// Reads the admin password. Returns `None` if the Secret is missing or holds no admin credentials.
     pub(crate) async fn password(&self) -> Result<Option<Password>, KubernetesError> {
-        let found = self.secret(&labels::login_secret(&self.cluster.name_any())).await?;
-        Ok(found
-            .and_then(|secret| Password::of_login(secret.held.get("username"), secret.held.get("password"))))
+        let Some(secret) = self.secret(&labels::login_secret(&self.cluster.name_any())).await? else {
+            return Ok(None);
+        };
+        Ok(Password::of_login(secret.held.get("username"), secret.held.get("password")))
     }
 
     /// Returns the admin password, and creates its Secret if necessary. A deleted Secret is restored with the
@@ -67,10 +72,12 @@ impl ClusterCertificates<'_> {
         if let Some(password) = self.password().await? {
             return Ok(password);
         }
+
         let name = labels::login_secret(&self.cluster.name_any());
         if self.secret(&name).await?.is_some() {
             return Err(KubernetesError::Foreign { kind: "Secret", name });
         }
+
         let password = known.unwrap_or_else(Password::generate);
         let data = [("username".into(), ADMIN.into()), ("password".into(), password.reveal().into())];
         self.secrets

@@ -26,15 +26,20 @@ impl ClusterCertificates<'_> {
 
     /// Generates an additional CA, and creates the Secret if necessary.
     pub(crate) async fn add_authority(&self, side: Side) -> Result<(), KubernetesError> {
-        let (name, found) = self.authority_secret(side).await?;
-        let known = found.as_ref().map(|secret| Authorities::of(&secret.held)).unwrap_or_default();
+        let (name, existing) = self.authority_secret(side).await?;
+        let authorities = existing
+            .as_ref()
+            .map(|secret| Authorities::of(&secret.held))
+            .unwrap_or_default();
+
         let common_name = format!("{} {side} authority", self.cluster.name_any());
         let lifetime = Policy::kubernetes().authority_life;
-        let entries = known
+        let entries = authorities
             .with_another(&common_name, Timestamp::now(), lifetime)
             .map_err(LeafError::from)?;
+
         let create = |data| render::authority_secret(self.cluster, name.clone(), data);
-        match self.write(found.as_ref(), entries, create).await {
+        match self.write(existing.as_ref(), entries, create).await {
             // An earlier attempt created the Secret and its response was lost. The next pass observes it.
             Err(KubernetesError::Call(error)) if error.already_exists() => Ok(()),
             result => result,
@@ -47,8 +52,8 @@ impl ClusterCertificates<'_> {
         side: Side,
         entries: Entries,
     ) -> Result<(), KubernetesError> {
-        let (name, found) = self.authority_secret(side).await?;
-        self.write(found.as_ref(), entries, |data| render::authority_secret(self.cluster, name, data))
+        let (name, existing) = self.authority_secret(side).await?;
+        self.write(existing.as_ref(), entries, |data| render::authority_secret(self.cluster, name, data))
             .await
     }
 
@@ -58,8 +63,8 @@ impl ClusterCertificates<'_> {
         side: Side,
         entries: Entries,
     ) -> Result<(), KubernetesError> {
-        let (name, found) = self.authority_secret(side).await?;
-        let secret = found.ok_or(KubernetesError::NoSecret(name))?;
+        let (name, existing) = self.authority_secret(side).await?;
+        let secret = existing.ok_or(KubernetesError::NoSecret(name))?;
         Ok(self.secrets.change(&secret.identity, &entries).await?)
     }
 
@@ -72,7 +77,7 @@ impl ClusterCertificates<'_> {
             Some(secret) if !is_owned(&secret, &self.uid()) => {
                 Err(KubernetesError::Foreign { kind: "Secret", name })
             }
-            found => Ok((name, found)),
+            existing => Ok((name, existing)),
         }
     }
 }

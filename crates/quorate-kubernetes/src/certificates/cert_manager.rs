@@ -41,11 +41,11 @@ fn owner(meta: &ObjectMeta) -> Option<&str> {
 
 /// Returns whether an existing Certificate belongs to the same cluster as the desired one. A Certificate
 /// without an owner counts if its cluster label matches: `kubectl delete --cascade=orphan` left it behind.
-fn is_owned(found: &ObjectMeta, desired: &ObjectMeta) -> bool {
+fn is_owned(existing: &ObjectMeta, desired: &ObjectMeta) -> bool {
     let cluster = |meta: &ObjectMeta| meta.labels.as_ref()?.get(labels::CLUSTER).cloned();
-    match owner(found) {
+    match owner(existing) {
         Some(uid) => owner(desired) == Some(uid),
-        None => cluster(found).is_some() && cluster(found) == cluster(desired),
+        None => cluster(existing).is_some() && cluster(existing) == cluster(desired),
     }
 }
 
@@ -63,6 +63,12 @@ impl CertificateRequests {
         self.0.lock().problem.clone()
     }
 
+    fn is_verified(&self, generation: Option<i64>) -> bool {
+        self.0.lock().verified.is_some_and(|(until, verified_generation)| {
+            verified_generation == generation && Instant::now() < until
+        })
+    }
+
     async fn reconcile(&self, certificates: &ClusterCertificates<'_>) -> Result<(), KubernetesError> {
         let desired = render::full_certificates(
             certificates.cluster,
@@ -70,42 +76,49 @@ impl CertificateRequests {
             certificates.cluster_domain,
         );
         let generation = certificates.cluster.metadata.generation;
-        let is_verified = |(until, seen): &(Instant, _)| *seen == generation && Instant::now() < *until;
-        if desired.is_empty() || self.0.lock().verified.as_ref().is_some_and(is_verified) {
+        if desired.is_empty() || self.is_verified(generation) {
             return Ok(());
         }
-        let writer = &certificates.secrets.writer;
+
         let mut recheck_after = RECHECK_AFTER;
         for (side, certificate) in &desired {
-            let is_current = |found: &FullCertificate| {
-                found.spec == certificate.spec && found.added.spec == certificate.added.spec
-            };
-            match writer
-                .read_certificate(&certificates.namespace(), &certificate.name_any())
-                .await?
-            {
-                None => writer.create_certificate(certificate).await?,
-                Some(found) if !is_owned(found.meta(), certificate.meta()) => {
-                    return Err(KubernetesError::Foreign {
-                        kind: "Certificate",
-                        name: certificate.name_any(),
-                    });
-                }
-                Some(found) if is_current(&found) && owner(found.meta()).is_some() => {
-                    if needs_new_ca(certificates, *side, &found).await {
-                        writer.renew_certificate(&found).await?;
-                    }
-                    if set_secret_owner(certificates, &found).await? {
-                        continue;
-                    }
-                }
-                Some(found) => writer.update_certificate(&found, certificate).await?,
+            let is_settled = ensure_certificate(certificates, *side, certificate).await?;
+            if !is_settled {
+                recheck_after = MAX_AGE;
             }
-            recheck_after = MAX_AGE;
         }
+
         self.0.lock().verified = Some((Instant::now() + recheck_after, generation));
         Ok(())
     }
+}
+
+/// Returns whether the Certificate already matched the spec, and its Secret exists and has an owner.
+async fn ensure_certificate(
+    certificates: &ClusterCertificates<'_>,
+    side: Side,
+    desired: &FullCertificate,
+) -> Result<bool, KubernetesError> {
+    let writer = &certificates.secrets.writer;
+    let Some(existing) = writer.read_certificate(&certificates.namespace(), &desired.name_any()).await?
+    else {
+        writer.create_certificate(desired).await?;
+        return Ok(false);
+    };
+    if !is_owned(existing.meta(), desired.meta()) {
+        return Err(KubernetesError::Foreign { kind: "Certificate", name: desired.name_any() });
+    }
+
+    let is_current = existing.spec == desired.spec && existing.added.spec == desired.added.spec;
+    if !is_current || owner(existing.meta()).is_none() {
+        writer.update_certificate(&existing, desired).await?;
+        return Ok(false);
+    }
+
+    if needs_new_ca(certificates, side, &existing).await {
+        writer.renew_certificate(&existing).await?;
+    }
+    set_secret_owner(certificates, &existing).await
 }
 
 /// Returns whether a certificate must be renewed now, because of its CA.
@@ -113,16 +126,20 @@ async fn needs_new_ca(certificates: &ClusterCertificates<'_>, side: Side, certif
     let Ok(Some(files)) = certificates.external_secret(&certificate.spec.secret_name).await else {
         return false;
     };
-    let given = certificates.ca_bundle(side).await.unwrap_or_default();
+
+    let extra_cas = certificates.ca_bundle(side).await.unwrap_or_default();
     let cas: Vec<_> = files
         .get("ca.crt")
         .into_iter()
-        .chain(&given)
+        .chain(&extra_cas)
         .flat_map(|pem| pki::bundle(pem))
         .flatten()
         .collect();
+
     let due = files.get("tls.crt").and_then(|pem| {
-        early_renewal(&pki::Certificate::read(pem).ok()?, &pki::first_expiring_ca(pem, &cas)?)
+        let leaf = pki::Certificate::read(pem).ok()?;
+        let ca = pki::first_expiring_ca(pem, &cas)?;
+        early_renewal(&leaf, &ca)
     });
     due.is_some_and(|due| due <= Timestamp::now())
 }
@@ -132,12 +149,14 @@ async fn needs_new_ca(certificates: &ClusterCertificates<'_>, side: Side, certif
 /// By default, cert-manager renews a CA after two thirds of its lifetime. The first attempt comes a third of the remaining
 /// time later. If the result still has the old CA, attempts follow at shorter intervals.
 fn early_renewal(leaf: &pki::Certificate, ca: &pki::Certificate) -> Option<Timestamp> {
+    if leaf.until < ca.until {
+        return None;
+    }
+
     let start = renewal(ca.since, ca.until).max(leaf.since);
-    let shortest = ca.until.duration_since(ca.since) / 100;
-    start
-        .checked_add((ca.until.duration_since(start) / 3).max(shortest))
-        .ok()
-        .filter(|_| leaf.until >= ca.until)
+    let min_delay = ca.until.duration_since(ca.since) / 100;
+    let delay = (ca.until.duration_since(start) / 3).max(min_delay);
+    start.checked_add(delay).ok()
 }
 
 /// Makes a Certificate the owner of its Secret, so that the Secret is deleted with the cluster. By default,
@@ -146,20 +165,23 @@ async fn set_secret_owner(
     certificates: &ClusterCertificates<'_>,
     certificate: &Certificate,
 ) -> Result<bool, KubernetesError> {
-    let found = certificates.secret(&certificate.spec.secret_name).await?;
-    let Some(secret) = found else {
+    let Some(secret) = certificates.secret(&certificate.spec.secret_name).await? else {
         return Ok(false);
     };
     if secret.owner.is_some() {
         return Ok(true);
     }
-    let (uid, owner) = (certificates.uid(), render::owner(certificate));
-    let owned = certificates.secrets.set_owner(&secret.identity, &uid, &owner).await;
-    if let Err(error) = &owned {
+
+    let owner = render::owner(certificate);
+    let result = certificates
+        .secrets
+        .set_owner(&secret.identity, &certificates.uid(), &owner)
+        .await;
+    if let Err(error) = &result {
         // The certificate is usable anyway. The write may have raced with cert-manager.
         debug!(secret = secret.identity.name, %error, "failed to set the owner of a cert-manager Secret");
     }
-    Ok(owned.is_ok())
+    Ok(result.is_ok())
 }
 
 #[cfg(test)]

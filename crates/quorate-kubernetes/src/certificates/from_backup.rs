@@ -17,24 +17,27 @@ impl ClusterCertificates<'_> {
     /// # Errors
     /// Returns a message if that is not known yet. A CA Secret of another cluster may be about to be deleted.
     pub(crate) async fn lacks_credentials(&self, desired: &Desired) -> Result<bool, String> {
-        let mut is_missing = Vec::new();
-        for side in Side::ALL {
-            if !is_managed(desired, side) {
-                continue;
-            }
+        let managed_sides: Vec<_> = Side::ALL.into_iter().filter(|side| is_managed(desired, *side)).collect();
+
+        let mut lacks_ca = false;
+        for &side in &managed_sides {
             let name = labels::authority_secret(&self.cluster.name_any(), side);
             match self.secret(&name).await.map_err(|error| error.to_string())? {
                 Some(secret) if !is_owned(&secret, &self.uid()) && !is_owned(&secret, FROM_BACKUP) => {
                     return Err(foreign_secret_message(&name));
                 }
-                found => is_missing.push(found.is_none()),
+                Some(_) => {}
+                None => lacks_ca = true,
             }
         }
+
         // The password is stored before the CAs, so a cluster with its CAs does not have to look for one.
-        if is_missing.is_empty() || desired.needs_password() {
-            is_missing.push(self.password().await.map_err(|error| error.to_string())?.is_none());
+        if !managed_sides.is_empty() && !desired.needs_password() {
+            return Ok(lacks_ca);
         }
-        Ok(is_missing.contains(&true))
+
+        let password = self.password().await.map_err(|error| error.to_string())?;
+        Ok(lacks_ca || password.is_none())
     }
 
     /// Creates those Secrets that do not exist.
@@ -45,10 +48,12 @@ impl ClusterCertificates<'_> {
     ) -> Result<(), KubernetesError> {
         let authorities: Vec<_> =
             credentials.sides().filter(|(side, _)| is_managed(desired, *side)).collect();
+
         let login = labels::login_secret(&self.cluster.name_any());
         if credentials.password.is_some() && self.secret(&login).await?.is_none() {
             self.ensure_password(credentials.password).await?;
         }
+
         for (side, entries) in authorities {
             let name = labels::authority_secret(&self.cluster.name_any(), side);
             if self.secret(&name).await?.is_none() {
@@ -57,6 +62,7 @@ impl ClusterCertificates<'_> {
                     .await?;
             }
         }
+
         Ok(())
     }
 }

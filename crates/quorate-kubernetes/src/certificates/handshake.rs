@@ -44,11 +44,13 @@ pub(super) async fn handshake(
     } else {
         CLIENT_TLS_PORT
     };
+
     let attempt = async {
         let connector = TlsConnector::from(Arc::new(client.config().map_err(invalid)?));
         let name = ServerName::try_from(name.to_owned()).map_err(invalid)?;
         let mut stream = connector.connect(name, TcpStream::connect((address, port)).await?).await?;
         let presented = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).cloned();
+
         // In TLS 1.3, a rejection of the client arrives after the handshake. A closed connection is no rejection: etcd
         // verifies a peer's certificate first, and then hangs up because the operator has another address.
         let _ = stream.write_all(b"GET /version HTTP/1.0\r\n\r\n").await;
@@ -57,6 +59,7 @@ pub(super) async fn handshake(
             _ => Ok(presented),
         }
     };
+
     match timeout(TIMEOUT, attempt).await {
         Ok(Ok(presented)) => Handshake::Done {
             is_expected: presented == CertificateDer::from_pem_slice(expected.as_bytes()).ok(),

@@ -34,7 +34,7 @@ pub(super) fn sides(member: &EtcdMember) -> impl Iterator<Item = Side> {
 pub(super) fn of_member(
     member: &EtcdMember,
     data: &SecretData,
-    known: &Sides<CertificateSource>,
+    sources: &Sides<CertificateSource>,
     names: impl Fn(Side) -> Vec<String>,
     kept: &[Side],
     now: Timestamp,
@@ -43,15 +43,19 @@ pub(super) fn of_member(
     let mut entries = Entries::new();
     let holder = member.metadata.name.clone().unwrap_or_default();
     for side in sides(member) {
-        let source = known.get(side);
+        let source = sources.get(side);
         let files = EntryNames::of_member(side);
         let trust = &member.spec.transport.get(side).trust;
+
         let bundle = bundle(side, trust, &source.authorities, data.get(files.authorities))?;
         if data.get(files.authorities) != Some(&bundle) {
             entries.insert(files.authorities.to_owned(), Some(bundle));
         }
+        if kept.contains(&side) {
+            continue;
+        }
+
         entries.extend(match &source.members {
-            _ if kept.contains(&side) => continue,
             Some(leaf) => copy_external(side, files, data, source, leaf)?,
             None => {
                 let request = Request { common_name: holder.clone(), names: names(side) };
@@ -59,6 +63,7 @@ pub(super) fn of_member(
             }
         });
     }
+
     Ok(entries)
 }
 
@@ -76,22 +81,31 @@ pub(super) fn of_clients(
             issue_if_due(Side::Client, CLIENT_ENTRIES, data, source, &request, now, lifetime)?
         }
     };
-    let bundle = match source.is_external {
-        false => source.authorities.bundle(),
-        // The external Secret may have dropped a CA that signed certificates which members still present.
-        true => {
-            let known = data.get(CLIENT_ENTRIES.authorities).and_then(|pem| pki::bundle(pem).ok());
-            let former = known.into_iter().flatten().map(|ca| ca.id);
-            let former = former.filter(|id| source.trust.by_any.contains(id));
-            let external = source.authorities.certificates().into_iter().map(|ca| ca.id);
-            let all: BTreeSet<_> = external.chain(former).collect();
-            bundle(Side::Client, &all, &source.authorities, data.get(CLIENT_ENTRIES.authorities))?
-        }
-    };
+
+    let bundle = client_bundle(data, source)?;
     if data.get(CLIENT_ENTRIES.authorities) != Some(&bundle) {
         entries.insert(CLIENT_ENTRIES.authorities.to_owned(), Some(bundle));
     }
+
     Ok(entries)
+}
+
+fn client_bundle(data: &SecretData, source: &CertificateSource) -> Result<String, LeafError> {
+    if !source.is_external {
+        return Ok(source.authorities.bundle());
+    }
+
+    // The external Secret may have dropped a CA that signed certificates which members still present.
+    let stored_bundle = data.get(CLIENT_ENTRIES.authorities);
+    let stored_cas = stored_bundle.and_then(|pem| pki::bundle(pem).ok()).unwrap_or_default();
+    let still_trusted = stored_cas
+        .into_iter()
+        .map(|ca| ca.id)
+        .filter(|id| source.trust.by_any.contains(id));
+
+    let external = source.authorities.certificates().into_iter().map(|ca| ca.id);
+    let ids: BTreeSet<_> = external.chain(still_trusted).collect();
+    bundle(Side::Client, &ids, &source.authorities, stored_bundle)
 }
 
 /// Returns whether the source is ready to replace `stored`, the certificate in a member's Secret.
@@ -103,10 +117,14 @@ pub(super) fn is_due(
     request: &Request,
     now: Timestamp,
 ) -> bool {
-    let renews = |issuer: &pki::Authority| {
-        source.trust.all_accept(issuer.id()) && issuer.renews(stored, request, now).is_some()
+    if source.needs_external_copy(data, side) {
+        return true;
+    }
+    let Some(issuer) = source.authorities.issuer() else {
+        return false;
     };
-    source.needs_external_copy(data, side) || source.authorities.issuer().is_some_and(renews)
+
+    source.trust.all_accept(issuer.id()) && issuer.renews(stored, request, now).is_some()
 }
 
 /// Returns the contents of a Secret after `entries` are written.
@@ -140,12 +158,14 @@ fn issue_if_due(
             _ => Err(LeafError::NobodySigns(side)),
         };
     };
+
     let Some(reason) = issuer.renews(&stored, request, now) else {
         return Ok(Entries::new());
     };
     if !source.trust.all_accept(issuer.id()) {
         return keep_until_trusted(&stored, side, issuer.id());
     }
+
     let issued = issuer.issue(request, now, lifetime)?;
     tracing::info!(holder = request.common_name, usage = side.name(), reason, "issued certificate");
     Ok(certificate_entries(files, &issued))
@@ -160,17 +180,15 @@ fn copy_external(
     (facts, issued): &(LeafFacts, Issued),
 ) -> Result<Entries, LeafError> {
     let key = issued.key.reveal();
-    let same = data.get(files.certificate) == Some(&issued.certificate);
-    if same && data.get(files.key).is_some_and(|current| current == key) {
+    let has_certificate = data.get(files.certificate) == Some(&issued.certificate);
+    if has_certificate && data.get(files.key).is_some_and(|current| current == key) {
         return Ok(Entries::new());
     }
     if !source.trust.all_accept(&facts.issuer) {
-        return keep_until_trusted(
-            &stored_certificate(data, files, &source.authorities),
-            side,
-            &facts.issuer,
-        );
+        let stored = stored_certificate(data, files, &source.authorities);
+        return keep_until_trusted(&stored, side, &facts.issuer);
     }
+
     tracing::info!(usage = side.name(), expires = %facts.not_after, "copying external certificate");
     Ok(certificate_entries(files, issued))
 }
@@ -206,6 +224,7 @@ pub(super) fn stored_certificate(
         .and_then(|pem| pki::bundle(pem).ok())
         .unwrap_or_default();
     let known: Vec<_> = authorities.candidates().into_iter().chain(former).collect();
+
     pki::stored_certificate(data.get(files.certificate).map(String::as_str).zip(key.as_ref()), &known)
 }
 
@@ -218,16 +237,20 @@ fn bundle<'a>(
     data: Option<&String>,
 ) -> Result<String, LeafError> {
     let blocks = data.map(|text| pki::blocks(text)).unwrap_or_default();
-    let mut all = String::new();
+
+    let mut bundle = String::new();
     for id in trust {
-        let current = || {
-            let is = |pem: &&String| pki::Certificate::read(pem).is_ok_and(|facts| facts.id == *id);
-            blocks.iter().find(is).map(String::as_str)
-        };
-        let pem = authorities.certificate(id).or_else(current);
-        all.push_str(pem.ok_or_else(|| LeafError::Unknown { side, id: id.clone() })?);
+        let pem = authorities.certificate(id).or_else(|| find_certificate(&blocks, id));
+        bundle.push_str(pem.ok_or_else(|| LeafError::Unknown { side, id: id.clone() })?);
     }
-    Ok(all)
+    Ok(bundle)
+}
+
+fn find_certificate<'a>(blocks: &'a [String], id: &AuthorityId) -> Option<&'a str> {
+    blocks
+        .iter()
+        .map(String::as_str)
+        .find(|pem| pki::Certificate::read(pem).is_ok_and(|certificate| certificate.id == *id))
 }
 
 /// Returns a member's peer or client certificate as the planner sees it.

@@ -17,7 +17,8 @@ use super::{
 use crate::{
     cache::{cached::MemberView, partial_types::Pod},
     error::{KubernetesError, unworkable},
-    labels, render,
+    labels,
+    render::{self, SecretData},
 };
 
 /// How often a member that waits for the trial of a new certificate checks the result.
@@ -34,8 +35,11 @@ impl ClusterCertificates<'_> {
             self.rejected.lock().remove(&member.identity.key());
             return Ok(None);
         }
+
         let inputs = self.inputs(member).await?;
-        let (mut kept, mut rejected, mut delay) = (Vec::new(), Sides::default(), None);
+        let mut kept = Vec::new();
+        let mut rejected = Sides::default();
+        let mut delay = None;
         for side in leaves::sides(&member.object) {
             match Box::pin(self.trial(member, side, &inputs)).await? {
                 Verdict::Replace => continue,
@@ -45,21 +49,25 @@ impl ClusterCertificates<'_> {
             }
             kept.push(side);
         }
+
         match rejected {
             Sides { peer: None, client: None } => self.rejected.lock().remove(&member.identity.key()),
             _ => self.rejected.lock().insert(member.identity.key(), rejected),
         };
+
         let entries = self.entries(&member.object, &inputs, &kept)?;
-        let replaces = Side::ALL
+        let replaces_certificate = Side::ALL
             .into_iter()
             .any(|side| entries.contains_key(EntryNames::of_member(side).certificate));
         self.store(member, &inputs, entries).await?;
-        if replaces && let Some(pod) = self.running_pod(member) {
+
+        if replaces_certificate && let Some(pod) = self.running_pod(member) {
             // Any change of a Pod makes the kubelet update its mounted Secrets, which otherwise takes a minute or more.
             let change =
                 json!({ "metadata": { "annotations": { labels::CERTIFICATES_CHANGED: Timestamp::now() } } });
             self.secrets.writer.change::<Pod>(&pod.identity, change).await?;
         }
+
         Ok(delay)
     }
 
@@ -76,40 +84,36 @@ impl ClusterCertificates<'_> {
         if sides.is_empty() {
             return Ok(());
         }
-        let (inputs, now) = (self.inputs(member).await?, Timestamp::now());
-        let is_in_use = |side: Side| member.object.spec.transport.get(side).listen != Listen::Plain;
-        let works = |side: &Side| {
-            let authorities = &inputs.sources.get(*side).authorities;
-            let stored = leaves::stored_certificate(&inputs.data, EntryNames::of_member(*side), authorities);
-            is_in_use(*side) && !trial::is_urgent(&stored, now)
-        };
-        let kept: Vec<_> = Side::ALL.into_iter().filter(works).collect();
+
+        let inputs = self.inputs(member).await?;
+        let now = Timestamp::now();
+        let kept: Vec<_> = Side::ALL
+            .into_iter()
+            .filter(|&side| uses_tls(member, side) && has_lasting_certificate(&inputs, side, now))
+            .collect();
         let mut entries = self.entries(&object, &inputs, &kept)?;
         let data = leaves::merged(&inputs.data, &entries);
-        let mut later = Entries::new();
+
+        let mut deferred = Entries::new();
         for side in sides {
             let files = EntryNames::of_member(side);
-            let unusable = |cause| {
-                let secret = labels::member_secret(&member.identity.name);
-                unworkable(format!("Secret {secret} with usable {side} certificates"), cause)
-            };
-            let identity = files.of(&data).ok_or_else(|| unusable("an entry is missing".to_owned()))?;
-            validate_certificate(&identity, &next.get(side).trust, now).map_err(unusable)?;
-            let verify =
-                |trusted: &String| pki::verify(&identity.certificate, trusted, leaves::usages(side), now);
-            // If the certificate in use fails already, the restart may be a step toward another CA.
-            let current = inputs.data.get(files.authorities);
-            if !kept.contains(&side) || current.is_some_and(|trusted| verify(trusted).is_ok()) {
-                verify(&identity.authorities).map_err(|rejection| unusable(rejection.to_string()))?;
-            }
-            if is_in_use(side) && current.is_some() {
-                later.extend(entries.remove_entry(files.authorities));
+            let current_bundle = inputs.data.get(files.authorities);
+            check_startable(side, &data, next, current_bundle, kept.contains(&side), now).map_err(
+                |cause| {
+                    let secret = labels::member_secret(&member.identity.name);
+                    unworkable(format!("Secret {secret} with usable {side} certificates"), cause)
+                },
+            )?;
+
+            if uses_tls(member, side) && current_bundle.is_some() {
+                deferred.extend(entries.remove_entry(files.authorities));
             }
         }
+
         if let Some(secret) = &inputs.found
-            && !later.is_empty()
+            && !deferred.is_empty()
         {
-            self.secrets.writer.try_secret(&secret.identity, &later).await?;
+            self.secrets.writer.try_secret(&secret.identity, &deferred).await?;
         }
         self.store(member, &inputs, entries).await
     }
@@ -131,11 +135,13 @@ impl ClusterCertificates<'_> {
 
     async fn inputs(&self, member: &MemberView) -> Result<Inputs, KubernetesError> {
         let (peer, client) = futures::join!(self.source(Side::Peer), self.source(Side::Client));
+
         let name = labels::member_secret(&member.identity.name);
         let found = self.secret(&name).await?;
         if found.as_ref().is_some_and(|secret| !is_of_member(secret, member)) {
             return Err(KubernetesError::Foreign { kind: "Secret", name });
         }
+
         let data = found.as_ref().map(|secret| secret.held.clone()).unwrap_or_default();
         Ok(Inputs { sources: Sides { peer, client }, outside: self.external_names().await?, found, data })
     }
@@ -146,8 +152,10 @@ impl ClusterCertificates<'_> {
         inputs: &Inputs,
         kept: &[Side],
     ) -> Result<Entries, KubernetesError> {
-        let (holder, lifetime) = (member.name_any(), Policy::kubernetes().leaf_life);
+        let holder = member.name_any();
+        let lifetime = Policy::kubernetes().leaf_life;
         let names = |side| self.request(&holder, side, &inputs.outside).names;
+
         leaves::of_member(member, &inputs.data, &inputs.sources, names, kept, Timestamp::now(), lifetime)
             .map_err(|error| match inputs.found {
                 Some(_) => error.into(),
@@ -165,6 +173,7 @@ impl ClusterCertificates<'_> {
             let names = inputs.sources.client.administrators(self.cluster.spec.join().is_some());
             entries.insert(ADMINISTRATORS.to_owned(), Some(json!(names).to_string()));
         }
+
         let create =
             |data| render::member_secret(&member.object, labels::member_secret(&member.identity.name), data);
         self.write(inputs.found.as_ref(), entries, create).await
@@ -174,14 +183,49 @@ impl ClusterCertificates<'_> {
     async fn external_names(&self) -> Result<Vec<String>, KubernetesError> {
         let spec = &self.cluster.spec;
         let mut names = Tls::extra_names(spec.tls.as_ref());
-        let kind = spec
+
+        let service_type = spec
             .services
             .as_ref()
             .and_then(|services| services.client.as_ref()?.pointer("/spec/type"));
-        if kind.is_some_and(|kind| kind == "LoadBalancer") {
+        if service_type.is_some_and(|service_type| service_type == "LoadBalancer") {
             let service = labels::client_service(&self.cluster.name_any());
             names.extend(self.secrets.writer.load_balancer(&self.namespace(), &service).await?);
         }
+
         Ok(names)
     }
+}
+
+fn uses_tls(member: &MemberView, side: Side) -> bool {
+    member.object.spec.transport.get(side).listen != Listen::Plain
+}
+
+/// Returns whether the stored certificate works, and is not about to expire.
+fn has_lasting_certificate(inputs: &Inputs, side: Side, now: Timestamp) -> bool {
+    let authorities = &inputs.sources.get(side).authorities;
+    let stored = leaves::stored_certificate(&inputs.data, EntryNames::of_member(side), authorities);
+    !trial::is_urgent(&stored, now)
+}
+
+/// Checks that a member with the transport `next` could start with the certificate and the CAs in `data`.
+fn check_startable(
+    side: Side,
+    data: &SecretData,
+    next: &Transport,
+    current_bundle: Option<&String>,
+    keeps_certificate: bool,
+    now: Timestamp,
+) -> Result<(), String> {
+    let identity = EntryNames::of_member(side).of(data).ok_or("an entry is missing")?;
+    validate_certificate(&identity, &next.get(side).trust, now)?;
+
+    let verify = |trusted: &String| pki::verify(&identity.certificate, trusted, leaves::usages(side), now);
+    // If the certificate in use fails already, the restart may be a step toward another CA.
+    let fails_already = keeps_certificate && current_bundle.is_none_or(|trusted| verify(trusted).is_err());
+    if fails_already {
+        return Ok(());
+    }
+
+    verify(&identity.authorities).map_err(|rejection| rejection.to_string())
 }

@@ -39,10 +39,11 @@ use parking_lot::Mutex;
 pub(super) use cert_manager::CertificateRequests;
 use entries::{CLIENT_ENTRIES, EntryNames};
 pub use secrets::{SecretView, Secrets};
+use source::CertificateSource;
 pub(super) use users::UserSource;
 
 use quorate_api::{EtcdCluster, added};
-use quorate_etcd::{Credentials, OperatorCredentials, OperatorIdentity};
+use quorate_etcd::{Credentials, Identity, OperatorCredentials, OperatorIdentity};
 use quorate_pki::Entries;
 use quorate_plan::{
     Desired, Policy, Side, Sides,
@@ -84,10 +85,7 @@ pub(super) struct ObservedCertificates {
 /// Returns whether a Secret belongs to the cluster or member with this UID. Either the label or the owner
 /// reference is enough.
 fn is_owned(secret: &SecretView, uid: &str) -> bool {
-    [&secret.cluster_uid, &secret.owner]
-        .into_iter()
-        .flatten()
-        .any(|candidate| candidate == uid)
+    secret.cluster_uid.as_deref() == Some(uid) || secret.owner.as_deref() == Some(uid)
 }
 
 /// Returns whether a Secret belongs to a member or to the member's cluster.
@@ -121,11 +119,13 @@ impl ClusterCertificates<'_> {
     }
 
     fn enables_authentication(&self) -> bool {
-        self.cluster
-            .spec
-            .auth
-            .as_ref()
-            .is_some_and(|auth| auth.mode.as_deref() == Some("Enabled"))
+        let auth = self.cluster.spec.auth.as_ref();
+        auth.is_some_and(|auth| auth.mode.as_deref() == Some("Enabled"))
+    }
+
+    /// Returns why a member's new certificate failed its last trial.
+    fn rejection(&self, member: &MemberView, side: Side) -> Option<String> {
+        self.rejected.lock().get(&member.identity.key())?.get(side).clone()
     }
 
     /// Returns the added fields of `spec.tls`.
@@ -144,33 +144,41 @@ impl ClusterCertificates<'_> {
         if desired.tls.client == Source::None {
             return Ok(());
         }
+
         let source = self.source(Side::Client).await;
         let name = labels::client_secret(&self.cluster.name_any());
-        let found = self.secret(&name).await?;
+        let existing = self.secret(&name).await?;
+
         // A status condition reports both cases, and the members keep running.
-        let no_certificate = source.authorities.issuer().is_none() && source.clients.is_none();
-        if no_certificate || found.as_ref().is_some_and(|secret| !is_owned(secret, &self.uid())) {
+        let has_no_certificate = source.authorities.issuer().is_none() && source.clients.is_none();
+        let is_foreign = existing.as_ref().is_some_and(|secret| !is_owned(secret, &self.uid()));
+        if has_no_certificate || is_foreign {
             return Ok(());
         }
-        let data = found.as_ref().map(|secret| secret.held.clone()).unwrap_or_default();
+
+        let data = existing.as_ref().map(|secret| secret.held.clone()).unwrap_or_default();
         let entries = leaves::of_clients(&data, &source, Timestamp::now(), Policy::kubernetes().leaf_life)?;
-        if entries.contains_key(CLIENT_ENTRIES.certificate) && found.is_some() {
-            let tried = Box::pin(self.try_client_certificate(&data, &entries)).await;
-            tried.map_err(|cause| unworkable(format!("the new certificate in Secret {name}"), cause))?;
+        if entries.contains_key(CLIENT_ENTRIES.certificate) && existing.is_some() {
+            let result = Box::pin(self.try_client_certificate(&data, &entries)).await;
+            result.map_err(|cause| unworkable(format!("the new certificate in Secret {name}"), cause))?;
         }
+
         let create = |data| render::client_secret(self.cluster, name.clone(), data);
-        self.write(found.as_ref(), entries, create).await
+        self.write(existing.as_ref(), entries, create).await
     }
 
     /// Writes entries to a Secret, and creates the Secret if it does not exist.
     async fn write(
         &self,
-        found: Option<&SecretView>,
+        existing: Option<&SecretView>,
         entries: Entries,
         create: impl FnOnce(SecretData) -> Secret,
     ) -> Result<(), KubernetesError> {
-        match found {
-            _ if entries.is_empty() => Ok(()),
+        if entries.is_empty() {
+            return Ok(());
+        }
+
+        match existing {
             Some(secret) => Ok(self.secrets.change(&secret.identity, &entries).await?),
             None => {
                 let data = entries.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
@@ -186,17 +194,21 @@ impl ClusterCertificates<'_> {
         members: &[Arc<MemberView>],
         requests: &CertificateRequests,
     ) -> ObservedCertificates {
-        let mut known = ObservedCertificates::default();
+        let mut observed = ObservedCertificates::default();
         // Sequential on purpose: one Secret holds both sides of a member, so the second read hits the cache.
         for side in Side::ALL {
-            self.observe_side(desired, members, side, &mut known).await;
+            self.observe_side(desired, members, side, &mut observed).await;
         }
-        if let Some(reason) = requests.problem().filter(|_| !self.cluster.spec.paused) {
+
+        if !self.cluster.spec.paused
+            && let Some(reason) = requests.problem()
+        {
             for side in render::issued_sides(self.cluster) {
-                known.certificates.get_mut(side).problem = Some(reason.clone());
+                observed.certificates.get_mut(side).problem = Some(reason.clone());
             }
         }
-        known
+
+        observed
     }
 
     async fn observe_side(
@@ -204,76 +216,93 @@ impl ClusterCertificates<'_> {
         desired: &Desired,
         members: &[Arc<MemberView>],
         side: Side,
-        known: &mut ObservedCertificates,
+        observed: &mut ObservedCertificates,
     ) {
         let listening: Vec<_> = members
             .iter()
-            .filter(|member| leaves::sides(&member.object).any(|of| of == side))
+            .filter(|member| leaves::sides(&member.object).any(|tls_side| tls_side == side))
             .collect();
         if *desired.tls.get(side) == Source::None && listening.is_empty() {
             return;
         }
+
         let source = self.source(side).await;
         let mut certificates = source.authorities.observed();
         certificates.shortcoming.clone_from(&source.warning);
-        known.ca_changes.get_mut(side).clone_from(&source.change);
-        let mut stored = None;
+        observed.ca_changes.get_mut(side).clone_from(&source.change);
+
+        let is_switch_pending = source.change.as_ref().is_some_and(|change| !change.is_switched);
+        let mut stored_identity = None;
         for member in listening {
-            let holder = &member.identity.name;
-            let name = labels::member_secret(holder);
             // A problem would block the switch to another source, which may be the fix.
-            if source.change.as_ref().is_none_or(|change| change.is_switched)
-                && let Some(cause) = self
-                    .rejected
-                    .lock()
-                    .get(&member.identity.key())
-                    .and_then(|sides| sides.get(side).clone())
-            {
+            if !is_switch_pending && let Some(cause) = self.rejection(member, side) {
                 certificates.problem.get_or_insert(cause);
             }
-            match self.secret(&name).await {
-                Ok(Some(secret)) if !is_of_member(&secret, member) => {
-                    certificates.problem.get_or_insert_with(|| foreign_secret_message(&name));
+
+            let data = match self.member_secret_data(member).await {
+                Ok(data) => data,
+                Err(problem) => {
+                    certificates.problem.get_or_insert(problem);
+                    continue;
                 }
-                Ok(secret) => {
-                    let data = secret.map(|secret| secret.held).unwrap_or_default();
-                    let leaf = leaves::observe_member_leaf(holder, &data, side, &source.authorities);
-                    if leaf.is_none() || source.needs_external_copy(&data, side) {
-                        known.outdated.push(member.identity.key());
-                    }
-                    certificates.leaves.extend(leaf);
-                    if side == Side::Peer {
-                        stored = stored.or_else(|| EntryNames::of_member(side).of(&data));
-                    }
-                }
-                Err(error) => {
-                    certificates
-                        .problem
-                        .get_or_insert_with(|| format!("cannot read Secret {name}: {error}"));
-                }
+            };
+
+            let leaf = leaves::observe_member_leaf(&member.identity.name, &data, side, &source.authorities);
+            if leaf.is_none() || source.needs_external_copy(&data, side) {
+                observed.outdated.push(member.identity.key());
+            }
+            certificates.leaves.extend(leaf);
+
+            if side == Side::Peer && stored_identity.is_none() {
+                stored_identity = EntryNames::of_member(side).of(&data);
             }
         }
+
         if side == Side::Client {
-            let name = labels::client_secret(&self.cluster.name_any());
-            match self.secret(&name).await {
-                Ok(None) => {}
-                Ok(Some(secret)) if is_owned(&secret, &self.uid()) => {
-                    certificates
-                        .leaves
-                        .extend(leaves::observe_client_leaf(&secret.held, &source.authorities));
-                    stored = CLIENT_ENTRIES.of(&secret.held);
-                }
-                Ok(Some(_)) => _ = certificates.problem.get_or_insert_with(|| foreign_secret_message(&name)),
-                // The clients may still have a certificate from a CA that is about to be dropped.
-                Err(error) => {
-                    _ = certificates
-                        .problem
-                        .get_or_insert_with(|| format!("cannot read Secret {name}: {error}"))
-                }
-            }
+            stored_identity = self.observe_client_secret(&source, &mut certificates).await;
         }
-        *known.operator_identities.get_mut(side) = source.operator_identity(stored);
-        *known.certificates.get_mut(side) = certificates;
+
+        *observed.operator_identities.get_mut(side) = source.operator_identity(stored_identity);
+        *observed.certificates.get_mut(side) = certificates;
+    }
+
+    /// Returns the entries of a member's Secret, or the problem to report. A missing Secret has no entries.
+    async fn member_secret_data(&self, member: &MemberView) -> Result<SecretData, String> {
+        let name = labels::member_secret(&member.identity.name);
+        match self.secret(&name).await {
+            Ok(None) => Ok(SecretData::default()),
+            Ok(Some(secret)) if is_of_member(&secret, member) => Ok(secret.held),
+            Ok(Some(_)) => Err(foreign_secret_message(&name)),
+            Err(error) => Err(format!("cannot read Secret {name}: {error}")),
+        }
+    }
+
+    /// Adds the certificate in the client Secret to `certificates`, and returns the identity in that Secret.
+    async fn observe_client_secret(
+        &self,
+        source: &CertificateSource,
+        certificates: &mut Certificates,
+    ) -> Option<Identity> {
+        let name = labels::client_secret(&self.cluster.name_any());
+        let secret = match self.secret(&name).await {
+            Ok(secret) => secret?,
+            // The clients may still have a certificate from a CA that is about to be dropped.
+            Err(error) => {
+                certificates
+                    .problem
+                    .get_or_insert_with(|| format!("cannot read Secret {name}: {error}"));
+                return None;
+            }
+        };
+        if !is_owned(&secret, &self.uid()) {
+            certificates.problem.get_or_insert_with(|| foreign_secret_message(&name));
+            return None;
+        }
+
+        certificates
+            .leaves
+            .extend(leaves::observe_client_leaf(&secret.held, &source.authorities));
+        CLIENT_ENTRIES.of(&secret.held)
     }
 
     /// Returns the TLS credentials with which the operator connects to members.
@@ -287,7 +316,10 @@ impl ClusterCertificates<'_> {
 
     /// Returns the names that the certificates of all members share.
     fn server_names(&self) -> Sides<String> {
-        let (name, namespace, domain) = (self.cluster.name_any(), self.namespace(), self.cluster_domain);
+        let name = self.cluster.name_any();
+        let namespace = self.namespace();
+        let domain = self.cluster_domain;
+
         Sides {
             peer: render::peer_domain(&name, &namespace, domain),
             client: format!("{}.{namespace}.svc.{domain}", labels::client_service(&name)),

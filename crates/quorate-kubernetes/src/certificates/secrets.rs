@@ -57,6 +57,7 @@ impl SecretView {
         let labels = secret.metadata.labels.as_ref();
         let data = secret.data.unwrap_or_default().into_iter();
         let owner = secret.metadata.owner_references.iter().flatten().next();
+
         Self {
             owner: owner.map(|owner| owner.uid.clone()),
             identity: Identity::of(&secret.metadata),
@@ -101,12 +102,15 @@ impl Secrets {
         age: Duration,
     ) -> Result<Option<SecretView>, CallError> {
         let key = Key::new(namespace, name);
-        if let Some(cached) = self.cache.lock().get(&key).filter(|cached| cached.at.elapsed() < age) {
+        if let Some(cached) = self.cache.lock().get(&key)
+            && cached.at.elapsed() < age
+        {
             return Ok(cached.secret.clone());
         }
-        let sent = Instant::now();
-        let found = self.writer.secret(namespace, name).await?.map(SecretView::of);
-        Ok(self.cache_result(key, sent, found, age))
+
+        let sent_at = Instant::now();
+        let secret = self.writer.secret(namespace, name).await?.map(SecretView::of);
+        Ok(self.cache_result(key, sent_at, secret, age))
     }
 
     /// Creates a Secret.
@@ -116,8 +120,8 @@ impl Secrets {
     pub async fn create(&self, secret: &Secret) -> Result<(), CallError> {
         let metadata = &secret.metadata;
         let key = Identity::of(metadata).key();
-        let created = self.writer.create_secret(secret).await;
-        self.cache_write(key, created)
+        let result = self.writer.create_secret(secret).await;
+        self.cache_write(key, result)
     }
 
     /// Updates entries of a Secret, provided that it has not changed since it was read.
@@ -125,15 +129,15 @@ impl Secrets {
     /// # Errors
     /// See [`Self::create`].
     pub async fn change(&self, secret: &Identity, entries: &Entries) -> Result<(), CallError> {
-        let changed = self.writer.change_secret(secret, entries).await;
-        self.cache_write(secret.key(), changed)
+        let result = self.writer.change_secret(secret, entries).await;
+        self.cache_write(secret.key(), result)
     }
 
     /// Deletes a Secret, unless it was recreated since it was read.
     pub(super) async fn delete(&self, secret: &Identity) -> Result<(), CallError> {
-        let deleted = self.writer.delete_secret(secret).await;
+        let result = self.writer.delete_secret(secret).await;
         self.cache.lock().remove(&secret.key());
-        deleted
+        result
     }
 
     /// Adopts a Secret that a former cluster of the same name left behind, and sets its owner. Skips a Secret
@@ -158,16 +162,19 @@ impl Secrets {
         name: &str,
         owner: &OwnerReference,
     ) -> Result<(), CallError> {
-        let (namespace, uid) = (cluster.namespace().unwrap_or_default(), cluster.uid().unwrap_or_default());
-        let orphaned = |secret: &SecretView| {
-            let free = secret.owner.as_ref().is_none_or(|uid| *uid == owner.uid);
-            let is_intended = from.is_none() || from == secret.cluster_uid.as_deref();
-            free && is_intended && secret.identity.cluster == cluster.metadata.name && !is_owned(secret, &uid)
+        let namespace = cluster.namespace().unwrap_or_default();
+        let uid = cluster.uid().unwrap_or_default();
+        let Some(secret) = self.get(&namespace, name, MAX_AGE).await? else {
+            return Ok(());
         };
-        match self.get(&namespace, name, MAX_AGE).await?.filter(orphaned) {
-            Some(secret) => self.set_owner(&secret.identity, &uid, owner).await,
-            None => Ok(()),
+
+        let is_left_behind = secret.identity.cluster == cluster.metadata.name && !is_owned(&secret, &uid);
+        let has_other_owner = secret.owner.as_ref().is_some_and(|uid| *uid != owner.uid);
+        let is_intended = from.is_none() || from == secret.cluster_uid.as_deref();
+        if is_left_behind && is_intended && !has_other_owner {
+            self.set_owner(&secret.identity, &uid, owner).await?;
         }
+        Ok(())
     }
 
     /// Sets a Secret's cluster UID label and its owner reference.
@@ -177,14 +184,14 @@ impl Secrets {
         cluster_uid: &str,
         owner: &OwnerReference,
     ) -> Result<(), CallError> {
-        let owned = self.writer.set_secret_owner(secret, cluster_uid, owner).await;
-        self.cache_write(secret.key(), owned)
+        let result = self.writer.set_secret_owner(secret, cluster_uid, owner).await;
+        self.cache_write(secret.key(), result)
     }
 
     /// Caches the result of a write. A failed write evicts the entry, so the next read goes to the API
     /// server.
-    fn cache_write(&self, key: Key, written: Result<Secret, CallError>) -> Result<(), CallError> {
-        match written {
+    fn cache_write(&self, key: Key, result: Result<Secret, CallError>) -> Result<(), CallError> {
+        match result {
             Ok(secret) => {
                 self.cache_result(key, Instant::now(), Some(SecretView::of(secret)), MAX_AGE);
                 Ok(())
@@ -196,28 +203,33 @@ impl Secrets {
         }
     }
 
-    /// Caches the result of a request that was sent at `sent`, and returns the newest known state of the Secret.
+    /// Caches the result of a request, and returns the newest known state of the Secret.
     fn cache_result(
         &self,
         key: Key,
-        sent: Instant,
+        sent_at: Instant,
         secret: Option<SecretView>,
         ttl: Duration,
     ) -> Option<SecretView> {
-        let (mut all, mut evicted, now) = (self.cache.lock(), self.evicted.lock(), Instant::now());
+        let mut cache = self.cache.lock();
+        let mut evicted = self.evicted.lock();
+        let now = Instant::now();
+
         // A write may have overtaken the request.
         let version = |secret: &Option<SecretView>| secret.as_ref().map(|secret| secret.identity.version);
-        if let Some(cached) = all.get(&key)
-            && cached.at > sent
+        if let Some(cached) = cache.get(&key)
+            && cached.at > sent_at
             && version(&cached.secret) > version(&secret)
         {
             return cached.secret.clone();
         }
+
         if now - *evicted > EVICTION_INTERVAL {
-            all.retain(|_, cached| now - cached.at < cached.ttl);
+            cache.retain(|_, cached| now - cached.at < cached.ttl);
             *evicted = now;
         }
-        all.insert(key, Cached { at: now, ttl, secret: secret.clone() });
+
+        cache.insert(key, Cached { at: now, ttl, secret: secret.clone() });
         secret
     }
 }

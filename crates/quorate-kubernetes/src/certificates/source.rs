@@ -43,10 +43,11 @@ impl CertificateSource {
         let Some((facts, issued)) = &self.members else {
             return false;
         };
-        let same = EntryNames::of_member(side)
+
+        let has_copy = EntryNames::of_member(side)
             .of(data)
             .is_some_and(|current| current.certificate == issued.certificate);
-        !same && self.trust.all_accept(&facts.issuer)
+        !has_copy && self.trust.all_accept(&facts.issuer)
     }
 
     /// Returns the common names of the operator's certificate and of the one in the client Secret. A migrated cluster
@@ -67,12 +68,15 @@ impl CertificateSource {
     /// Returns the identity with which the operator connects to members. Falls back to the stored identity,
     /// `stored`, if the source is external or some member does not trust the signing CA yet.
     pub(super) fn operator_identity(self, stored: Option<Identity>) -> OperatorIdentity {
-        let signs = self
+        let can_sign = self
             .authorities
             .issuer()
             .is_some_and(|issuer| self.trust.all_accept(issuer.id()));
+        if can_sign && !self.is_external {
+            return OperatorIdentity::Signed(Box::new(self.authorities));
+        }
+
         match stored {
-            _ if signs && !self.is_external => OperatorIdentity::Signed(Box::new(self.authorities)),
             Some(stored) => OperatorIdentity::Kept(stored),
             None => OperatorIdentity::Nothing,
         }
@@ -90,13 +94,17 @@ pub(super) struct MemberTrust {
 
 impl MemberTrust {
     pub fn of(members: &[Arc<MemberView>], side: Side) -> Self {
-        let each = members
+        let trust_by_member = members
             .iter()
             .filter(|member| !member.object.spec.discarded)
             .map(|member| member.object.spec.transport.get(side))
             .filter(|channel| channel.listen != Listen::Plain)
             .map(|channel| channel.trust.clone());
-        Self { by_all: each.clone().reduce(|all, one| &all & &one), by_any: each.flatten().collect() }
+
+        Self {
+            by_all: trust_by_member.clone().reduce(|common, trust| &common & &trust),
+            by_any: trust_by_member.flatten().collect(),
+        }
     }
 
     /// Returns whether every member accepts certificates signed by `issuer`.

@@ -6,7 +6,11 @@ use jiff::Timestamp;
 use kube::ResourceExt;
 use quorate_api::Tls;
 use quorate_pki::{self as pki, Authorities, Entries};
-use quorate_plan::{Desired, Side, certificates::Source, transport::AuthorityId};
+use quorate_plan::{
+    Desired, Side,
+    certificates::{CaChange, Source},
+    transport::AuthorityId,
+};
 
 use super::{
     CLIENT_ENTRIES, ClusterCertificates, EntryNames, SecretView, is_owned, leaves,
@@ -52,6 +56,23 @@ struct Findings {
     warning: Option<String>,
 }
 
+/// Like [`SourceRecord::follow`], but switches at once if no member uses TLS.
+fn follow(
+    record: &mut SourceRecord,
+    current: Option<&Candidate>,
+    desired: &Candidate,
+    trust: &MemberTrust,
+    now: Timestamp,
+) -> Option<CaChange> {
+    if trust.by_all.is_some() {
+        return record.follow(current, desired, now);
+    }
+
+    // Without members, nothing depends on the previous source.
+    record.cas.retain(|id, _| desired.cas.contains_key(id));
+    record.follow(None, desired, now)
+}
+
 impl ClusterCertificates<'_> {
     /// Returns the peer or client certificate source. A failure is recorded as a problem instead of being returned,
     /// because running members do not depend on the source.
@@ -66,14 +87,18 @@ impl ClusterCertificates<'_> {
     /// Stores the records of both sides, and creates a managed CA that is to replace an external source.
     pub(crate) async fn ensure_sources(&self, desired: &Desired) -> Result<(), KubernetesError> {
         for side in Side::ALL {
-            if desired.tls.get(side).under_tls() || self.member_trust(side).by_all.is_some() {
-                let resolved = Box::pin(self.resolve(side)).await?;
-                self.store_record(side, resolved.record.as_ref()).await?;
-                if matches!(resolved.requested, Requested::NewManagedCa) {
-                    self.add_authority(side).await?;
-                }
+            let uses_tls = desired.tls.get(side).under_tls() || self.member_trust(side).by_all.is_some();
+            if !uses_tls {
+                continue;
+            }
+
+            let resolved = Box::pin(self.resolve(side)).await?;
+            self.store_record(side, resolved.record.as_ref()).await?;
+            if matches!(resolved.requested, Requested::NewManagedCa) {
+                self.add_authority(side).await?;
             }
         }
+
         Ok(())
     }
 
@@ -83,6 +108,7 @@ impl ClusterCertificates<'_> {
         let Some(mut record) = record else {
             return self.change_authorities(side, Authorities::appointing(id)).await;
         };
+
         // The external source may have changed again since the planner saw it.
         let trust = self.member_trust(side);
         if let Requested::Managed(desired) | Requested::External(desired) = requested
@@ -91,6 +117,7 @@ impl ClusterCertificates<'_> {
         {
             record.switch(current.as_ref(), &desired, Timestamp::now());
         }
+
         self.store_record(side, Some(&record)).await
     }
 
@@ -100,60 +127,59 @@ impl ClusterCertificates<'_> {
         let Some(mut record) = record else {
             return self.change_authorities(side, Authorities::without(id)).await;
         };
-        if !source
+
+        let is_retiring = source
             .change
-            .is_some_and(|change| change.is_switched && change.retiring.contains(id))
-        {
+            .is_some_and(|change| change.is_switched && change.retiring.contains(id));
+        if !is_retiring {
             return Ok(());
         }
-        if record.former_managed_ca.take_if(|former| former == id).is_some()
-            && let (_, Some(secret)) = self.authority_secret(side).await?
-        {
-            self.secrets.delete(&secret.identity).await?;
+
+        if record.former_managed_ca.as_ref() == Some(id) {
+            record.former_managed_ca = None;
+            if let (_, Some(secret)) = self.authority_secret(side).await? {
+                self.secrets.delete(&secret.identity).await?;
+            }
         }
+
         record.cas.remove(id);
         self.store_record(side, Some(&record)).await
     }
 
     async fn resolve(&self, side: Side) -> Result<Resolved, KubernetesError> {
-        let (now, trust) = (Timestamp::now(), self.member_trust(side));
+        let now = Timestamp::now();
+        let trust = self.member_trust(side);
         let in_use = self.in_use(side, &trust, now).await?;
         let (requested, Findings { problem, warning }) = self.requested(side, &in_use, &trust, now).await?;
         let InUse { record, managed, candidate: current, .. } = in_use;
-        let follow = |mut record: SourceRecord, desired: &Candidate| {
-            let change = if trust.by_all.is_some() {
-                record.follow(current.as_ref(), desired, now)
-            } else {
-                // Without members, nothing depends on the previous source.
-                record.cas.retain(|id, _| desired.cas.contains_key(id));
-                record.follow(None, desired, now)
-            };
-            (Some(record), change)
-        };
+
         let (mut record, mut change) = match (&requested, record) {
             // The source in use stays until there is another.
             (Requested::Unusable | Requested::NewManagedCa, record) => (record, None),
             // Managed CAs alone need no record.
             (Requested::Managed(_), None) => (None, None),
             // The record ends when the return to the managed CAs is complete.
-            (Requested::Managed(desired), Some(record)) => {
-                let (record, change) = follow(record, desired);
-                if change.is_some() {
-                    (record, change)
-                } else {
-                    (None, None)
+            (Requested::Managed(desired), Some(mut record)) => {
+                match follow(&mut record, current.as_ref(), desired, &trust, now) {
+                    Some(change) => (Some(record), Some(change)),
+                    None => (None, None),
                 }
             }
-            // The first external source starts from what the members trust.
-            (Requested::External(desired), None) => {
-                follow(SourceRecord::new(self.members_cas(side, &trust, &managed).await?, now), desired)
+            (Requested::External(desired), record) => {
+                let mut record = match record {
+                    Some(record) => record,
+                    // The first external source starts from what the members trust.
+                    None => SourceRecord::new(self.members_cas(side, &trust, &managed).await?, now),
+                };
+                let change = follow(&mut record, current.as_ref(), desired, &trust, now);
+                (Some(record), change)
             }
-            (Requested::External(desired), Some(record)) => follow(record, desired),
         };
 
         let source = self.issuing_source(side, record.as_ref(), managed, &trust, now);
         let cas = record.iter().flat_map(|record| record.cas.values());
         let authorities = source.authorities.also_trusting(cas).with_problem(problem);
+
         if let Some(record) = record.as_mut() {
             let issuers = if change.is_some() {
                 self.members_issuers(side, &authorities).await?
@@ -162,6 +188,7 @@ impl ClusterCertificates<'_> {
             };
             record.observe_reissue(change.as_mut(), &issuers, now);
         }
+
         let source = CertificateSource { authorities, warning, change: change.map(Box::new), ..source };
         Ok(Resolved { record, current, requested, source })
     }
@@ -176,10 +203,15 @@ impl ClusterCertificates<'_> {
             Some(Source::None) => None,
             _ => self.stored_record(side).await?,
         };
+
         // An earlier release of the operator may have replaced the CAs without updating the record.
-        record.take_if(|record| {
-            trust.by_all.is_some() && !record.cas.keys().any(|id| trust.by_any.contains(id))
-        });
+        let has_trusted_ca = record
+            .as_ref()
+            .is_some_and(|record| record.cas.keys().any(|id| trust.by_any.contains(id)));
+        if trust.by_all.is_some() && !has_trusted_ca {
+            record = None;
+        }
+
         let copy = record.as_ref().and_then(|record| record.external.as_ref());
         let is_external = copy.is_some();
         let managed = if is_external && self.requests_external(side) {
@@ -187,6 +219,7 @@ impl ClusterCertificates<'_> {
         } else {
             self.authorities(side).await?
         };
+
         let mut candidate = match copy {
             Some(files) => Candidate::external(side, files, now),
             None => Candidate::managed(side, &managed),
@@ -194,6 +227,7 @@ impl ClusterCertificates<'_> {
         if self.lacks_role {
             candidate = candidate.map(Candidate::without_operator);
         }
+
         Ok(InUse { record, is_external, managed, candidate })
     }
 
@@ -213,6 +247,7 @@ impl ClusterCertificates<'_> {
             };
             return Ok((requested, Findings { problem: observed.problem, warning: None }));
         };
+
         let unusable = |problem, warning| Ok((Requested::Unusable, Findings { problem, warning }));
         let (files, warning) = match self.external(side, &location).await {
             Ok(found) => found,
@@ -221,6 +256,7 @@ impl ClusterCertificates<'_> {
         let Some(candidate) = Candidate::external(side, &files, now) else {
             return unusable(None, warning);
         };
+
         let has_lost_ca = trust.by_all.is_some() && !in_use.is_external && in_use.candidate.is_none();
         if side == Side::Client
             && has_lost_ca
@@ -228,6 +264,7 @@ impl ClusterCertificates<'_> {
         {
             return unusable(Some(reason), warning);
         }
+
         Ok((Requested::External(candidate), Findings { problem: None, warning }))
     }
 
@@ -258,16 +295,22 @@ impl ClusterCertificates<'_> {
         if !self.enables_authentication() || self.lacks_role {
             return Ok(None);
         }
+
         let secret = self.secret(&labels::client_secret(&self.cluster.name_any())).await?;
         let stored = secret
             .and_then(|secret| pki::Certificate::read(secret.held.get(CLIENT_ENTRIES.certificate)?).ok());
-        Ok(stored.filter(|stored| stored.until > now && stored.common_name != next.operator).map(|stored| {
-            format!(
-                "the previous CA is missing, so the operator cannot change from the etcd user {:?} to {:?}; restore the CA \
-                 from a copy, or keep the common name",
-                stored.common_name, next.operator
-            )
-        }))
+        let Some(stored) = stored else {
+            return Ok(None);
+        };
+        if stored.until <= now || stored.common_name == next.operator {
+            return Ok(None);
+        }
+
+        Ok(Some(format!(
+            "the previous CA is missing, so the operator cannot change from the etcd user {:?} to {:?}; restore the CA \
+             from a copy, or keep the common name",
+            stored.common_name, next.operator
+        )))
     }
 
     /// Returns the CAs of the certificates in the members' Secrets.
@@ -284,6 +327,7 @@ impl ClusterCertificates<'_> {
                 secret.and_then(|secret| leaves::observe_member_leaf(name, &secret.held, side, authorities));
             issuers.extend(leaf.map(|leaf| leaf.issuer));
         }
+
         Ok(issuers)
     }
 
@@ -300,14 +344,17 @@ impl ClusterCertificates<'_> {
     ) -> Result<Cas, KubernetesError> {
         let mut bundles = vec![managed.bundle()];
         for member in self.members() {
-            let secret = self.secret(&labels::member_secret(&member.identity.name)).await?;
-            bundles.extend(
-                secret.and_then(|mut secret| secret.held.remove(EntryNames::of_member(side).authorities)),
-            );
+            if let Some(mut secret) = self.secret(&labels::member_secret(&member.identity.name)).await? {
+                bundles.extend(secret.held.remove(EntryNames::of_member(side).authorities));
+            }
         }
-        let all = bundles.iter().flat_map(|pem| pki::blocks(pem));
-        let all = all.filter_map(|pem| Some((pki::Certificate::read(&pem).ok()?.id, pem)));
-        Ok(all.filter(|(id, _)| trust.all_accept(id)).collect())
+
+        Ok(bundles
+            .iter()
+            .flat_map(|pem| pki::blocks(pem))
+            .filter_map(|pem| Some((pki::Certificate::read(&pem).ok()?.id, pem)))
+            .filter(|(id, _)| trust.all_accept(id))
+            .collect())
     }
 
     async fn record_secret(&self) -> Result<Option<SecretView>, KubernetesError> {
@@ -323,15 +370,16 @@ impl ClusterCertificates<'_> {
         if self.stored_record(side).await?.as_ref() == record {
             return Ok(());
         }
-        let (name, found) = (labels::source_secret(&self.cluster.name_any()), self.record_secret().await?);
-        if found.as_ref().is_some_and(|secret| !is_owned(secret, &self.uid())) {
+
+        let name = labels::source_secret(&self.cluster.name_any());
+        let existing = self.record_secret().await?;
+        if existing.as_ref().is_some_and(|secret| !is_owned(secret, &self.uid())) {
             return Err(KubernetesError::Foreign { kind: "Secret", name });
         }
-        let entries = Entries::from([(
-            side.name().to_owned(),
-            record.map(|record| serde_json::json!(record).to_string()),
-        )]);
-        self.write(found.as_ref(), entries, |data| render::authority_secret(self.cluster, name, data))
+
+        let value = record.map(|record| serde_json::json!(record).to_string());
+        let entries = Entries::from([(side.name().to_owned(), value)]);
+        self.write(existing.as_ref(), entries, |data| render::authority_secret(self.cluster, name, data))
             .await
     }
 }

@@ -32,6 +32,7 @@ impl ExternalFiles {
     pub fn source(&self, now: Timestamp) -> CertificateSource {
         let ExternalCertificate { authorities, leaf } = ExternalCertificate::of(&self.members, now);
         let clients = self.clients.as_ref().and_then(|files| ExternalCertificate::of(files, now).leaf);
+
         CertificateSource {
             authorities,
             members: leaf,
@@ -65,9 +66,11 @@ impl Candidate {
     /// Returns `None` if a certificate is not valid at the time `now`.
     pub fn external(side: Side, files: &ExternalFiles, now: Timestamp) -> Option<Self> {
         let CertificateSource { authorities, members, clients, .. } = files.source(now);
-        let issuer = members
-            .map(|(facts, _)| facts.issuer)
-            .or_else(|| Some(authorities.issuer()?.id().clone()))?;
+        let issuer = match members {
+            Some((facts, _)) => facts.issuer,
+            None => authorities.issuer()?.id().clone(),
+        };
+
         let mut candidate =
             Self { files: Some(files.clone()), ..Self::new(side, &authorities, issuer, CLIENT) };
         if files.clients.is_some() {
@@ -75,23 +78,25 @@ impl Candidate {
             candidate.client_issuer = facts.issuer;
             candidate.operator = Certificate::read(&issued.certificate).ok()?.common_name;
         }
+
         Some(candidate)
     }
 
     fn new(side: Side, authorities: &Authorities, issuer: AuthorityId, operator: &str) -> Self {
-        let ids = authorities.observed().trusted().into_iter();
+        let cas = authorities
+            .observed()
+            .trusted()
+            .into_iter()
+            .filter_map(|id| authorities.certificate(&id).map(|pem| (id, pem.to_owned())))
+            .collect();
+        let operator = if side == Side::Client { operator } else { "" };
+
         Self {
             files: None,
-            cas: ids
-                .filter_map(|id| authorities.certificate(&id).map(|pem| (id, pem.to_owned())))
-                .collect(),
+            cas,
             client_issuer: issuer.clone(),
             issuer,
-            operator: if side == Side::Client {
-                operator.to_owned()
-            } else {
-                String::new()
-            },
+            operator: operator.to_owned(),
             issues_user_certificates: side == Side::Client && authorities.issuer().is_some(),
         }
     }
@@ -107,7 +112,10 @@ impl Candidate {
 
     /// Returns the operator's name under `next`, if that needs the permissions of the current name.
     fn next_operator(&self, next: &Self) -> Option<String> {
-        (!self.operator.is_empty() && self.operator != next.operator).then(|| next.operator.clone())
+        if self.operator.is_empty() || self.operator == next.operator {
+            return None;
+        }
+        Some(next.operator.clone())
     }
 
     fn ends_user_certificates(&self, next: &Self) -> bool {
@@ -154,18 +162,25 @@ impl SourceRecord {
         now: Timestamp,
     ) -> Option<CaChange> {
         let current = current.filter(|current| self.cas.contains_key(&current.issuer));
+
         for (id, pem) in &desired.cas {
             if self.cas.insert(id.clone(), pem.clone()).is_none() {
                 self.since = now;
             }
         }
+
         if self.external != desired.files && current.is_none_or(|current| current.is_renewed_by(desired)) {
             self.switch(current, desired, now);
         }
-        let pending = current.filter(|_| self.external != desired.files);
+
+        let pending = if self.external == desired.files { None } else { current };
         let retiring: BTreeSet<_> =
             self.cas.keys().filter(|id| !desired.cas.contains_key(id)).cloned().collect();
-        (pending.is_some() || !retiring.is_empty()).then(|| CaChange {
+        if pending.is_none() && retiring.is_empty() {
+            return None;
+        }
+
+        Some(CaChange {
             issuer: desired.issuer.clone(),
             is_switched: pending.is_none(),
             since: Some(self.since),
@@ -185,8 +200,12 @@ impl SourceRecord {
         now: Timestamp,
     ) {
         let earlier = self.reissued.take();
-        if let Some(change) = change.filter(|change| change.is_switched) {
-            self.reissued = change.retiring.is_disjoint(issuers).then(|| earlier.unwrap_or(now));
+        if let Some(change) = change
+            && change.is_switched
+        {
+            if change.retiring.is_disjoint(issuers) {
+                self.reissued = Some(earlier.unwrap_or(now));
+            }
             change.since = Some(self.since.max(self.reissued.unwrap_or(now)));
         }
     }
@@ -197,6 +216,7 @@ impl SourceRecord {
         if current.is_none_or(|current| current.issuers() != desired.issuers()) {
             self.since = now;
         }
+
         if self.external.is_none() {
             self.former_managed_ca = current.map(|managed| managed.issuer.clone());
         }

@@ -40,7 +40,7 @@ pub(super) struct Inputs {
 
 /// A certificate that expires within this time is replaced without a trial. The kubelet may need two minutes to deliver
 /// the new one.
-const URGENT: Duration = Duration::from_secs(300);
+const URGENT_WITHIN: Duration = Duration::from_secs(300);
 
 /// What happens to one of a member's certificates.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,9 +64,26 @@ struct Participant {
     handshake: Handshake,
 }
 
+impl Participant {
+    fn has_failed(&self) -> bool {
+        matches!(self.handshake, Handshake::Failed(_))
+    }
+
+    fn proves_new_certificate(&self) -> bool {
+        self.is_updated && self.handshake == Handshake::Done { is_expected: true }
+    }
+
+    fn can_go_first(&self) -> bool {
+        self.handshake != Handshake::Unreachable || (self.is_updated && self.is_ready)
+    }
+}
+
 /// Returns whether a certificate does not work, or is about to expire.
 pub(super) fn is_urgent(stored: &StoredCertificate, now: Timestamp) -> bool {
-    !matches!(stored, StoredCertificate::Leaf(leaf) if leaf.not_before <= now && elapsed(now, leaf.not_after) > URGENT)
+    let StoredCertificate::Leaf(leaf) = stored else {
+        return true;
+    };
+    now < leaf.not_before || elapsed(now, leaf.not_after) <= URGENT_WITHIN
 }
 
 /// Returns a certificate like the one that a member would get: the `external` one, or one that is issued for `request`.
@@ -84,15 +101,14 @@ pub(super) fn sample(
 }
 
 /// Decides for the member `name`, whose certificate is due.
-fn judge(name: &str, all: &[Participant]) -> Verdict {
-    let has_failed = |member: &Participant| matches!(member.handshake, Handshake::Failed(_));
-    let updated = || all.iter().filter(|member| member.is_updated);
-    let is_proven = updated().any(|member| member.handshake == Handshake::Done { is_expected: true });
-    let own = all.iter().find(|member| member.name == name);
-    if is_proven || own.is_some_and(has_failed) {
+fn judge(name: &str, participants: &[Participant]) -> Verdict {
+    let is_proven = participants.iter().any(Participant::proves_new_certificate);
+    let this_member = participants.iter().find(|member| member.name == name);
+    if is_proven || this_member.is_some_and(Participant::has_failed) {
         return Verdict::Replace;
     }
-    for Participant { name: first, handshake, .. } in updated() {
+
+    for Participant { name: first, handshake, .. } in participants.iter().filter(|member| member.is_updated) {
         if let Handshake::Failed(error) = handshake {
             return Verdict::Rejected(format!(
                 "the new certificate does not work on {first} ({error}), so the other members keep theirs; provide another \
@@ -100,14 +116,16 @@ fn judge(name: &str, all: &[Participant]) -> Verdict {
             ));
         }
     }
+
     // A member that an earlier trial has broken goes first again. The kubelet of an unready Pod may never deliver a
     // Secret, so a ready member is preferred. An unready member may still serve, and waits like any other.
-    let candidates = all.iter().filter(|member| {
-        member.handshake != Handshake::Unreachable || (member.is_updated && member.is_ready)
-    });
-    match candidates.min_by_key(|member| (!has_failed(member), !member.is_ready, !member.is_updated, &member.name)) {
+    let first = participants
+        .iter()
+        .filter(|member| member.can_go_first())
+        .min_by_key(|member| (!member.has_failed(), !member.is_ready, !member.is_updated, &member.name));
+    match first {
         Some(first) if first.name != name => Verdict::Wait,
-        None if all.iter().any(|member| member.is_ready) => Verdict::Rejected(
+        None if participants.iter().any(|member| member.is_ready) => Verdict::Rejected(
             "the new certificate cannot be tried, because no member completes a TLS handshake with the operator; check \
              that NetworkPolicies allow the operator to reach all member ports"
                 .into(),
@@ -125,39 +143,45 @@ impl ClusterCertificates<'_> {
         side: Side,
         inputs: &Inputs,
     ) -> Result<Verdict, KubernetesError> {
-        let (source, files, now) = (inputs.sources.get(side), EntryNames::of_member(side), Timestamp::now());
+        let source = inputs.sources.get(side);
+        let files = EntryNames::of_member(side);
+        let now = Timestamp::now();
         let stored = leaves::stored_certificate(&inputs.data, files, &source.authorities);
         let request = self.request(&member.identity.name, side, &inputs.outside);
-        let (Some(current), false) = (files.of(&inputs.data), is_urgent(&stored, now)) else {
+
+        let Some(current) = files.of(&inputs.data) else {
             return Ok(Verdict::Replace);
         };
+        if is_urgent(&stored, now) {
+            return Ok(Verdict::Replace);
+        }
         if !leaves::is_due(side, &inputs.data, &stored, source, &request, now) {
             return Ok(Verdict::Keep);
         }
+
         let trusted = source.authorities.bundle();
         let verify = |certificate: &str| verify_strictly(certificate, &trusted, leaves::usages(side), now);
         if verify(&current.certificate).is_err() {
             return Ok(Verdict::Replace);
         }
-        if let Err(rejection) =
-            sample(source.members.as_ref(), &source.authorities, &request, now).and_then(|new| verify(&new))
-        {
+
+        let replacement = sample(source.members.as_ref(), &source.authorities, &request, now);
+        if let Err(rejection) = replacement.and_then(|certificate| verify(&certificate)) {
             return Ok(Verdict::Rejected(format!(
                 "the members keep their certificates, because a new one would fail: {rejection}"
             )));
         }
+
         // A member that is down may be down because of its certificate, and its Pod must not wait for handshakes.
         if self.running_pod(member).is_none() {
-            let rejection = self
-                .rejected
-                .lock()
-                .get(&member.identity.key())
-                .and_then(|sides| sides.get(side).clone());
-            return Ok(rejection.map_or(Verdict::Replace, Verdict::Rejected));
+            return Ok(self.rejection(member, side).map_or(Verdict::Replace, Verdict::Rejected));
         }
+
         let members = self.members();
-        let all = try_join_all(members.iter().map(|member| self.participant(member, side, inputs))).await?;
-        Ok(judge(&member.identity.name, &Vec::from_iter(all.into_iter().flatten())))
+        let results =
+            try_join_all(members.iter().map(|member| self.participant(member, side, inputs))).await?;
+        let participants: Vec<_> = results.into_iter().flatten().collect();
+        Ok(judge(&member.identity.name, &participants))
     }
 
     async fn participant(
@@ -166,8 +190,10 @@ impl ClusterCertificates<'_> {
         side: Side,
         inputs: &Inputs,
     ) -> Result<Option<Participant>, KubernetesError> {
-        let (name, source, files) =
-            (&member.identity.name, inputs.sources.get(side), EntryNames::of_member(side));
+        let name = &member.identity.name;
+        let source = inputs.sources.get(side);
+        let files = EntryNames::of_member(side);
+
         let Some(pod) = self.running_pod(member) else {
             return Ok(None);
         };
@@ -176,30 +202,26 @@ impl ClusterCertificates<'_> {
             .await?
             .map(|secret| secret.held)
             .unwrap_or_default();
-        let (Some(address), Some(own)) = (&pod.address, files.of(&data)) else {
+        let (Some(address), Some(member_identity)) = (&pod.address, files.of(&data)) else {
             return Ok(None);
         };
+
         // Peers also connect with their certificates, so etcd is asked to accept its own.
         let client = match side {
             Side::Peer => None,
             Side::Client => self.secret(&labels::client_secret(&self.cluster.name_any())).await?,
         };
         let client = client.and_then(|secret| CLIENT_ENTRIES.of(&secret.held));
+
         let stored = leaves::stored_certificate(&data, files, &source.authorities);
         let request = self.request(name, side, &inputs.outside);
-        Ok(Some(Participant {
-            name: name.clone(),
-            is_ready: pod.ready.is,
-            is_updated: !leaves::is_due(side, &data, &stored, source, &request, Timestamp::now()),
-            handshake: handshake(
-                address,
-                side,
-                self.server_names().get(side),
-                client.as_ref().unwrap_or(&own),
-                &own.certificate,
-            )
-            .await,
-        }))
+        let is_updated = !leaves::is_due(side, &data, &stored, source, &request, Timestamp::now());
+
+        let server_names = self.server_names();
+        let client = client.as_ref().unwrap_or(&member_identity);
+        let handshake =
+            handshake(address, side, server_names.get(side), client, &member_identity.certificate).await;
+        Ok(Some(Participant { name: name.clone(), is_ready: pod.ready.is, is_updated, handshake }))
     }
 
     /// Fails if a member accepts the certificate in the client Secret, but not the one in `entries`.
@@ -213,26 +235,27 @@ impl ClusterCertificates<'_> {
             .iter()
             .filter_map(|member| self.running_pod(member))
             .find(|pod| pod.ready.is);
-        let identities = CLIENT_ENTRIES.of(data).zip(CLIENT_ENTRIES.of(&leaves::merged(data, entries)));
-        let (Some(address), Some((old, new))) = (pod.and_then(|pod| pod.address.clone()), identities) else {
+        let Some(address) = pod.and_then(|pod| pod.address.clone()) else {
             return Ok(());
         };
+        let new_data = leaves::merged(data, entries);
+        let (Some(old), Some(new)) = (CLIENT_ENTRIES.of(data), CLIENT_ENTRIES.of(&new_data)) else {
+            return Ok(());
+        };
+
         let name = self.server_names().client;
         if let Handshake::Failed(error) = handshake(&address, Side::Client, &name, &new, "").await
             && let Handshake::Done { .. } = handshake(&address, Side::Client, &name, &old, "").await
         {
             return Err(format!("etcd rejects it ({error}), so the previous certificate stays in use"));
         }
+
         Ok(())
     }
 
     pub(super) fn running_pod(&self, member: &MemberView) -> Option<Arc<PodView>> {
-        let pod = self
-            .secrets
-            .writer
-            .stores
-            .pods
-            .get(&member.identity.namespace, &member.identity.name);
+        let pods = &self.secrets.writer.stores.pods;
+        let pod = pods.get(&member.identity.namespace, &member.identity.name);
         pod.filter(|pod| pod.container.running.is_some() && !pod.identity.deleting)
     }
 }

@@ -33,12 +33,15 @@ impl Secrets {
         let Some(name) = &source.secret_name else {
             return Ok(admin.of_user(&user.name()));
         };
+
         let key = source.key.as_deref().unwrap_or("password");
-        let found = self.get(&user.identity.namespace, name, PASSWORD_MAX_AGE).await;
-        let found = found
+        let secret = self
+            .get(&user.identity.namespace, name, PASSWORD_MAX_AGE)
+            .await
             .map_err(|error| error.to_string())?
             .ok_or_else(|| format!("Secret {name} not found"))?;
-        let password = found.held.get(key).map(|text| Password::new(text));
+
+        let password = secret.held.get(key).map(|text| Password::new(text));
         password
             .filter(|password| !password.reveal().is_empty())
             .ok_or_else(|| format!("Secret {name} has no text in the key {key}"))
@@ -68,27 +71,28 @@ impl UserSource {
     fn is_restored(&self, secret: &Secret, user: &UserCredentials<'_>) -> bool {
         let data = SecretView::of(secret.clone()).held;
         let entry = |file: &str| data.get(user.name_of(file)).map_or("", String::as_str);
+
         let authorities = self.authorities.certificates();
-        let leaf = in_use(
-            &stored_certificate(Some((entry("tls.crt"), &SecretKey::new(entry("tls.key")))), &authorities),
-            user.name,
-        );
-        let issued = leaf.is_some_and(|leaf| authorities.iter().any(|ca| ca.id == leaf.issuer));
+        let key = SecretKey::new(entry("tls.key"));
+        let stored = stored_certificate(Some((entry("tls.crt"), &key)), &authorities);
+        let has_certificate =
+            in_use(&stored, user.name).is_some_and(|leaf| authorities.iter().any(|ca| ca.id == leaf.issuer));
         let has_password = user
             .password
             .as_ref()
             .is_some_and(|password| password.reveal() == entry("password"));
+
         restore_of(secret.labels()).is_some()
             && secret.owner_references().is_empty()
             && entry("username") == user.name
-            && (issued || has_password)
+            && (has_certificate || has_password)
     }
 
     /// Returns the input for the Secret of a user. `password` is set if the user has `spec.password`.
     fn credentials<'c>(
         &'c self,
         name: &'c str,
-        form: &'c UserSecret,
+        spec: &'c UserSecret,
         password: Option<Password>,
     ) -> UserCredentials<'c> {
         UserCredentials {
@@ -96,7 +100,7 @@ impl UserSource {
             endpoints: &self.endpoints,
             logs_in: password.is_some(),
             password: password.or_else(|| Some(self.password.as_ref()?.of_user(name))),
-            renamed: &form.keys,
+            renamed: &spec.keys,
         }
     }
 }
@@ -111,12 +115,13 @@ impl ClusterCertificates<'_> {
         } else {
             None
         };
+
         let members = &self.cluster.status.as_ref()?.members;
-        let plain = with_passwords
+        let allows_http = with_passwords
             && members
                 .iter()
                 .any(|member| Scheme::of(&member.client_url) == Scheme::Http && member.ready);
-        let (scheme, port) = if plain || source.trust.by_all.is_none() {
+        let (scheme, port) = if allows_http || source.trust.by_all.is_none() {
             ("http", CLIENT_PORT)
         } else {
             ("https", CLIENT_TLS_PORT)
@@ -126,66 +131,79 @@ impl ClusterCertificates<'_> {
             labels::client_service(&self.cluster.name_any()),
             self.namespace()
         );
-        let trusted = source
-            .authorities
-            .issuer()
-            .is_none_or(|issuer| source.trust.all_accept(issuer.id()));
-        trusted.then_some(UserSource { authorities: source.authorities, password, endpoints })
+
+        if let Some(issuer) = source.authorities.issuer()
+            && !source.trust.all_accept(issuer.id())
+        {
+            return None;
+        }
+        Some(UserSource { authorities: source.authorities, password, endpoints })
     }
 
     /// Creates or updates a user's Secret. Returns the expiry time of its certificate, if it has one.
     pub(crate) async fn ensure_user_secret(
         &self,
         user: &UserView,
-        form: &UserSecret,
+        spec: &UserSecret,
         password: Option<Password>,
         source: &UserSource,
     ) -> Result<Option<Timestamp>, String> {
-        let (writer, owner) = (&self.secrets.writer, &user.identity);
-        let (name, in_etcd) =
-            (form.name.clone().unwrap_or_else(|| format!("{}-etcd", owner.name)), user.name());
-        let user = source.credentials(&in_etcd, form, password);
-        let mut found = writer
+        let writer = &self.secrets.writer;
+        let owner = &user.identity;
+        let name = spec.name.clone().unwrap_or_else(|| format!("{}-etcd", owner.name));
+        let etcd_user = user.name();
+        let user = source.credentials(&etcd_user, spec, password);
+        let render_secret =
+            |data| render::user_secret(&owner.namespace, name.clone(), (&owner.name, &owner.uid), data);
+
+        let mut existing = writer
             .secret(&owner.namespace, &name)
             .await
             .map_err(|error| error.to_string())?;
-        if let Some(restored) = found.as_ref().filter(|secret| source.is_restored(secret, &user)) {
-            let rendered =
-                render::user_secret(&owner.namespace, name.clone(), (&owner.name, &owner.uid), [].into());
-            let adopted = writer.set_secret_owners(restored, rendered.owner_references()).await;
-            found = Some(adopted.map_err(|error| error.to_string())?);
+        if let Some(secret) = &existing
+            && source.is_restored(secret, &user)
+        {
+            let rendered = render_secret(SecretData::new());
+            let adopted = writer.set_secret_owners(secret, rendered.owner_references()).await;
+            existing = Some(adopted.map_err(|error| error.to_string())?);
         }
-        let is_tls = found
+
+        let is_tls = existing
             .as_ref()
             .is_some_and(|secret| secret.type_.as_deref() == Some("kubernetes.io/tls"));
-        let found = found.map(SecretView::of);
-        if found.as_ref().is_some_and(|secret| secret.owner.as_ref() != Some(&owner.uid)) {
+        let existing = existing.map(SecretView::of);
+        if existing
+            .as_ref()
+            .is_some_and(|secret| secret.owner.as_ref() != Some(&owner.uid))
+        {
             return Err(format!(
                 "Secret {name} already exists and is not owned by this EtcdUser, so it is left unchanged; \
                  delete the Secret or set spec.secret.name"
             ));
         }
-        let data = found.as_ref().map(|secret| secret.held.clone()).unwrap_or_default();
-        let desired =
-            source
-                .authorities
-                .files_of(&user, &data, Timestamp::now(), Policy::kubernetes().leaf_life);
-        let desired = desired.map_err(|error| error.to_string())?;
+
+        let data = existing.as_ref().map(|secret| secret.held.clone()).unwrap_or_default();
+        let desired = source
+            .authorities
+            .files_of(&user, &data, Timestamp::now(), Policy::kubernetes().leaf_life)
+            .map_err(|error| error.to_string())?;
         let certificate = desired.get(user.name_of("tls.crt")).and_then(|pem| Certificate::read(pem).ok());
-        let written = match found.map(|secret| (secret, changes(&user, &data, desired.clone(), is_tls))) {
-            None => writer
-                .create_secret(&render::user_secret(
-                    &owner.namespace,
-                    name,
-                    (&owner.name, &owner.uid),
-                    desired,
-                ))
+
+        if let Some(secret) = existing {
+            let entries = changes(&user, &data, desired, is_tls);
+            if !entries.is_empty() {
+                writer
+                    .change_secret(&secret.identity, &entries)
+                    .await
+                    .map_err(|error| error.to_string())?;
+            }
+        } else {
+            writer
+                .create_secret(&render_secret(desired))
                 .await
-                .map(drop),
-            Some((_, entries)) if entries.is_empty() => Ok(()),
-            Some((secret, entries)) => writer.change_secret(&secret.identity, &entries).await.map(drop),
-        };
-        written.map_err(|error| error.to_string())?;
+                .map_err(|error| error.to_string())?;
+        }
+
         Ok(certificate.map(|certificate| certificate.until))
     }
 }
@@ -193,11 +211,14 @@ impl ClusterCertificates<'_> {
 /// Returns the changes that update a user's Secret. Keys that someone else may have added are kept.
 fn changes(user: &UserCredentials<'_>, data: &SecretData, mut desired: SecretData, is_tls: bool) -> Entries {
     // The type of a Secret is immutable, and this type requires both keys.
-    for file in ["tls.crt", "tls.key"].into_iter().filter(|_| is_tls) {
-        if let Some(text) = desired.get(user.name_of(file)).or(data.get(file)).cloned() {
-            desired.entry(file.to_owned()).or_insert(text);
+    if is_tls {
+        for file in ["tls.crt", "tls.key"] {
+            if let Some(text) = desired.get(user.name_of(file)).or(data.get(file)).cloned() {
+                desired.entry(file.to_owned()).or_insert(text);
+            }
         }
     }
+
     let rendered = user.renamed.keys().map(String::as_str).chain([user.name_of("password")]);
     let removed = rendered.filter(|name| data.contains_key(*name) && !desired.contains_key(*name));
     let changed = desired.iter().filter(|(name, text)| data.get(*name) != Some(text));
