@@ -35,7 +35,7 @@ const ETCD: &str = "/usr/local/bin/etcd";
 ///
 /// The PriorityClass is left out, because the cluster serves without these Pods. They cannot have the members' priority
 /// without preempting applications: Kubernetes rejects a `preemptionPolicy` that differs from that of the class.
-const SHARED: [&str; 5] =
+const INHERITED_FIELDS: [&str; 5] =
     ["imagePullSecrets", "nodeSelector", "securityContext", "serviceAccountName", "tolerations"];
 /// The disk space in MiB that a Pod needs besides the data: Quorate's binary, and the WAL of the test restore.
 const OVERHEAD_MIB: i64 = 256;
@@ -68,16 +68,17 @@ pub fn backup_pod_with_lineage(
     members: &[&EtcdMember],
     context: &RenderContext,
 ) -> Option<Result<Pod, RenderError>> {
-    let (spec, template) = (&backup.spec, backup.spec.pod_template.as_ref());
-    let peers = peer_domain(&spec.cluster, &context.namespace, &context.cluster_domain);
-    let mut arguments = vec!["backup".to_owned(), "pod".to_owned()];
-    arguments.extend(members.iter().filter_map(|member| {
-        let urls = client_urls(&member.name_any(), &peers, member.spec.transport.client.listen);
-        urls.first().map(|url| format!("--member={url}"))
-    }));
-    arguments.extend(spec.keep.as_ref().map(|keep| format!("--keep={keep}")));
-    arguments.extend(backup.labels().get(labels::EXTRA).map(|seconds| format!("--extra={seconds}")));
-    arguments.extend(spec.skip_verification.then(|| "--skip-verification".to_owned()));
+    let spec = &backup.spec;
+    let template = spec.pod_template.as_ref();
+    let arguments = backup_arguments(backup, members, context);
+
+    let mut pod = writing_pod(arguments, &spec.store, status, lineage, policy, members, context)?;
+    prefer_recorder_node(&mut pod, &spec.store, &spec.cluster);
+    if !spec.skip_verification {
+        request_scratch_space(&mut pod, status, template);
+        ResourceDefaults::of(members.iter().copied()).add_temporary_etcd(&mut pod, database_mib(status));
+    }
+
     let base = json!({
         "metadata": {
             "name": backup.name_any(),
@@ -86,13 +87,32 @@ pub fn backup_pod_with_lineage(
         },
         "spec": {"restartPolicy": "Never"},
     });
-    let mut pod = writing_pod(arguments, &spec.store, status, lineage, policy, members, context)?;
-    prefer_recorder_node(&mut pod, &spec.store, &spec.cluster);
-    request_scratch_space(&mut pod, status.filter(|_| !spec.skip_verification), template);
-    if !spec.skip_verification {
-        ResourceDefaults::of(members.iter().copied()).add_temporary_etcd(&mut pod, database_mib(status));
+    Some(apply_template(pod, &spec.store, template, &base, format!("Pod {}", backup.name_any())))
+}
+
+fn backup_arguments(backup: &EtcdBackup, members: &[&EtcdMember], context: &RenderContext) -> Vec<String> {
+    let spec = &backup.spec;
+    let mut arguments = vec!["backup".to_owned(), "pod".to_owned()];
+
+    let peers = peer_domain(&spec.cluster, &context.namespace, &context.cluster_domain);
+    for member in members {
+        let urls = client_urls(&member.name_any(), &peers, member.spec.transport.client.listen);
+        if let Some(url) = urls.first() {
+            arguments.push(format!("--member={url}"));
+        }
     }
-    Some(merged(pod, &spec.store, template, &base, format!("Pod {}", backup.name_any())))
+
+    if let Some(keep) = &spec.keep {
+        arguments.push(format!("--keep={keep}"));
+    }
+    if let Some(seconds) = backup.labels().get(labels::EXTRA) {
+        arguments.push(format!("--extra={seconds}"));
+    }
+    if spec.skip_verification {
+        arguments.push("--skip-verification".to_owned());
+    }
+
+    arguments
 }
 
 /// Renders the Pod that records a cluster's change log between backups. Returns `None` if there are no
@@ -106,12 +126,14 @@ pub fn recorder(
     members: &[&EtcdMember],
     context: &RenderContext,
 ) -> Option<Result<Pod, RenderError>> {
-    let (name, status, template) =
-        (cluster.name_any(), cluster.status.as_ref(), policy.pod_template.as_ref());
-    let plain = members
+    let name = cluster.name_any();
+    let status = cluster.status.as_ref();
+    let template = policy.pod_template.as_ref();
+
+    let all_accept_http = members
         .iter()
         .all(|member| member.spec.transport.client.listen.has(Scheme::Http));
-    let scheme = if plain { Scheme::Http } else { Scheme::Https }.name();
+    let scheme = if all_accept_http { Scheme::Http } else { Scheme::Https }.name();
     let service =
         format!("{}.{}.svc.{}", labels::client_service(&name), context.namespace, context.cluster_domain);
     let arguments = vec![
@@ -119,15 +141,22 @@ pub fn recorder(
         "record".to_owned(),
         format!("--member={scheme}://{service}:{CLIENT_PORT}"),
     ];
+
     let mut pod =
         writing_pod(arguments, &policy.store, status, lineage(cluster), Some(policy), members, context)?;
     let path = recorder_state::path(&format!("{}/{name}", context.namespace));
-    let probe = json!({"httpGet": {"path": path, "port": recorder_state::PORT}, "periodSeconds": 5, "timeoutSeconds": 3});
+    let probe = json!({
+        "httpGet": {"path": path, "port": recorder_state::PORT},
+        "periodSeconds": 5,
+        "timeoutSeconds": 3,
+    });
     let container = json!({"name": labels::BACKUP_CONTAINER, "readinessProbe": probe});
     merge::merge(&mut pod, &json!({"spec": {"containers": [container]}}));
+
     let fingerprint = meta::fingerprint(&(&pod, template));
     // Not part of the fingerprint, so that a growing database does not restart the recorder.
     request_scratch_space(&mut pod, status, template);
+
     let mut base = json!({
         "metadata": {
             // With a generated name, a replacement need not wait for a Pod on a lost node to disappear.
@@ -143,7 +172,8 @@ pub fn recorder(
         let annotations = json!({pod::RECIPIENTS: meta::fingerprint(&recipients)});
         merge::merge(&mut base, &json!({"metadata": {"annotations": annotations}}));
     }
-    Some(merged(pod, &policy.store, template, &base, format!("the recorder of {name}")))
+
+    Some(apply_template(pod, &policy.store, template, &base, format!("the recorder of {name}")))
 }
 
 /// The work of a Pod that only reads a backup store.
@@ -188,34 +218,19 @@ pub fn store_pod(
     context: &RenderContext,
 ) -> Option<Result<Pod, RenderError>> {
     let member = newest(members)?;
-    let (cluster, address) = (&member.spec.cluster, store.address(pod::VOLUME));
-    let own_name = format!("{}/{cluster}", context.namespace);
-    let of_backup =
-        |verb: &str, flags: Vec<String>| [vec!["backup".to_owned(), verb.to_owned()], flags].concat();
+    let cluster = &member.spec.cluster;
+    let (verb, arguments) = store_command(task, store, &format!("{}/{cluster}", context.namespace));
+
     let mut source = BackupSource { store: store.clone(), ..BackupSource::default() };
-    let (verb, arguments) = match task {
-        StoreTask::Check { cluster_id, expected } => {
-            let mut flags = vec![
-                format!("--of={own_name}"),
-                format!("--to={address}"),
-                format!("--cluster-id={cluster_id}"),
-            ];
-            flags.extend(expected.map(|location| format!("--expected={location}")));
-            ("check", of_backup("check", flags))
-        }
-        StoreTask::List { of } => {
-            let flags = vec![format!("--from={address}"), format!("--of={}", of.unwrap_or(&own_name))];
-            ("list", of_backup("list", flags))
-        }
-        StoreTask::Run { verb, arguments, identity, .. } => {
-            source.identity = identity.cloned();
-            (verb, arguments.to_vec())
-        }
-    };
+    if let StoreTask::Run { identity, .. } = task {
+        source.identity = identity.cloned();
+    }
+
     let mut pod = base_pod(arguments, source_volumes(&source), member, context);
     prefer_recorder_node(&mut pod, store, cluster);
+
     let owner = meta::waits::<EtcdCluster>(cluster.clone(), member.spec.cluster_uid.clone());
-    let mut own_name = json!({
+    let mut base = json!({
         "metadata": {
             "generateName": format!("{cluster}-{verb}-"),
             "labels": {labels::BACKUP_OF: cluster},
@@ -223,6 +238,7 @@ pub fn store_pod(
         },
         "spec": {"restartPolicy": "Never", "activeDeadlineSeconds": READ_DEADLINE_SECONDS},
     });
+
     if let StoreTask::Run { status, .. } = task {
         let etcd = literal(etcd_path(member).unwrap_or(ETCD));
         let env = json!([{"name": "QUORATE_ETCD", "value": etcd}, {"name": "TMPDIR", "value": pod::WORK}]);
@@ -232,17 +248,50 @@ pub fn store_pod(
         );
         request_scratch_space(&mut pod, status, template);
         ResourceDefaults::of([member]).add_temporary_etcd(&mut pod, database_mib(status));
-        let long = json!({
+
+        let task_fields = json!({
             "metadata": {"annotations": {pod::TASK: verb}},
             "spec": {"activeDeadlineSeconds": pod::TASK_DEADLINE.as_secs()},
         });
-        merge::merge(&mut own_name, &long);
+        merge::merge(&mut base, &task_fields);
     }
-    Some(merged(pod, store, template, &own_name, format!("the {verb} Pod of {cluster}")))
+
+    Some(apply_template(pod, store, template, &base, format!("the {verb} Pod of {cluster}")))
+}
+
+/// Returns the word for the name of a task's Pod, and the command line after `quorate`. `own_name` is the cluster's
+/// `NAMESPACE/NAME`.
+fn store_command<'t>(task: StoreTask<'t>, store: &BackupStore, own_name: &str) -> (&'t str, Vec<String>) {
+    let address = store.address(pod::VOLUME);
+    match task {
+        StoreTask::Check { cluster_id, expected } => {
+            let mut arguments = vec![
+                "backup".to_owned(),
+                "check".to_owned(),
+                format!("--of={own_name}"),
+                format!("--to={address}"),
+                format!("--cluster-id={cluster_id}"),
+            ];
+            if let Some(location) = expected {
+                arguments.push(format!("--expected={location}"));
+            }
+            ("check", arguments)
+        }
+        StoreTask::List { of } => {
+            let arguments = vec![
+                "backup".to_owned(),
+                "list".to_owned(),
+                format!("--from={address}"),
+                format!("--of={}", of.unwrap_or(own_name)),
+            ];
+            ("list", arguments)
+        }
+        StoreTask::Run { verb, arguments, .. } => (verb, arguments.to_vec()),
+    }
 }
 
 /// Merges the user's template into `pod`, followed by `base`, the fields that a template cannot override.
-fn merged(
+fn apply_template(
     mut pod: Value,
     store: &BackupStore,
     desired: Option<&Value>,
@@ -251,28 +300,33 @@ fn merged(
 ) -> Result<Pod, RenderError> {
     let invalid =
         |reason| RenderError::Template { template: Template::Backup, object: object.clone(), why: reason };
+
     if let Some(desired) = desired {
         template::check(desired).map_err(invalid)?;
         fit_into_limits(&mut pod, desired);
-        let (desired, _) = reserved::strip_backup_pod(desired);
-        // Take only labels and annotations. Otherwise the user could choose a namespace in which they have
-        // no permissions.
-        let part = |pointer| {
-            desired
-                .pointer(pointer)
-                .cloned()
-                .filter(|part| !part.is_null())
-                .unwrap_or_else(|| json!({}))
-        };
-        let metadata =
-            json!({"labels": part("/metadata/labels"), "annotations": part("/metadata/annotations")});
-        merge::merge(&mut pod, &json!({"metadata": metadata, "spec": part("/spec")}));
+        merge::merge(&mut pod, &permitted_fields(desired));
     }
+
     if let Some(reason) = unmounted(store, desired, labels::BACKUP_CONTAINER) {
         return Err(invalid(reason));
     }
+
     merge::merge(&mut pod, base);
     serde_json::from_value(pod).map_err(|error| invalid(error.to_string()))
+}
+
+/// Returns the parts of a user's template that are applied.
+fn permitted_fields(template: &Value) -> Value {
+    let (template, _) = reserved::strip_backup_pod(template);
+    let part = |pointer| match template.pointer(pointer) {
+        None | Some(Value::Null) => json!({}),
+        Some(part) => part.clone(),
+    };
+
+    // Take only labels and annotations. Otherwise the user could choose a namespace in which they have
+    // no permissions.
+    let metadata = json!({"labels": part("/metadata/labels"), "annotations": part("/metadata/annotations")});
+    json!({"metadata": metadata, "spec": part("/spec")})
 }
 
 /// Returns the member with the newest etcd, which during an upgrade can read the data of both versions.
@@ -295,55 +349,64 @@ fn writing_pod(
 ) -> Option<Value> {
     let member = newest(members)?;
     let cluster = &member.spec.cluster;
+
     arguments.extend([
         format!("--of={}/{cluster}", context.namespace),
         format!("--to={}", store.address(pod::VOLUME)),
         format!("--etcd={}", etcd_path(member).unwrap_or(ETCD)),
         format!("--cluster-uid={}", member.spec.cluster_uid),
     ]);
-    arguments.extend(policy.into_iter().flat_map(encoding_flags));
-    let keep = policy
-        .filter(|policy| policy.store == *store)
-        .and_then(|policy| policy.keep.as_ref());
-    arguments.extend(keep.map(|keep| format!("--keep-when-full={keep}")));
-    arguments.extend(
-        status
-            .and_then(|status| status.cluster_id.as_ref())
-            .map(|id| format!("--cluster-id={id}")),
-    );
+    if let Some(policy) = policy {
+        arguments.extend(encoding_flags(policy));
+        if policy.store == *store
+            && let Some(keep) = &policy.keep
+        {
+            arguments.push(format!("--keep-when-full={keep}"));
+        }
+    }
+    if let Some(id) = status.and_then(|status| status.cluster_id.as_ref()) {
+        arguments.push(format!("--cluster-id={id}"));
+    }
     arguments.extend(lineage.flags());
-    let under_tls = members
+
+    let mut volumes = Vec::new();
+    let uses_tls = members
         .iter()
         .any(|member| member.spec.transport.client.listen != Listen::Plain);
-    let mut volumes: Vec<_> = under_tls.then(|| client_certificates(cluster)).into_iter().collect();
+    if uses_tls {
+        volumes.push(client_certificates(cluster));
+    }
     // Few clusters have admin credentials, and only those whose certificates Quorate issues have CAs.
     volumes.push(optional_secret("login", &labels::login_secret(cluster), pod::LOGIN));
     if policy.is_some_and(BackupPolicy::includes_credentials) {
-        volumes.extend(Side::ALL.map(|side| {
-            let (secret, path) =
-                (labels::authority_secret(cluster, side), format!("{}/{side}", pod::AUTHORITIES));
-            optional_secret(&format!("{side}-ca"), &secret, &path)
-        }));
+        for side in Side::ALL {
+            let secret = labels::authority_secret(cluster, side);
+            let path = format!("{}/{side}", pod::AUTHORITIES);
+            volumes.push(optional_secret(&format!("{side}-ca"), &secret, &path));
+        }
     }
     volumes.extend(store_volumes(store, false));
+
     Some(base_pod(arguments, volumes, member, context))
 }
 
-/// Renders a Pod that runs `quorate` in the etcd image, which has the binaries that verify a backup. `more`
-/// holds further volumes with their mounts.
+/// Renders a Pod that runs `quorate` in the etcd image, which has the binaries that verify a backup. Each of
+/// `extra_volumes` comes with its mount.
 fn base_pod(
     arguments: Vec<String>,
-    more: Vec<(Value, Value)>,
+    extra_volumes: Vec<(Value, Value)>,
     member: &EtcdMember,
     context: &RenderContext,
 ) -> Value {
     let command = [format!("{POD_DIR}/quorate")].into_iter().chain(arguments);
     let command: Vec<_> = command.map(|word| literal(&word)).collect();
-    let always = [
+
+    let common_volumes = [
         (binary_volume(), json!({"name": BINARY_VOLUME, "mountPath": POD_DIR})),
         (json!({"name": WORK, "emptyDir": {}}), json!({"name": WORK, "mountPath": pod::WORK})),
     ];
-    let (volumes, mounts): (Vec<_>, Vec<_>) = always.into_iter().chain(more).unzip();
+    let (volumes, mounts): (Vec<_>, Vec<_>) = common_volumes.into_iter().chain(extra_volumes).unzip();
+
     let mut pod = json!({
         "apiVersion": "v1",
         "kind": "Pod",
@@ -376,19 +439,30 @@ fn base_pod(
             "volumes": volumes,
         },
     });
+
     ImagePull::of(member).apply(&mut pod);
-    merge::merge(&mut pod, &json!({"spec": shared(member.spec.pod_template.as_ref())}));
+    merge::merge(&mut pod, &json!({"spec": inherited_fields(member.spec.pod_template.as_ref())}));
     pod
 }
 
 /// Returns the inherited fields of the members' Pod template. Pod affinities are left out, because a rule that
 /// keeps the members apart could leave no node for another Pod.
-fn shared(template: Option<&Value>) -> Map<String, Value> {
-    let spec = template.and_then(|template| template.get("spec"));
-    let part = |name: &&str| Some(((*name).to_owned(), spec?.get(*name)?.clone()));
-    let nodes = spec.and_then(|spec| spec.pointer("/affinity/nodeAffinity"));
-    let affinity = nodes.map(|nodes| ("affinity".to_owned(), json!({"nodeAffinity": nodes})));
-    SHARED.iter().filter_map(part).chain(affinity).collect()
+fn inherited_fields(template: Option<&Value>) -> Map<String, Value> {
+    let mut fields = Map::new();
+    let Some(spec) = template.and_then(|template| template.get("spec")) else {
+        return fields;
+    };
+
+    for name in INHERITED_FIELDS {
+        if let Some(value) = spec.get(name) {
+            fields.insert(name.to_owned(), value.clone());
+        }
+    }
+    if let Some(node_affinity) = spec.pointer("/affinity/nodeAffinity") {
+        fields.insert("affinity".to_owned(), json!({"nodeAffinity": node_affinity}));
+    }
+
+    fields
 }
 
 /// Prefers the recorder's node if the store is a PVC. This matters if the PVC cannot be read, so that
@@ -413,7 +487,9 @@ fn prefer_recorder_node(pod: &mut Value, store: &BackupStore, cluster: &str) {
 fn request_scratch_space(pod: &mut Value, status: Option<&ClusterStatus>, template: Option<&Value>) {
     let container = template::container(template, "containers", labels::BACKUP_CONTAINER);
     let sets = |kind: &str| {
-        container.is_some_and(|item| item.pointer(&format!("/resources/{kind}/ephemeral-storage")).is_some())
+        container.is_some_and(|container| {
+            container.pointer(&format!("/resources/{kind}/ephemeral-storage")).is_some()
+        })
     };
     if sets("requests") || sets("limits") || template::container(template, "volumes", WORK).is_some() {
         return;
@@ -421,6 +497,7 @@ fn request_scratch_space(pod: &mut Value, status: Option<&ClusterStatus>, templa
     let Some(mib) = database_mib(status).filter(|mib| *mib >= OVERHEAD_MIB) else {
         return;
     };
+
     let resources = json!({"requests": {"ephemeral-storage": format!("{}Mi", 2 * mib + OVERHEAD_MIB)}});
     let container = json!({"name": labels::BACKUP_CONTAINER, "resources": resources});
     merge::merge(pod, &json!({"spec": {"containers": [container]}}));
@@ -446,15 +523,18 @@ fn client_certificates(cluster: &str) -> (Value, Value) {
 }
 
 /// Returns the flags with which a Pod compresses and encrypts as `spec.backup` requires.
-fn encoding_flags(policy: &BackupPolicy) -> impl Iterator<Item = String> {
-    let flags = [
-        policy.compresses().then(|| "--compress".to_owned()),
-        policy
-            .recipients()
-            .map(|recipients| format!("--recipients={}", recipients.join(","))),
-        policy.includes_credentials().then(|| "--include-credentials".to_owned()),
-    ];
-    flags.into_iter().flatten()
+fn encoding_flags(policy: &BackupPolicy) -> Vec<String> {
+    let mut flags = Vec::new();
+    if policy.compresses() {
+        flags.push("--compress".to_owned());
+    }
+    if let Some(recipients) = policy.recipients() {
+        flags.push(format!("--recipients={}", recipients.join(",")));
+    }
+    if policy.includes_credentials() {
+        flags.push("--include-credentials".to_owned());
+    }
+    flags
 }
 
 /// Renders the EtcdBackup for a scheduled time. The object is deleted with its cluster, but the data in the
@@ -462,6 +542,7 @@ fn encoding_flags(policy: &BackupPolicy) -> impl Iterator<Item = String> {
 pub fn scheduled_backup(cluster: &EtcdCluster, policy: &BackupPolicy, due: Timestamp) -> EtcdBackup {
     let name = cluster.name_any();
     let spec = policy.backup_of(name.clone());
+
     // The name depends only on the scheduled time, so a retry cannot create a duplicate.
     let mut backup = EtcdBackup::new(&format!("{name}-{}", due.strftime("%Y%m%d-%H%M")), spec);
     backup.metadata = meta::of_cluster(backup.name_any(), cluster);

@@ -19,32 +19,38 @@ use crate::labels;
 ///
 /// Until the cluster forms, its members are unready and have no data, so they do not block a node drain.
 pub fn budget(cluster: &EtcdCluster, voters: usize) -> PodDisruptionBudget {
-    requiring(cluster, plan::quorum(largest_size(cluster, voters)))
+    budget_with_minimum(cluster, plan::quorum(largest_size(cluster, voters)))
 }
 
 /// Renders a budget that permits no eviction. For members that are replaced when their node is drained, an eviction
 /// would otherwise arrive before the operator has seen the cordon.
 pub(crate) fn budget_without_evictions(cluster: &EtcdCluster, voters: usize) -> PodDisruptionBudget {
-    requiring(cluster, largest_size(cluster, voters))
+    budget_with_minimum(cluster, largest_size(cluster, voters))
 }
 
 fn largest_size(cluster: &EtcdCluster, voters: usize) -> usize {
     voters.max(usize::try_from(cluster.spec.size).unwrap_or_default())
 }
 
-fn requiring(cluster: &EtcdCluster, available: usize) -> PodDisruptionBudget {
-    let least = i32::try_from(available).unwrap_or(i32::MAX);
+fn budget_with_minimum(cluster: &EtcdCluster, available: usize) -> PodDisruptionBudget {
+    let min_available = i32::try_from(available).unwrap_or(i32::MAX);
     let name = cluster.name_any();
     let mut metadata = meta::of_cluster(name.clone(), cluster);
+
     let spec = PodDisruptionBudgetSpec {
-        min_available: Some(IntOrString::Int(least)),
+        min_available: Some(IntOrString::Int(min_available)),
         selector: Some(LabelSelector {
             match_labels: Some(meta::selector(&name)),
             ..LabelSelector::default()
         }),
-        unhealthy_pod_eviction_policy: (!may_have_data(cluster)).then(|| "AlwaysAllow".to_owned()),
+        unhealthy_pod_eviction_policy: if may_have_data(cluster) {
+            None
+        } else {
+            Some("AlwaysAllow".to_owned())
+        },
         ..PodDisruptionBudgetSpec::default()
     };
+
     let fingerprint = meta::fingerprint(&(&metadata.labels, &spec));
     meta::mark(&mut metadata, fingerprint);
     PodDisruptionBudget { metadata, spec: Some(spec), status: None }
@@ -53,7 +59,7 @@ fn requiring(cluster: &EtcdCluster, available: usize) -> PodDisruptionBudget {
 /// Returns whether the cluster has formed or adopts a former cluster's data. An annotation that was copied
 /// from another cluster counts too, which at worst makes the budget as strict as for a formed cluster.
 fn may_have_data(cluster: &EtcdCluster) -> bool {
-    let formed = cluster.status.as_ref().is_some_and(|status| status.cluster_id.is_some());
+    let has_formed = cluster.status.as_ref().is_some_and(|status| status.cluster_id.is_some());
     let adopts = cluster.spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.adopt);
-    formed || adopts || cluster.annotations().contains_key(labels::FORMED)
+    has_formed || adopts || cluster.annotations().contains_key(labels::FORMED)
 }

@@ -90,8 +90,8 @@ fn issuers(cluster: &EtcdCluster) -> impl Iterator<Item = (Side, IssuerRef)> {
 
 /// Renders a cluster's Certificates with the default options.
 pub fn certificates(cluster: &EtcdCluster, cluster_domain: &str) -> Vec<Certificate> {
-    let all = full_certificates(cluster, &added::Tls::default(), cluster_domain);
-    all.into_iter().map(|(_, certificate)| certificate.released).collect()
+    let certificates = full_certificates(cluster, &added::Tls::default(), cluster_domain);
+    certificates.into_iter().map(|(_, certificate)| certificate.released).collect()
 }
 
 /// Renders a cluster's Certificates, each with the side that uses it.
@@ -101,28 +101,49 @@ pub(crate) fn full_certificates(
     cluster_domain: &str,
 ) -> Vec<(Side, FullCertificate)> {
     let name = cluster.name_any();
-    let mut all = Vec::new();
+
+    let mut certificates = Vec::new();
     for (side, issuer) in issuers(cluster) {
         let options = tls.side(side).certificate.clone().unwrap_or_default();
-        let mut names = shared_names(cluster, cluster_domain, side);
-        names.extend(Tls::extra_names(cluster.spec.tls.as_ref().filter(|_| side == Side::Client)));
-        let short = |name: String| (!options.omit_short_names).then_some(name);
-        names.extend(short("localhost".to_owned()));
+        let names = member_names(cluster, cluster_domain, side, &options);
+        let for_members = certificate(cluster, labels::issued_secret(&name, side), names, &issuer, &options);
+        certificates.push((side, for_members));
+
         if side == Side::Client {
-            let (service, namespace) =
-                (labels::client_service(&name), cluster.namespace().unwrap_or_default());
-            names.push(format!("{service}.{namespace}.svc"));
-            names.extend([format!("{service}.{namespace}"), service].into_iter().filter_map(short));
-        }
-        all.push((side, certificate(cluster, labels::issued_secret(&name, side), names, &issuer, &options)));
-        if side == Side::Client {
-            all.push((
-                side,
-                certificate(cluster, labels::issued_client_secret(&name), Vec::new(), &issuer, &options),
-            ));
+            let for_clients =
+                certificate(cluster, labels::issued_client_secret(&name), Vec::new(), &issuer, &options);
+            certificates.push((side, for_clients));
         }
     }
-    all
+
+    certificates
+}
+
+/// Returns the subject alternative names of the members' Certificate.
+fn member_names(
+    cluster: &EtcdCluster,
+    cluster_domain: &str,
+    side: Side,
+    options: &CertificateOptions,
+) -> Vec<String> {
+    let mut names = shared_names(cluster, cluster_domain, side);
+    if side == Side::Client {
+        names.extend(Tls::extra_names(cluster.spec.tls.as_ref()));
+    }
+    if !options.omit_short_names {
+        names.push("localhost".to_owned());
+    }
+
+    if side == Side::Client {
+        let service = labels::client_service(&cluster.name_any());
+        let namespace = cluster.namespace().unwrap_or_default();
+        names.push(format!("{service}.{namespace}.svc"));
+        if !options.omit_short_names {
+            names.extend([format!("{service}.{namespace}"), service]);
+        }
+    }
+
+    names
 }
 
 /// Renders a Certificate for members, or for a client if there are no `names`.
@@ -134,13 +155,16 @@ fn certificate(
     options: &CertificateOptions,
 ) -> FullCertificate {
     let (algorithm, size) = options.key();
-    let usages = [
-        Some("digital signature"),
-        (algorithm == "RSA").then_some("key encipherment"),
-        (!names.is_empty()).then_some("server auth"),
-        // Members need this too: they connect to each other, and etcd's JSON gateway is a client of its own member.
-        Some("client auth"),
-    ];
+    let mut usages = vec!["digital signature"];
+    if algorithm == "RSA" {
+        usages.push("key encipherment");
+    }
+    if !names.is_empty() {
+        usages.push("server auth");
+    }
+    // Members need this too: they connect to each other, and etcd's JSON gateway is a client of its own member.
+    usages.push("client auth");
+
     let (ip_addresses, dns_names) =
         names.into_iter().partition(|name| name.parse::<core::net::IpAddr>().is_ok());
     let spec = CertificateSpec {
@@ -148,7 +172,7 @@ fn certificate(
         common_name: format!("{name}{}", options.common_name_suffix.as_deref().unwrap_or_default()),
         dns_names,
         ip_addresses,
-        usages: usages.into_iter().flatten().map(str::to_owned).collect(),
+        usages: usages.into_iter().map(str::to_owned).collect(),
         private_key: PrivateKey {
             algorithm: algorithm.to_owned(),
             size,
@@ -161,6 +185,7 @@ fn certificate(
             group: issuer.group.clone().unwrap_or_else(|| "cert-manager.io".to_owned()),
         },
     };
+
     let mut certificate =
         FullCertificate::from(Certificate { metadata: meta::of_cluster(name, cluster), spec });
     certificate.added.spec =
@@ -172,19 +197,19 @@ fn certificate(
 pub fn shared_names(cluster: &EtcdCluster, cluster_domain: &str, side: Side) -> Vec<String> {
     let namespace = cluster.namespace().unwrap_or_default();
     let peers = super::peer_domain(&cluster.name_any(), &namespace, cluster_domain);
-    let shared = match side {
+
+    let mut names = vec![format!("*.{peers}")];
+    match side {
         // etcd resolves this name and expects the connecting peer's address among the results.
-        Side::Peer => peers.clone(),
+        Side::Peer => names.push(peers),
         Side::Client => {
-            format!("{}.{namespace}.svc.{cluster_domain}", labels::client_service(&cluster.name_any()))
+            let service = labels::client_service(&cluster.name_any());
+            names.push(format!("{service}.{namespace}.svc.{cluster_domain}"));
+            names.push("127.0.0.1".to_owned());
         }
-    };
-    let loopback = (side == Side::Client).then(|| "127.0.0.1".to_owned());
-    [format!("*.{peers}"), shared]
-        .into_iter()
-        .chain(loopback)
-        .map(|name| name.to_lowercase())
-        .collect()
+    }
+
+    names.iter().map(|name| name.to_lowercase()).collect()
 }
 
 #[cfg(test)]

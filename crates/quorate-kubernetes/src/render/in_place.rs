@@ -48,12 +48,13 @@ impl InPlaceFields {
     /// Extracts the fields from a Pod template.
     pub fn of(template: Option<&Value>) -> Self {
         let entries = |field: &str| {
-            let found = template.and_then(|template| template.pointer(&format!("/metadata/{field}")));
-            found.and_then(Value::as_object).cloned().unwrap_or_default()
+            let value = template.and_then(|template| template.pointer(&format!("/metadata/{field}")));
+            value.and_then(Value::as_object).cloned().unwrap_or_default()
         };
         let resources = template::containers(template, "containers").filter_map(|container| {
             Some((container.get("name")?.as_str()?.to_owned(), resizable(container)?.clone()))
         });
+
         Self {
             labels: entries("labels"),
             annotations: entries("annotations"),
@@ -64,8 +65,10 @@ impl InPlaceFields {
     /// Serializes the fields for the Pod annotation
     /// [`labels::CHANGED_IN_PLACE`](crate::labels::CHANGED_IN_PLACE). Returns `None` if they are all empty.
     pub fn written(&self) -> Option<String> {
-        let written = (*self != Self::default()).then(|| serde_json::to_string(self));
-        written.and_then(Result::ok)
+        if *self == Self::default() {
+            return None;
+        }
+        serde_json::to_string(self).ok()
     }
 
     /// Parses the output of [`Self::written`]. Missing or invalid input yields empty fields.
@@ -75,11 +78,10 @@ impl InPlaceFields {
 
     /// Returns the names of the containers whose CPU or memory differs.
     pub fn resized(&self, other: &Self) -> Vec<String> {
-        let names = self
-            .resources
+        let only_in_other = other.resources.keys().filter(|name| !self.resources.contains_key(*name));
+        self.resources
             .keys()
-            .chain(other.resources.keys().filter(|name| !self.resources.contains_key(*name)));
-        names
+            .chain(only_in_other)
             .filter(|name| self.resources.get(*name) != other.resources.get(*name))
             .cloned()
             .collect()
@@ -109,32 +111,42 @@ impl InPlaceFields {
     /// Returns the key of a label or annotation that differs and is read only when a Pod is created. Changing
     /// it on a running Pod would have no effect.
     pub fn read_once<'a>(&'a self, other: &'a Self) -> Option<&'a str> {
-        let pairs = [(&self.labels, &other.labels), (&self.annotations, &other.annotations)];
-        // A null value is the same as a missing key.
-        let value =
-            |of: &Map<String, Value>, key: &str| of.get(key).and_then(Value::as_str).map(str::to_owned);
-        let differing = pairs.into_iter().flat_map(|(own_entries, others)| {
-            own_entries
-                .keys()
-                .chain(others.keys())
-                .filter(move |key| value(own_entries, key) != value(others, key))
-        });
-        differing.map(String::as_str).find(|key| {
-            let domain = key.split_once('/').map_or("", |(domain, _)| domain);
-            let is_in = |above: &str| above.is_empty() || above.ends_with('.');
-            READ_ONCE
-                .iter()
-                .any(|entry| entry == key || domain.strip_suffix(entry).is_some_and(is_in))
-        })
+        differing_keys(&self.labels, &other.labels)
+            .chain(differing_keys(&self.annotations, &other.annotations))
+            .find(|key| is_read_once(key))
     }
 
     /// Returns the label keys and the annotation keys that `other` has and `self` lacks.
     pub fn without(&self, other: &Self) -> (Vec<String>, Vec<String>) {
-        let gone = |old: &Map<String, Value>, new: &Map<String, Value>| {
+        let removed_keys = |old: &Map<String, Value>, new: &Map<String, Value>| {
             old.keys().filter(|name| !new.contains_key(*name)).cloned().collect()
         };
-        (gone(&other.labels, &self.labels), gone(&other.annotations, &self.annotations))
+        (removed_keys(&other.labels, &self.labels), removed_keys(&other.annotations, &self.annotations))
     }
+}
+
+/// A null value is the same as a missing key.
+fn differing_keys<'a>(
+    left: &'a Map<String, Value>,
+    right: &'a Map<String, Value>,
+) -> impl Iterator<Item = &'a str> {
+    left.keys()
+        .chain(right.keys())
+        .map(String::as_str)
+        .filter(|&key| left.get(key).and_then(Value::as_str) != right.get(key).and_then(Value::as_str))
+}
+
+fn is_read_once(key: &str) -> bool {
+    let domain = key.split_once('/').map_or("", |(domain, _)| domain);
+    READ_ONCE
+        .into_iter()
+        .any(|entry| entry == key || is_within_domain(domain, entry))
+}
+
+fn is_within_domain(domain: &str, parent: &str) -> bool {
+    domain
+        .strip_suffix(parent)
+        .is_some_and(|prefix| prefix.is_empty() || prefix.ends_with('.'))
 }
 
 /// Classifies the update of a member from the fields `old` to the fields `new`.
@@ -183,18 +195,16 @@ pub fn fixed_part(template: Option<&Value>) -> Value {
         metadata.remove("labels");
         metadata.remove("annotations");
     }
-    for container in rest
-        .pointer_mut("/spec/containers")
-        .and_then(Value::as_array_mut)
-        .into_iter()
-        .flatten()
-    {
+
+    let containers = rest.pointer_mut("/spec/containers").and_then(Value::as_array_mut);
+    for container in containers.into_iter().flatten() {
         if resizable(container).is_some()
             && let Some(fields) = container.as_object_mut()
         {
             fields.remove("resources");
         }
     }
+
     // Any other name adds a container to the Pod, even without further fields.
     remove_empty(rest, |name| name == labels::CONTAINER)
 }
@@ -217,38 +227,48 @@ pub fn differ_in_place(old: Option<&Value>, new: Option<&Value>) -> bool {
 /// update, which restarts one member at a time.
 fn resizable(container: &Value) -> Option<&Value> {
     let policies = container.get("resizePolicy").and_then(Value::as_array);
-    let restarts =
-        |policy: &Value| policy.get("restartPolicy").and_then(Value::as_str) == Some("RestartContainer");
-    if policies.into_iter().flatten().any(restarts) {
+    let needs_restart = policies
+        .into_iter()
+        .flatten()
+        .any(|policy| policy.get("restartPolicy").and_then(Value::as_str) == Some("RestartContainer"));
+    if needs_restart {
         return None;
     }
+
     let resources = container.get("resources")?;
-    let kinds = |of: &Value| {
-        of.as_object()
-            .is_some_and(|of| of.keys().all(|kind| kind == "cpu" || kind == "memory"))
-    };
-    let plain = |(field, of): (&String, &Value)| (field == "requests" || field == "limits") && kinds(of);
-    resources.as_object()?.iter().all(plain).then_some(resources)
+    let is_resizable = resources.as_object()?.iter().all(|(field, amounts)| {
+        (field == "requests" || field == "limits") && has_only_cpu_and_memory(amounts)
+    });
+    is_resizable.then_some(resources)
+}
+
+fn has_only_cpu_and_memory(amounts: &Value) -> bool {
+    amounts
+        .as_object()
+        .is_some_and(|amounts| amounts.keys().all(|kind| kind == "cpu" || kind == "memory"))
+}
+
+fn is_empty_container(container: &Value, is_ignored: fn(&Value) -> bool) -> bool {
+    container
+        .as_object()
+        .is_some_and(|fields| fields.iter().all(|(field, name)| field == "name" && is_ignored(name)))
 }
 
 /// Removes the empty objects, and the containers that have only a name for which `is_ignored` holds.
 fn remove_empty(mut template: Value, is_ignored: fn(&Value) -> bool) -> Value {
-    let named_only = |container: &Value| {
-        container
-            .as_object()
-            .is_some_and(|fields| fields.iter().all(|(field, name)| field == "name" && is_ignored(name)))
-    };
     if let Some(spec) = template.get_mut("spec").and_then(Value::as_object_mut)
         && let Some(list) = spec.get_mut("containers").and_then(Value::as_array_mut)
     {
-        list.retain(|container| !named_only(container));
+        list.retain(|container| !is_empty_container(container, is_ignored));
         if list.is_empty() {
             spec.remove("containers");
         }
     }
+
     if let Some(fields) = template.as_object_mut() {
         fields.retain(|_, value| value.as_object().is_none_or(|fields| !fields.is_empty()));
     }
+
     if template.as_object().is_some_and(Map::is_empty) {
         Value::Null
     } else {

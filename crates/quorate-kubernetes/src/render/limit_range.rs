@@ -19,23 +19,32 @@ pub(crate) fn without_default_resources(pod: &Pod, template: Option<&Value>) -> 
 /// Lowers the default requests and limits to the limits of `admitted`, which is the API server's version of
 /// [`without_default_resources`].
 pub(crate) fn within_limits_of(admitted: &Pod, pod: &Pod, template: Option<&Value>) -> Pod {
-    let limit = |name: &str, kind: &str| {
-        let spec = admitted.spec.as_ref()?;
-        let mut all = spec.containers.iter().chain(spec.init_containers.iter().flatten());
-        all.find(|container| container.name == name)?
-            .resources
-            .as_ref()?
-            .limits
-            .as_ref()?
-            .get(kind)
-            .cloned()
-    };
-    let amount = |quantity: &Quantity| quorate_api::Quantity(quantity.0.clone()).parse();
-    change_defaults(pod, template, |name, kind, default| {
-        let lower =
-            limit(name, kind).filter(|limit| amount(limit).is_some() && amount(limit) < amount(&default));
-        Some(lower.unwrap_or(default))
+    change_defaults(pod, template, |name, kind, default| match container_limit(admitted, name, kind) {
+        Some(limit) if is_less(limit, &default) => Some(limit.clone()),
+        _ => Some(default),
     })
+}
+
+fn container_limit<'a>(pod: &'a Pod, name: &str, kind: &str) -> Option<&'a Quantity> {
+    let spec = pod.spec.as_ref()?;
+    let container = spec
+        .containers
+        .iter()
+        .chain(spec.init_containers.iter().flatten())
+        .find(|container| container.name == name)?;
+    container.resources.as_ref()?.limits.as_ref()?.get(kind)
+}
+
+fn is_less(left: &Quantity, right: &Quantity) -> bool {
+    let amount = |quantity: &Quantity| quorate_api::Quantity(quantity.0.clone()).parse();
+    amount(left).zip(amount(right)).is_some_and(|(left, right)| left < right)
+}
+
+/// Returns whether a container in a template has a request or a limit of `kind`.
+fn sets_resource(container: &Value, kind: &str) -> bool {
+    ["requests", "limits"]
+        .iter()
+        .any(|field| container.pointer(&format!("/resources/{field}/{kind}")).is_some())
 }
 
 /// Replaces or removes each request and limit of a resource for which the template sets neither. `change` gets the names
@@ -46,7 +55,7 @@ fn change_defaults(
     change: impl Fn(&str, &str, Quantity) -> Option<Quantity>,
 ) -> Pod {
     let mut pod = pod.clone();
-    let all = pod.spec.iter_mut().flat_map(|spec| {
+    let containers = pod.spec.iter_mut().flat_map(|spec| {
         let init = spec
             .init_containers
             .iter_mut()
@@ -54,24 +63,27 @@ fn change_defaults(
             .map(|container| ("initContainers", container));
         init.chain(spec.containers.iter_mut().map(|container| ("containers", container)))
     });
-    for (list, Container { name, resources, .. }) in all {
+
+    for (list, Container { name, resources, .. }) in containers {
         let Some(ResourceRequirements { requests, limits, .. }) = resources else {
             continue;
         };
-        let own = template::container(template, list, name);
-        let sets = |field: &str, kind: &str| {
-            own.and_then(|own| own.pointer(&format!("/resources/{field}/{kind}"))).is_some()
-        };
+        let in_template = template::container(template, list, name);
+
         for values in [requests, limits].into_iter().flatten() {
-            for kind in KINDS
-                .into_iter()
-                .filter(|kind| !sets("requests", kind) && !sets("limits", kind))
-            {
-                let changed = values.remove(kind).and_then(|default| change(name, kind, default));
-                values.extend(changed.map(|value| (kind.to_owned(), value)));
+            for kind in KINDS {
+                if in_template.is_some_and(|container| sets_resource(container, kind)) {
+                    continue;
+                }
+
+                let default = values.remove(kind);
+                if let Some(value) = default.and_then(|default| change(name, kind, default)) {
+                    values.insert(kind.to_owned(), value);
+                }
             }
         }
     }
+
     pod
 }
 

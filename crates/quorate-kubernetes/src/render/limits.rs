@@ -17,20 +17,11 @@ const DEFAULT_QUOTA: u64 = 2 << 30;
 
 /// Returns a warning for each limit that is below the space that the backend quota allows etcd to use.
 pub(super) fn too_low(spec: &EtcdClusterSpec) -> Vec<String> {
-    let quota = spec.etcd.as_ref().and_then(|etcd| etcd.0.quota_backend_bytes);
-    let quota = quota.and_then(|quota| u64::try_from(quota).ok()).filter(|quota| *quota > 0);
-    let needed = quota.unwrap_or(DEFAULT_QUOTA).saturating_add(VOLUME_OVERHEAD).div_ceil(1 << 20);
-    let needed = Quantity(format!("{needed}Mi"));
+    let needed = needed_space(spec);
     let Some(dir) = spec.storage.as_ref().and_then(|storage| storage.empty_dir.as_ref()) else {
-        let size = Storage::volume_size(spec.storage.as_ref()).filter(|size| size.parse() < needed.parse());
-        return Vec::from_iter(size.map(|size| {
-            format!(
-                "the volumes of {size} are too small: a member may need {needed} with the current \
-                 spec.etcd.quotaBackendBytes, and all volumes would fill up at once; raise the storage request or lower \
-                 the quota"
-            )
-        }));
+        return Vec::from_iter(small_volume_warning(spec, &needed));
     };
+
     let template = spec.pod_template.as_ref();
     let (kind, limit) = match dir.medium.as_deref() {
         // A memory-backed emptyDir counts toward the memory of the container that writes to it.
@@ -41,23 +32,50 @@ pub(super) fn too_low(spec: &EtcdClusterSpec) -> Vec<String> {
         ("spec.storage.emptyDir.sizeLimit".to_owned(), dir.size_limit.as_ref().and_then(Quantity::parse)),
         (format!("the {kind} limit in spec.podTemplate"), limit),
     ];
-    let low = limits
-        .into_iter()
-        .filter(|(_, limit)| limit.is_some() && *limit < needed.parse());
-    low.map(|(limit, _)| {
-        format!(
-            "{limit} is too low: a member may need {needed} with the current spec.etcd.quotaBackendBytes, \
-             and Kubernetes would terminate all members at once; raise the limit or lower the quota"
-        )
-    })
-    .collect()
+
+    let mut warnings = Vec::new();
+    for (limit, amount) in limits {
+        if amount.is_some() && amount < needed.parse() {
+            warnings.push(format!(
+                "{limit} is too low: a member may need {needed} with the current spec.etcd.quotaBackendBytes, \
+                 and Kubernetes would terminate all members at once; raise the limit or lower the quota"
+            ));
+        }
+    }
+    warnings
+}
+
+fn needed_space(spec: &EtcdClusterSpec) -> Quantity {
+    let quota = spec
+        .etcd
+        .as_ref()
+        .and_then(|etcd| etcd.0.quota_backend_bytes)
+        .and_then(|quota| u64::try_from(quota).ok())
+        .filter(|quota| *quota > 0)
+        .unwrap_or(DEFAULT_QUOTA);
+
+    let mib = quota.saturating_add(VOLUME_OVERHEAD).div_ceil(1 << 20);
+    Quantity(format!("{mib}Mi"))
+}
+
+fn small_volume_warning(spec: &EtcdClusterSpec, needed: &Quantity) -> Option<String> {
+    let size = Storage::volume_size(spec.storage.as_ref())?;
+    if size.parse() >= needed.parse() {
+        return None;
+    }
+
+    Some(format!(
+        "the volumes of {size} are too small: a member may need {needed} with the current \
+         spec.etcd.quotaBackendBytes, and all volumes would fill up at once; raise the storage request or lower \
+         the quota"
+    ))
 }
 
 /// Returns the lower of the memory limits of the etcd container and of the Pod.
 fn memory(template: Option<&Value>) -> Option<Amount> {
     let etcd = container(template, "containers", labels::CONTAINER);
-    let both = etcd.into_iter().chain(template?.get("spec"));
-    both.filter_map(|container| limit(container, "memory")).min()
+    let owners = etcd.into_iter().chain(template?.get("spec"));
+    owners.filter_map(|container| limit(container, "memory")).min()
 }
 
 /// Returns the Pod's ephemeral storage limit as the kubelet computes it (`PodLimits`): the sum over all
@@ -65,13 +83,13 @@ fn memory(template: Option<&Value>) -> Option<Amount> {
 fn ephemeral_storage(template: Option<&Value>) -> Option<Amount> {
     let limits =
         |list| containers(template, list).filter_map(|container| limit(container, "ephemeral-storage"));
-    let together = limits("containers").reduce(Add::add);
-    together.into_iter().chain(limits("initContainers")).max()
+    let sum = limits("containers").reduce(Add::add);
+    sum.into_iter().chain(limits("initContainers")).max()
 }
 
 /// Returns a limit from the `resources` of a container or a Pod.
-fn limit(of: &Value, kind: &str) -> Option<Amount> {
-    amount(of.get("resources")?.get("limits")?.get(kind)?)
+fn limit(owner: &Value, kind: &str) -> Option<Amount> {
+    amount(owner.get("resources")?.get("limits")?.get(kind)?)
 }
 
 /// Parses a quantity in a template, where it may be a number such as 0.5.

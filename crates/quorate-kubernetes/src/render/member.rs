@@ -41,8 +41,9 @@ pub(crate) fn desired_pod(cluster: &EtcdCluster, version: EtcdVersion) -> PodSet
 
 /// Returns the Pod settings that a member was built from.
 pub(crate) fn member_pod(spec: &EtcdMemberSpec) -> PodSettings {
+    let has_custom_image = spec.image != default_image(spec.version);
     PodSettings {
-        image: Some(spec.image.clone()).filter(|image| *image != default_image(spec.version)),
+        image: has_custom_image.then(|| spec.image.clone()),
         image_pull_policy: spec.image_pull_policy.clone(),
         template: spec.pod_template.as_ref().map(Value::to_string),
     }
@@ -62,14 +63,8 @@ pub fn member_spec(
     member_template: &MemberTemplate,
     admission: Option<Admission>,
 ) -> EtcdMember {
-    new_member(
-        cluster,
-        name,
-        serial,
-        member_template,
-        &desired_pod(cluster, member_template.version),
-        admission,
-    )
+    let pod = desired_pod(cluster, member_template.version);
+    new_member(cluster, name, serial, member_template, &pod, admission)
 }
 
 /// Renders a new EtcdMember, with the default resources of a new cluster.
@@ -82,8 +77,13 @@ pub(crate) fn new_member(
     admission: Option<Admission>,
 ) -> EtcdMember {
     // Only an initial member restores from a backup. Later members get the data from their peers.
-    let forms = admission.as_ref().is_some_and(|admission| admission.state == ClusterState::New);
-    let restores = first_data(cluster).filter(|_| forms);
+    let is_initial_member = admission.as_ref().is_some_and(|admission| admission.state == ClusterState::New);
+    let restores = if is_initial_member { first_data(cluster) } else { None };
+    let seen_revision = match &cluster.status {
+        Some(status) if restores.is_some() => status.revision,
+        _ => None,
+    };
+
     let spec = EtcdMemberSpec {
         cluster: cluster.name_any(),
         cluster_uid: meta::uid(cluster),
@@ -96,10 +96,7 @@ pub(crate) fn new_member(
         storage: cluster.spec.storage.clone(),
         deletion_policy: cluster.spec.deletion_policy.clone(),
         pod_template: pod_template(pod),
-        seen_revision: restores
-            .as_ref()
-            .and(cluster.status.as_ref())
-            .and_then(|status| status.revision),
+        seen_revision,
         restores,
         admission,
         admitted: None,
@@ -107,10 +104,13 @@ pub(crate) fn new_member(
         returned: None,
         discarded: false,
     };
+
     let mut metadata = meta::of_cluster(name.0.clone(), cluster);
     metadata.owner_references = Some(vec![meta::waiting_owner(cluster)]);
-    let request = cluster.annotations().get(labels::REPLACE_DATA).filter(|_| forms);
-    metadata.annotations = request.map(|request| [(labels::REPLACE_DATA.to_owned(), request.clone())].into());
+    if is_initial_member && let Some(request) = cluster.annotations().get(labels::REPLACE_DATA) {
+        metadata.annotations = Some([(labels::REPLACE_DATA.to_owned(), request.clone())].into());
+    }
+
     let mut member = EtcdMember { metadata, spec, status: None };
     ResourceDefaults::Current.mark(&mut member);
     member
@@ -120,12 +120,12 @@ pub(crate) fn new_member(
 pub fn with_added_fields(
     member: EtcdMember,
     cluster: &EtcdCluster,
-    of_cluster: &added::ClusterSpec,
+    cluster_fields: &added::ClusterSpec,
 ) -> Extended<EtcdMember, added::Member> {
     let mut added = added::Member::default();
-    added.spec.storage = of_cluster.storage.clone();
+    added.spec.storage = cluster_fields.storage.clone();
     if member.spec.restores.is_some() {
-        added.spec.restores = first_data_fields(cluster, of_cluster);
+        added.spec.restores = first_data_fields(cluster, cluster_fields);
     }
     Extended { released: member, added }
 }
@@ -140,54 +140,66 @@ pub fn difference(member: &EtcdMember, cluster: &EtcdCluster) -> Option<String> 
 
 /// Like [`difference`], for any Pod settings.
 pub(crate) fn pod_difference(old: &EtcdMemberSpec, new: &PodSettings) -> Option<String> {
-    let mut found = Vec::new();
+    let mut differences = Vec::new();
     let desired = new.image.clone().unwrap_or_else(|| default_image(old.version));
     if old.image != desired {
-        found.push(format!("image: {} → {desired}", old.image));
+        differences.push(format!("image: {} → {desired}", old.image));
     }
     if old.image_pull_policy != new.image_pull_policy {
         let display = |policy: &Option<String>| policy.clone().unwrap_or_else(|| "Kubernetes default".into());
-        found.push(format!(
+        differences.push(format!(
             "imagePullPolicy: {} → {}",
             display(&old.image_pull_policy),
             display(&new.image_pull_policy)
         ));
     }
+
     let mut paths = Vec::new();
-    let (old, new) = (fixed_part(old.pod_template.as_ref()), fixed_part(pod_template(new).as_ref()));
-    compare("podTemplate", &old, &new, &mut paths);
-    let more = paths.len() > MAX_PATHS;
-    found.extend(paths.into_iter().take(MAX_PATHS));
-    if more {
-        found.push("and other podTemplate fields".into());
+    let old_template = fixed_part(old.pod_template.as_ref());
+    let new_template = fixed_part(pod_template(new).as_ref());
+    compare("podTemplate", &old_template, &new_template, &mut paths);
+
+    let has_more = paths.len() > MAX_PATHS;
+    differences.extend(paths.into_iter().take(MAX_PATHS));
+    if has_more {
+        differences.push("and other podTemplate fields".into());
     }
-    (!found.is_empty()).then(|| found.join(", "))
+
+    if differences.is_empty() {
+        None
+    } else {
+        Some(differences.join(", "))
+    }
 }
 
 /// Collects the paths at which two values differ, and includes the values if both are short.
-fn compare(path: &str, old: &Value, new: &Value, found: &mut Vec<String>) {
+fn compare(path: &str, old: &Value, new: &Value, differences: &mut Vec<String>) {
+    if old == new {
+        return;
+    }
+
     match (old, new) {
-        (old, new) if old == new => {}
         (Value::Object(before), Value::Object(after)) => {
             let names = before.keys().chain(after.keys().filter(|name| !before.contains_key(*name)));
             for name in names {
-                let field = |of: &serde_json::Map<String, Value>| of.get(name).cloned().unwrap_or_default();
-                compare(&format!("{path}.{name}"), &field(before), &field(after), found);
+                let field =
+                    |object: &serde_json::Map<String, Value>| object.get(name).cloned().unwrap_or_default();
+                compare(&format!("{path}.{name}"), &field(before), &field(after), differences);
             }
         }
         (Value::Array(before), Value::Array(after)) if before.len() == after.len() => {
             for (index, (before, after)) in before.iter().zip(after).enumerate() {
-                compare(&format!("{path}[{index}]"), before, after, found);
+                compare(&format!("{path}[{index}]"), before, after, differences);
             }
         }
-        _ => found.push(match (short(old), short(new)) {
+        _ => differences.push(match (short_text(old), short_text(new)) {
             (Some(old), Some(new)) => format!("{path}: {old} → {new}"),
             _ => path.to_owned(),
         }),
     }
 }
 
-fn short(value: &Value) -> Option<String> {
+fn short_text(value: &Value) -> Option<String> {
     match value {
         Value::Null => Some("unset".into()),
         Value::String(text) if text.len() <= 60 => Some(text.clone()),

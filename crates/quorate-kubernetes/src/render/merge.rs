@@ -10,10 +10,11 @@ use serde_json::Value;
 
 /// Returns whether a template value is a deletion marker: null or `{$patch: delete}`.
 pub(super) fn deletes(value: &Value) -> bool {
-    value.is_null()
-        || value
-            .as_object()
-            .is_some_and(|of| of.len() == 1 && of.get("$patch") == Some(&"delete".into()))
+    match value {
+        Value::Null => true,
+        Value::Object(fields) => fields.len() == 1 && fields.get("$patch") == Some(&"delete".into()),
+        _ => false,
+    }
 }
 
 /// Merges a template into an object.
@@ -25,32 +26,32 @@ fn merge_field(field: &str, base: &mut Value, overlay: &Value) {
     match (base, overlay) {
         (Value::Object(base), Value::Object(overlay)) => {
             for (name, value) in overlay {
-                match base.get_mut(name) {
-                    _ if deletes(value) => {
-                        base.remove(name);
-                    }
-                    Some(base) => merge_field(name, base, value),
-                    None => {
-                        base.insert(name.clone(), without_nulls(value));
-                    }
+                if deletes(value) {
+                    base.remove(name);
+                } else if let Some(existing) = base.get_mut(name) {
+                    merge_field(name, existing, value);
+                } else {
+                    base.insert(name.clone(), without_nulls(value));
                 }
             }
         }
         (Value::Array(base), Value::Array(overlay)) if !keys(field).is_empty() => {
-            overlay.iter().for_each(|item| merge_item(field, base, item));
+            for item in overlay {
+                merge_item(field, base, item);
+            }
         }
         (base, overlay) => *base = without_nulls(overlay),
     }
 }
 
 fn merge_item(field: &str, base: &mut Vec<Value>, item: &Value) {
-    let known = base
-        .iter_mut()
-        .find(|known| key(field, item).is_some_and(|key| Some(key) == self::key(field, known)));
-    match known {
+    let existing = key(field, item)
+        .and_then(|item_key| base.iter_mut().find(|other| key(field, other) == Some(item_key)));
+
+    match existing {
         // Replace the variable, because merging could set both `value` and `valueFrom`.
-        Some(known) if field == "env" => *known = without_nulls(item),
-        Some(known) => merge_field("", known, item),
+        Some(existing) if field == "env" => *existing = without_nulls(item),
+        Some(existing) => merge_field("", existing, item),
         None => base.push(without_nulls(item)),
     }
 }

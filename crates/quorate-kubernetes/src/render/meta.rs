@@ -25,9 +25,9 @@ pub(super) fn cluster_labels(name: &str, uid: &str) -> BTreeMap<String, String> 
 
 /// Returns the labels of a member's Pod, PVC and Secret.
 pub(super) fn member_labels(member: &EtcdMember) -> BTreeMap<String, String> {
-    let mut all = cluster_labels(&member.spec.cluster, &member.spec.cluster_uid);
-    all.insert(labels::MEMBER.to_owned(), member.name_any());
-    all
+    let mut labels = cluster_labels(&member.spec.cluster, &member.spec.cluster_uid);
+    labels.insert(labels::MEMBER.to_owned(), member.name_any());
+    labels
 }
 
 /// Returns the label selector for a cluster's member Pods.
@@ -82,8 +82,12 @@ pub(super) fn waits<K: Resource<DynamicType = ()>>(name: String, uid: String) ->
 pub fn owners_to_wait(member: &EtcdMember) -> Option<Vec<OwnerReference>> {
     let mut owners = member.owner_references().to_vec();
     let cluster = owners.iter_mut().find(|owner| owner.uid == member.spec.cluster_uid)?;
-    let waits = cluster.block_owner_deletion.replace(true);
-    (waits != Some(true)).then_some(owners)
+    if cluster.block_owner_deletion == Some(true) {
+        return None;
+    }
+
+    cluster.block_owner_deletion = Some(true);
+    Some(owners)
 }
 
 /// Hashes a value for the annotation [`labels::FINGERPRINT`]. The result does not depend on the machine, the

@@ -81,46 +81,58 @@ pub struct RenderContext {
 /// Returns a message for each part of a spec that is not applied: invalid templates, reserved fields, and an
 /// unusable backup policy. Everything else is applied, except for what [`quorate_member::unfit`] reports.
 pub fn not_applied(spec: &EtcdClusterSpec) -> Vec<String> {
-    let client = spec.services.as_ref().and_then(|services| services.client.as_ref());
-    let message = |template: Template, reason: String| format!("{template} is not applied: {reason}");
-    let pods = spec.pod_template.iter().flat_map(|template| match check(template) {
-        Ok(()) => ignored(template),
-        Err(error) => vec![message(Template::Pod, error)],
-    });
-    let services = client.into_iter().flat_map(|template| match check_service(template) {
-        Ok(()) => ignored_of_service(template),
-        Err(error) => vec![message(Template::ClientService, error)],
-    });
+    let invalid = |template: Template, reason: String| format!("{template} is not applied: {reason}");
+    let mut messages = Vec::new();
+
+    if let Some(template) = &spec.pod_template {
+        match check(template) {
+            Ok(()) => messages.extend(ignored(template)),
+            Err(error) => messages.push(invalid(Template::Pod, error)),
+        }
+    }
+
+    if let Some(template) = spec.services.as_ref().and_then(|services| services.client.as_ref()) {
+        match check_service(template) {
+            Ok(()) => messages.extend(ignored_of_service(template)),
+            Err(error) => messages.push(invalid(Template::ClientService, error)),
+        }
+    }
+
     let variables = spec.etcd.iter().flat_map(|etcd| etcd.0.extra_env.keys());
-    let variables = variables.filter(|name| names::is_reserved_variable(name));
-    let variables = variables.map(|name| {
-        format!("spec.etcd.extraEnv.{name} is not applied: the operator sets this variable; use another name")
-    });
-    let schedule = spec
-        .backup
-        .as_ref()
-        .and_then(|policy| quorate_backup::schedule::not_applied(&policy.schedule));
-    let backup = spec.backup.as_ref().and_then(unusable_policy);
-    let backup_pods = spec.backup.iter().filter_map(|policy| policy.pod_template.as_ref());
-    let backup_pods = backup_pods.flat_map(|template| reserved::strip_backup_pod(template).1);
-    pods.chain(services)
-        .chain(variables)
-        .chain(schedule)
-        .chain(backup)
-        .chain(backup_pods)
-        .collect()
+    for name in variables.filter(|name| names::is_reserved_variable(name)) {
+        messages.push(format!(
+            "spec.etcd.extraEnv.{name} is not applied: the operator sets this variable; use another name"
+        ));
+    }
+
+    if let Some(policy) = &spec.backup {
+        messages.extend(quorate_backup::schedule::not_applied(&policy.schedule));
+        messages.extend(unusable_policy(policy));
+        if let Some(template) = &policy.pod_template {
+            messages.extend(reserved::strip_backup_pod(template).1);
+        }
+    }
+
+    messages
 }
 
 /// Returns why neither backups nor a change log can be written as `policy` defines them.
 pub(crate) fn unusable_policy(policy: &BackupPolicy) -> Option<String> {
-    let template = policy.pod_template.as_ref();
-    let store = || restore::unmounted(&policy.store, template, labels::BACKUP_CONTAINER);
     let problems: Vec<_> = validate::check_backup(policy).iter().map(ToString::to_string).collect();
-    (!problems.is_empty())
-        .then(|| format!("backups are stopped: {}", problems.join("; ")))
-        .or_else(|| unusable_encryption(policy))
-        .or_else(|| Some(format!("spec.backup.podTemplate is not applied: {}", check(template?).err()?)))
-        .or_else(|| Some(format!("spec.backup.store is not applied: {}", store()?)))
+    if !problems.is_empty() {
+        return Some(format!("backups are stopped: {}", problems.join("; ")));
+    }
+    if let Some(message) = unusable_encryption(policy) {
+        return Some(message);
+    }
+
+    let template = policy.pod_template.as_ref();
+    if let Some(Err(error)) = template.map(check) {
+        return Some(format!("spec.backup.podTemplate is not applied: {error}"));
+    }
+
+    let reason = restore::unmounted(&policy.store, template, labels::BACKUP_CONTAINER)?;
+    Some(format!("spec.backup.store is not applied: {reason}"))
 }
 
 /// Returns why nothing can be encrypted as `policy` requires, which also stops backups on request.

@@ -17,7 +17,12 @@ pub(super) fn affinity(cluster: &str, is_successor: bool) -> Value {
         let term = json!({"labelSelector": {"matchLabels": meta::selector(cluster)}, "topologyKey": key});
         json!({"weight": 100, "podAffinityTerm": term})
     };
-    let terms: Vec<_> = [NODE].into_iter().chain(is_successor.then_some(ZONE)).map(term).collect();
+
+    let mut terms = vec![term(NODE)];
+    if is_successor {
+        terms.push(term(ZONE));
+    }
+
     json!({"podAntiAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": terms}})
 }
 
@@ -37,6 +42,7 @@ pub(super) fn spread_constraints(cluster: &str) -> [Value; 2] {
 /// Otherwise the zone that the member leaves would look as full as the others.
 pub(super) fn ignore_predecessor(pod: &mut Value, predecessor: &str) {
     let exclusion = json!({"key": labels::MEMBER, "operator": "NotIn", "values": [predecessor]});
+
     for (list, selector) in [
         ("/spec/topologySpreadConstraints", "/labelSelector"),
         ("/spec/affinity/podAntiAffinity/requiredDuringSchedulingIgnoredDuringExecution", "/labelSelector"),

@@ -10,10 +10,7 @@ use quorate_member::guard::protocol::{
     ASSIGNMENT, Assignment, CERTIFICATES, CLIENT_PORT, CLIENT_TLS_PORT, GO_MEMORY_PERCENT, PEER_TLS_PORT,
     POD_DIR, REQUIRE_INITIAL_CHECK, VOLUME, authorities_file, certificate_file, key_file,
 };
-use quorate_plan::{
-    MemberName, PeerDomain, Scheme, Side, Sides,
-    transport::{Channel, Listen},
-};
+use quorate_plan::{MemberName, PeerDomain, Scheme, Side, Transport, transport::Listen};
 use serde_json::{Value, json};
 
 use super::{
@@ -58,20 +55,26 @@ const MESH_EXCLUSIONS: [&str; 4] = [
 /// reports readiness or an invalid restore request.
 pub fn pod(member: &EtcdMember, started: bool, context: &RenderContext) -> Result<Pod, RenderError> {
     let object = format!("Pod {}", member.name_any());
+
     // A member that was started has data and votes even while unready, so it still gets a Pod.
-    if let Some(reason) = member.spec.version.never_ready().filter(|_| !started) {
+    if !started && let Some(reason) = member.spec.version.never_ready() {
         return Err(RenderError::NeverReady { object, why: reason });
     }
-    let selection = if started { Ok(None) } else { restore::selection(member) };
-    let selection =
-        selection.map_err(|error| RenderError::NeverReady { object: object.clone(), why: error })?;
+    let selection = if started {
+        None
+    } else {
+        restore::selection(member)
+            .map_err(|error| RenderError::NeverReady { object: object.clone(), why: error })?
+    };
+
     let unwritable =
         |error: serde_json::Error| RenderError::Unwritable { object: object.clone(), why: error.to_string() };
     let mut pod = base_pod(member, started, selection, context).map_err(unwritable)?;
     ImagePull::of(member).apply(&mut pod);
+
+    let invalid =
+        |reason| RenderError::Template { template: Template::Pod, object: object.clone(), why: reason };
     if let Some(desired) = &member.spec.pod_template {
-        let invalid =
-            |reason| RenderError::Template { template: Template::Pod, object: object.clone(), why: reason };
         template::check(desired).map_err(invalid)?;
         fit_into_limits(&mut pod, desired);
         merge::merge(&mut pod, &reserved::strip_pod(desired).0);
@@ -79,19 +82,14 @@ pub fn pod(member: &EtcdMember, started: bool, context: &RenderContext) -> Resul
     if let Some(predecessor) = member.annotations().get(labels::SUCCEEDS) {
         placement::ignore_predecessor(&mut pod, predecessor);
     }
-    let mut pod: Pod = serde_json::from_value(pod).map_err(|error| RenderError::Template {
-        template: Template::Pod,
-        object: object.clone(),
-        why: error.to_string(),
-    })?;
+
+    let mut pod: Pod = serde_json::from_value(pod).map_err(|error| invalid(error.to_string()))?;
     pod.metadata.owner_references = Some(vec![meta::waiting_owner(member)]);
     meta::mark(&mut pod.metadata, pod_fingerprint(member));
     if let Some(in_place) = InPlaceFields::of(member.spec.pod_template.as_ref()).written() {
-        pod.metadata
-            .annotations
-            .get_or_insert_default()
-            .insert(labels::CHANGED_IN_PLACE.to_owned(), in_place);
+        pod.annotations_mut().insert(labels::CHANGED_IN_PLACE.to_owned(), in_place);
     }
+
     Ok(pod)
 }
 
@@ -115,8 +113,11 @@ pub fn without_user(pod: &Pod) -> Option<Pod> {
     let mut other = pod.clone();
     let context = other.spec.as_mut()?.security_context.as_mut()?;
     for id in [&mut context.run_as_user, &mut context.run_as_group, &mut context.fs_group] {
-        id.take_if(|id| *id == USER);
+        if *id == Some(USER) {
+            *id = None;
+        }
     }
+
     (other != *pod).then_some(other)
 }
 
@@ -135,10 +136,14 @@ pub fn pod_fingerprint(member: &EtcdMember) -> String {
         "storage": spec.storage.as_ref().map(|storage| &storage.empty_dir),
         "podTemplate": fingerprinted_part(spec.pod_template.as_ref()),
     });
+
     // Omitted by default, so that members without TLS keep the fingerprint that earlier releases gave them.
-    if let Some(fields) = value.as_object_mut().filter(|_| !spec.transport.is_default()) {
+    if !spec.transport.is_default()
+        && let Some(fields) = value.as_object_mut()
+    {
         fields.insert("transport".to_owned(), json!(spec.transport));
     }
+
     meta::fingerprint(&value)
 }
 
@@ -173,7 +178,7 @@ fn base_pod(
             "affinity": placement::affinity(cluster, member.annotations().contains_key(labels::SUCCEEDS)),
             "topologySpreadConstraints": placement::spread_constraints(cluster),
             "initContainers": [guard(member, context)],
-            "containers": [etcd(member, started, selection, context)?],
+            "containers": [etcd_container(member, started, selection, context)?],
             "volumes": volumes(member, started),
         },
     }))
@@ -187,17 +192,22 @@ fn base_pod(
 /// its certificate. Plaintext peer traffic stays in the mesh, which may be all that protects it.
 fn annotations(member: &EtcdMember) -> BTreeMap<&'static str, String> {
     let is_ephemeral = member.spec.storage.as_ref().is_some_and(|storage| storage.empty_dir.is_some());
-    let mut all = BTreeMap::from_iter((!is_ephemeral).then(|| (labels::SAFE_TO_EVICT, "true".to_owned())));
-    if member.spec.transport.peer.listen.has(Scheme::Https) {
-        all.extend(MESH_EXCLUSIONS.map(|name| (name, PEER_TLS_PORT.to_string())));
+
+    let mut annotations = BTreeMap::new();
+    if !is_ephemeral {
+        annotations.insert(labels::SAFE_TO_EVICT, "true".to_owned());
     }
-    all
+    if member.spec.transport.peer.listen.has(Scheme::Https) {
+        annotations.extend(MESH_EXCLUSIONS.map(|name| (name, PEER_TLS_PORT.to_string())));
+    }
+    annotations
 }
 
 /// Renders the init container, which copies the guard binary to a volume shared with the main container.
 pub(super) fn guard(member: &EtcdMember, context: &RenderContext) -> Value {
     let template = member.spec.pod_template.as_ref();
     let template = template::container(template, "initContainers", labels::INIT_CONTAINER);
+
     // A ResourceQuota may require limits. There is no ephemeral storage limit, because the kubelet would
     // apply it to the whole Pod, including data in an emptyDir.
     let limits = match template.and_then(|guard| guard.pointer("/resources/requests")) {
@@ -205,6 +215,7 @@ pub(super) fn guard(member: &EtcdMember, context: &RenderContext) -> Value {
         Some(_) => Value::Null,
         None => json!({"cpu": "500m", "memory": "64Mi"}),
     };
+
     json!({
         "name": labels::INIT_CONTAINER,
         "image": context.member_image,
@@ -216,27 +227,19 @@ pub(super) fn guard(member: &EtcdMember, context: &RenderContext) -> Value {
     })
 }
 
-fn etcd(
+fn etcd_container(
     member: &EtcdMember,
     started: bool,
     selection: Option<Selection>,
     context: &RenderContext,
 ) -> Result<Value, serde_json::Error> {
     let peers = peer_domain(&member.spec.cluster, &context.namespace, &context.cluster_domain);
-    let Sides { peer: Channel { listen: peer, .. }, client: Channel { listen: client, .. } } =
-        &member.spec.transport;
-    let listens = |name: &str| match name {
-        CLIENT => client.has(Scheme::Http),
-        CLIENT_TLS => client.has(Scheme::Https),
-        PEER => peer.has(Scheme::Http),
-        PEER_TLS => peer.has(Scheme::Https),
-        _ => true,
-    };
     let ports: Vec<_> = PORTS
         .into_iter()
-        .filter(|(name, _)| listens(name))
+        .filter(|(name, _)| listens_on(&member.spec.transport, name))
         .map(|(name, port)| json!({"name": name, "containerPort": port, "protocol": "TCP"}))
         .collect();
+
     let mut container = json!({
         "name": labels::CONTAINER,
         "image": member.spec.image,
@@ -250,17 +253,35 @@ fn etcd(
         "terminationMessagePolicy": "FallbackToLogsOnError",
         "volumeMounts": mounts(member, started),
     });
-    if let (Some(fields), Some(policy)) = (container.as_object_mut(), &member.spec.image_pull_policy) {
+
+    if let Some(policy) = &member.spec.image_pull_policy
+        && let Some(fields) = container.as_object_mut()
+    {
         fields.insert("imagePullPolicy".into(), policy.as_str().into());
     }
+
     Ok(container)
+}
+
+fn listens_on(transport: &Transport, port_name: &str) -> bool {
+    match port_name {
+        CLIENT => transport.client.listen.has(Scheme::Http),
+        CLIENT_TLS => transport.client.listen.has(Scheme::Https),
+        PEER => transport.peer.listen.has(Scheme::Http),
+        PEER_TLS => transport.peer.listen.has(Scheme::Https),
+        _ => true,
+    }
 }
 
 /// Returns the command line that starts the guard.
 fn command(member: &EtcdMember) -> Vec<String> {
     let mut command = vec![format!("{POD_DIR}/quorate"), "member".to_owned(), "run".to_owned()];
-    command.extend(client_listen(member).map(|urls| [CLIENT_LISTEN, &urls].concat()));
-    command.extend(etcd_path(member).map(|path| format!("--etcd={path}")));
+    if let Some(urls) = client_listen(member) {
+        command.push([CLIENT_LISTEN, &urls].concat());
+    }
+    if let Some(path) = etcd_path(member) {
+        command.push(format!("--etcd={path}"));
+    }
     command
 }
 
@@ -272,9 +293,12 @@ pub fn etcd_path(member: &EtcdMember) -> Option<&str> {
 
 /// Returns etcd's client listen URLs if they differ from the guard's default.
 fn client_listen(member: &EtcdMember) -> Option<String> {
+    if member.spec.transport.client.listen != Listen::Tls {
+        return None;
+    }
+
     // The second URL is etcdctl's default endpoint. In Go, 0.0.0.0 also covers IPv6 addresses.
-    let urls = || format!("https://0.0.0.0:{CLIENT_TLS_PORT},https://127.0.0.1:{CLIENT_PORT}");
-    (member.spec.transport.client.listen == Listen::Tls).then(urls)
+    Some(format!("https://0.0.0.0:{CLIENT_TLS_PORT},https://127.0.0.1:{CLIENT_PORT}"))
 }
 
 /// Returns the guard's `--client-listen` value in the existing Pod, which an earlier release may have
@@ -283,6 +307,7 @@ pub fn existing_client_listen(member: &EtcdMember, pod: Option<&Pod>) -> Option<
     let Some(pod) = pod else {
         return client_listen(member);
     };
+
     let containers = &pod.spec.as_ref()?.containers;
     let etcd = containers.iter().find(|container| container.name == labels::CONTAINER)?;
     etcd.command
@@ -297,25 +322,32 @@ fn variables(
     assignment: &Assignment,
     selection: Option<Selection>,
 ) -> Result<Vec<Value>, serde_json::Error> {
-    let mut all = vec![
+    let mut env = vec![
         json!({"name": ASSIGNMENT, "value": literal(&serde_json::to_string(assignment)?)}),
         json!({"name": POD_IP, "valueFrom": {"fieldRef": {"apiVersion": "v1", "fieldPath": "status.podIP"}}}),
     ];
     if let Some(selection) = selection {
-        all.push(json!({"name": SELECTION, "value": serde_json::to_string(&selection)?}));
+        env.push(json!({"name": SELECTION, "value": serde_json::to_string(&selection)?}));
     }
-    let extra = &member.spec.options.extra_env;
-    let go_memory = ResourceDefaults::of([member])
-        .go_memory_percent()
-        .map(|percent| (GO_MEMORY_PERCENT, percent.to_owned()));
-    let missing = etcdctl(member)
-        .into_iter()
-        .chain(go_memory)
-        .filter(|(name, _)| !extra.contains_key(*name));
-    all.extend(missing.map(|(name, value)| json!({"name": name, "value": value})));
-    let others = extra.iter().filter(|(name, _)| !is_reserved_variable(name));
-    all.extend(others.map(|(name, value)| json!({"name": name, "value": literal(value)})));
-    Ok(all)
+
+    let mut defaults = etcdctl_variables(member);
+    if let Some(percent) = ResourceDefaults::of([member]).go_memory_percent() {
+        defaults.push((GO_MEMORY_PERCENT, percent.to_owned()));
+    }
+
+    let extra_env = &member.spec.options.extra_env;
+    for (name, value) in defaults {
+        if !extra_env.contains_key(name) {
+            env.push(json!({"name": name, "value": value}));
+        }
+    }
+    for (name, value) in extra_env {
+        if !is_reserved_variable(name) {
+            env.push(json!({"name": name, "value": literal(value)}));
+        }
+    }
+
+    Ok(env)
 }
 
 /// Returns the environment variables that etcdctl needs in a member that accepts only TLS clients.
@@ -324,9 +356,10 @@ fn variables(
 /// The variables do not affect etcd, so `extraEnv` may override them.
 ///
 /// The guard binary precedes the image's etcdctl in `PATH`, and lets flags override these variables.
-fn etcdctl(member: &EtcdMember) -> Vec<(&'static str, String)> {
+fn etcdctl_variables(member: &EtcdMember) -> Vec<(&'static str, String)> {
     let file = |name: &str| format!("{CERTIFICATES}/{name}");
     let etcd_dir = etcd_path(member).and_then(|path| Some(format!("{}:", path.rsplit_once('/')?.0)));
+
     match member.spec.transport.client.listen {
         Listen::Plain | Listen::Both => Vec::new(),
         Listen::Tls => vec![
@@ -349,6 +382,7 @@ pub fn assignment(member: &EtcdMember, started: bool, peers: String) -> Assignme
     let name = MemberName(member.name_any());
     let transport = member.spec.transport.clone();
     let (peer_url, second_peer_url) = PeerDomain(peers.clone()).peer_urls(&name, transport.peer.listen);
+
     Assignment {
         uid: meta::uid(member),
         version: member.spec.version,
@@ -361,17 +395,17 @@ pub fn assignment(member: &EtcdMember, started: bool, peers: String) -> Assignme
         name,
         peers,
         started,
-        restores: restore::source(member).filter(|_| !started),
+        restores: if started { None } else { restore::source(member) },
         alone: member.annotations().contains_key(labels::SOLE_VOLUME),
     }
 }
 
 /// Returns the volumes and mounts of the backup store, as long as the member still has to restore from it.
-fn store(member: &EtcdMember, started: bool) -> Vec<(Value, Value)> {
-    let source = member.spec.restores.as_ref().filter(|_| !started);
-    source
-        .map(|source| restore::seed_volumes(source, &member.spec.cluster))
-        .unwrap_or_default()
+fn restore_volumes(member: &EtcdMember, started: bool) -> Vec<(Value, Value)> {
+    match &member.spec.restores {
+        Some(source) if !started => restore::seed_volumes(source, &member.spec.cluster),
+        _ => Vec::new(),
+    }
 }
 
 /// The volume into which the init container copies Quorate's binary. The kubelet evicts a Pod that exceeds
@@ -383,26 +417,26 @@ pub(super) fn binary_volume() -> Value {
 }
 
 fn volumes(member: &EtcdMember, started: bool) -> Vec<Value> {
-    let mut all = vec![data_volume(member), binary_volume()];
+    let mut volumes = vec![data_volume(member), binary_volume()];
     if !member.spec.transport.is_default() {
         let secret = labels::member_secret(&member.name_any());
         let source = json!({"secretName": secret, "defaultMode": CERTIFICATES_MODE});
-        all.push(json!({"name": CERTIFICATES_VOLUME, "secret": source}));
+        volumes.push(json!({"name": CERTIFICATES_VOLUME, "secret": source}));
     }
-    all.extend(store(member, started).into_iter().map(|(volume, _)| volume));
-    all
+    volumes.extend(restore_volumes(member, started).into_iter().map(|(volume, _)| volume));
+    volumes
 }
 
 fn mounts(member: &EtcdMember, started: bool) -> Vec<Value> {
-    let mut all = vec![
+    let mut mounts = vec![
         json!({"name": DATA, "mountPath": VOLUME}),
         json!({"name": BINARY_VOLUME, "mountPath": POD_DIR}),
     ];
     if !member.spec.transport.is_default() {
-        all.push(json!({"name": CERTIFICATES_VOLUME, "mountPath": CERTIFICATES, "readOnly": true}));
+        mounts.push(json!({"name": CERTIFICATES_VOLUME, "mountPath": CERTIFICATES, "readOnly": true}));
     }
-    all.extend(store(member, started).into_iter().map(|(_, mount)| mount));
-    all
+    mounts.extend(restore_volumes(member, started).into_iter().map(|(_, mount)| mount));
+    mounts
 }
 
 fn data_volume(member: &EtcdMember) -> Value {

@@ -49,6 +49,7 @@ impl ImagePull {
         {
             *image = mirrored.into();
         }
+
         if !self.secrets.is_empty() {
             let secrets: Vec<_> = self.secrets.iter().map(|name| json!({"name": name})).collect();
             merge::merge(pod, &json!({"spec": {"imagePullSecrets": secrets}}));

@@ -1,5 +1,7 @@
 //! Renders a member's PVC.
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::{
     api::core::v1::{PersistentVolumeClaim, PersistentVolumeClaimSpec, VolumeResourceRequirements},
     apimachinery::pkg::{api::resource::Quantity, apis::meta::v1::ObjectMeta},
@@ -23,28 +25,32 @@ pub fn pvc(member: &EtcdMember) -> Option<PersistentVolumeClaim> {
         Some(storage) => storage.volume_claim_template.as_ref().map(|template| &template.spec),
         None => None,
     };
+
     let owner = is_delete_policy(member.spec.deletion_policy.as_deref()).then(|| {
         vec![meta::waits::<EtcdCluster>(member.spec.cluster.clone(), member.spec.cluster_uid.clone())]
     });
+
     let mut labels = meta::member_labels(member);
     // Argo CD and similar tools treat an ownerless object with this label as their own, and prune it.
     labels.remove(labels::APP_INSTANCE);
-    let more = pvc_metadata(member.spec.storage.as_ref()).unwrap_or_default();
-    labels.extend(more.labels);
-    let annotations = [
-        (labels::SERIAL, Some(member.spec.serial.to_string())),
-        (labels::VERSION, Some(member.spec.version.to_string())),
-        (labels::TRANSPORT, transport_annotation(&member.spec.transport)),
-    ];
-    let annotations = annotations
-        .into_iter()
-        .filter_map(|(name, text)| Some((name.to_owned(), text?)));
+    let user_metadata = pvc_metadata(member.spec.storage.as_ref()).unwrap_or_default();
+    labels.extend(user_metadata.labels);
+
+    let mut annotations = BTreeMap::from([
+        (labels::SERIAL.to_owned(), member.spec.serial.to_string()),
+        (labels::VERSION.to_owned(), member.spec.version.to_string()),
+    ]);
+    if let Some(transport) = transport_annotation(&member.spec.transport) {
+        annotations.insert(labels::TRANSPORT.to_owned(), transport);
+    }
+    annotations.extend(user_metadata.annotations);
+
     Some(PersistentVolumeClaim {
         metadata: ObjectMeta {
             name: Some(member.name_any()),
             namespace: member.namespace(),
             labels: Some(labels),
-            annotations: Some(annotations.chain(more.annotations).collect()),
+            annotations: Some(annotations),
             owner_references: owner,
             ..ObjectMeta::default()
         },
@@ -56,13 +62,14 @@ pub fn pvc(member: &EtcdMember) -> Option<PersistentVolumeClaim> {
 /// Returns the PVC labels and annotations from the spec, without the reserved `quorate.dev/` keys. Adds a
 /// fingerprint annotation that shows whether a PVC is up to date.
 pub fn pvc_metadata(storage: Option<&Storage>) -> Option<ClaimMetadata> {
-    let mut more = storage?.volume_claim_template.as_ref()?.metadata.clone()?;
-    for entries in [&mut more.labels, &mut more.annotations] {
+    let mut user_metadata = storage?.volume_claim_template.as_ref()?.metadata.clone()?;
+    for entries in [&mut user_metadata.labels, &mut user_metadata.annotations] {
         entries.retain(|name, _| !name.starts_with("quorate.dev/"));
     }
-    let mark = meta::fingerprint(&more);
-    more.annotations.insert(labels::FINGERPRINT.to_owned(), mark);
-    Some(more)
+
+    let fingerprint = meta::fingerprint(&user_metadata);
+    user_metadata.annotations.insert(labels::FINGERPRINT.to_owned(), fingerprint);
+    Some(user_metadata)
 }
 
 /// Returns whether the spec asks for the PVCs to be deleted with the cluster.
@@ -77,13 +84,16 @@ fn is_delete_policy(policy: Option<&str>) -> bool {
 
 /// Returns the value of the annotation [`labels::TRANSPORT`], or `None` for a member without TLS.
 pub fn transport_annotation(transport: &Transport) -> Option<String> {
-    let written = (!transport.is_default()).then(|| serde_json::to_string(transport));
-    written.and_then(Result::ok)
+    if transport.is_default() {
+        return None;
+    }
+    serde_json::to_string(transport).ok()
 }
 
 fn pvc_spec(spec: Option<&ClaimSpec>) -> PersistentVolumeClaimSpec {
     let modes = spec.map(|spec| spec.access_modes.clone()).filter(|modes| !modes.is_empty());
     let size = spec.map_or(DEFAULT_VOLUME_SIZE, |spec| &spec.resources.requests.storage.0);
+
     PersistentVolumeClaimSpec {
         access_modes: Some(modes.unwrap_or_else(|| vec![DEFAULT_MODE.to_owned()])),
         storage_class_name: spec.and_then(|spec| spec.storage_class_name.clone()),

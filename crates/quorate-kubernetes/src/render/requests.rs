@@ -36,13 +36,13 @@ pub(crate) enum ResourceDefaults {
 impl ResourceDefaults {
     /// Returns the defaults of the cluster that has these members. A cluster without members is new.
     pub fn of<'m>(members: impl IntoIterator<Item = &'m EtcdMember>) -> Self {
-        let marked = members
-            .into_iter()
-            .map(|member| member.annotations().contains_key(labels::RESOURCE_DEFAULTS));
-        if marked.max() == Some(false) {
-            Self::Legacy
-        } else {
+        let mut members = members.into_iter().peekable();
+        let is_new = members.peek().is_none();
+
+        if is_new || members.any(|member| member.annotations().contains_key(labels::RESOURCE_DEFAULTS)) {
             Self::Current
+        } else {
+            Self::Legacy
         }
     }
 
@@ -59,7 +59,10 @@ impl ResourceDefaults {
     /// Returns the percentage of a memory limit that etcd gets as `GOMEMLIMIT`. The rest is for the guard, the kernel
     /// and the pages of the binary and the database.
     pub(super) fn go_memory_percent(self) -> Option<&'static str> {
-        (self == Self::Current).then_some("75")
+        match self {
+            Self::Legacy => None,
+            Self::Current => Some("75"),
+        }
     }
 
     /// Returns the `resources` of a member's etcd container.
@@ -83,19 +86,23 @@ impl ResourceDefaults {
     }
 
     fn resources(self, current: Requests) -> Value {
-        json!({"requests": Value::from_iter(if self == Self::Legacy { LEGACY } else { current })})
+        let requests = if self == Self::Legacy { LEGACY } else { current };
+        json!({"requests": Value::from_iter(requests)})
     }
 
     /// Tells the owner of an older cluster what to set, unless the Pod template has a CPU request.
     pub fn advice(self, template: Option<&Value>) -> Option<String> {
         let etcd = template::container(template, "containers", labels::CONTAINER);
+        let has_cpu_request = etcd.and_then(|etcd| etcd.pointer("/resources/requests/cpu")).is_some();
+        if self != Self::Legacy || has_cpu_request {
+            return None;
+        }
+
         let [(_, cpu), (_, memory)] = MEMBER;
-        (self == Self::Legacy && etcd.and_then(|etcd| etcd.pointer("/resources/requests/cpu")).is_none()).then(|| {
-            format!(
-                "the members request too little CPU to serve on a busy node: set resources.requests of the etcd \
-                 container in spec.podTemplate to at least {{cpu: {cpu}, memory: {memory}}}"
-            )
-        })
+        Some(format!(
+            "the members request too little CPU to serve on a busy node: set resources.requests of the etcd \
+             container in spec.podTemplate to at least {{cpu: {cpu}, memory: {memory}}}"
+        ))
     }
 }
 
@@ -108,12 +115,18 @@ pub(super) fn fit_into_limits(pod: &mut Value, template: &Value) {
         let name = pod.pointer(&format!("/spec/{list}/0/name"))?.as_str()?;
         template::container(Some(template), list, name)?.get("resources")
     };
-    let (main, init) = (resources("containers"), resources("initContainers"));
-    let whole = template.pointer("/spec/resources");
+    let main = resources("containers");
+    let init = resources("initContainers");
+    let pod_level = template.pointer("/spec/resources");
+
     for kind in ["cpu", "memory", "ephemeral-storage"] {
-        let [requests, limits] =
-            ["requests", "limits"].map(|field| [main, whole, init].map(|of| of?.get(field)?.get(kind)));
-        let ([_, pod_request, init_request], [main_limit, pod_limit, _]) = (requests, limits);
+        let quantities =
+            |field: &str| [main, pod_level, init].map(|resources| resources?.get(field)?.get(kind));
+        let requests = quantities("requests");
+        let limits = quantities("limits");
+        let [_, pod_request, init_request] = requests;
+        let [main_limit, pod_limit, _] = limits;
+
         let path = |list: &str, field: &str| format!("/spec/{list}/0/resources/{field}/{kind}");
         lower(pod, &path("containers", "requests"), &[main_limit, pod_limit, pod_request]);
         lower(pod, &path("initContainers", "requests"), &[requests, limits].concat());
@@ -129,6 +142,7 @@ fn lower(pod: &mut Value, path: &str, ceilings: &[Option<&Value>]) {
     let Some(default) = pod.pointer_mut(path) else {
         return;
     };
+
     for ceiling in ceilings.iter().copied().flatten() {
         if amount(ceiling).is_some_and(|ceiling| Some(ceiling) < amount(default)) {
             default.clone_from(ceiling);

@@ -60,31 +60,41 @@ pub(super) fn strip_pod(template: &Value) -> (Value, Vec<String>) {
     let mut strip = Strip::default();
     let mut template = template.clone();
     let root = "spec.podTemplate";
+
     strip.metadata(root, &mut template, &[]);
     if let Some(spec) = strip.object(root, &mut template, "spec") {
         let path = &format!("{root}.spec");
         strip.fields(path, spec, POD_FIELDS);
         strip.list(path, spec, "readinessGates", |_, _, _| true);
+
         strip.list(path, spec, "volumes", |strip, path, volume| {
-            let is_own = named(volume, &names::VOLUMES);
-            if is_own {
+            let is_reserved = has_name(volume, &names::VOLUMES);
+            if is_reserved {
                 strip.ignore(path, "the operator reserves this volume name; use another name");
             }
-            !is_own
+            !is_reserved
         });
+
         strip.list(path, spec, "initContainers", |strip, path, container| {
-            if named(container, &[labels::INIT_CONTAINER]) {
-                strip.only(path, container, &["name", "resources"], "the operator manages this container");
+            if has_name(container, &[labels::INIT_CONTAINER]) {
+                strip.keep_only(
+                    path,
+                    container,
+                    &["name", "resources"],
+                    "the operator manages this container",
+                );
             }
             true
         });
+
         strip.list(path, spec, "containers", |strip, path, container| {
-            if named(container, &[labels::CONTAINER]) {
+            if has_name(container, &[labels::CONTAINER]) {
                 strip.etcd(path, container);
             }
             true
         });
     }
+
     (template, strip.ignored)
 }
 
@@ -107,10 +117,12 @@ pub(super) fn strip_service(template: &Value) -> (Value, Vec<String>) {
     let mut strip = Strip::default();
     let mut template = template.clone();
     let root = "spec.services.client";
+
     strip.metadata(root, &mut template, &[]);
     if let Some(spec) = strip.object(root, &mut template, "spec") {
         let path = &format!("{root}.spec");
         strip.fields(path, spec, SERVICE_FIELDS);
+
         if spec.get("type").and_then(Value::as_str) == Some("ExternalName") {
             spec.remove("type");
             strip.ignore(
@@ -118,18 +130,20 @@ pub(super) fn strip_service(template: &Value) -> (Value, Vec<String>) {
                 "an ExternalName Service would not point to the members; use another type",
             );
         }
+
         strip.list(path, spec, "ports", |strip, path, port| {
             let number = port.get("port").and_then(Value::as_u64);
-            if [CLIENT_PORT, CLIENT_TLS_PORT]
+            let is_client_port = [CLIENT_PORT, CLIENT_TLS_PORT]
                 .iter()
-                .any(|reserved| Some(u64::from(*reserved)) == number)
-            {
+                .any(|reserved| Some(u64::from(*reserved)) == number);
+            if is_client_port {
                 let allowed = ["port", "nodePort", "appProtocol"];
-                strip.only(path, port, &allowed, "etcd clients connect through this port");
+                strip.keep_only(path, port, &allowed, "etcd clients connect through this port");
             }
             true
         });
     }
+
     (template, strip.ignored)
 }
 
@@ -153,11 +167,11 @@ impl Strip {
         field: &str,
     ) -> Option<&'a mut Map<String, Value>> {
         let fields = value.as_object_mut()?;
-        self.not_null(path, fields, field);
+        self.reject_deletion(path, fields, field);
         fields.get_mut(field)?.as_object_mut()
     }
 
-    fn not_null(&mut self, path: &str, fields: &mut Map<String, Value>, field: &str) {
+    fn reject_deletion(&mut self, path: &str, fields: &mut Map<String, Value>, field: &str) {
         if fields.get(field).is_some_and(merge::deletes) {
             fields.remove(field);
             self.ignore(
@@ -167,11 +181,12 @@ impl Strip {
         }
     }
 
-    /// Removes the reserved metadata. `own` has the keys that only this kind of object reserves.
-    fn metadata(&mut self, root: &str, template: &mut Value, own: &[&str]) {
+    /// Removes the reserved metadata. Only this kind of object reserves `extra_keys`.
+    fn metadata(&mut self, root: &str, template: &mut Value, extra_keys: &[&str]) {
         let Some(metadata) = self.object(root, template, "metadata") else {
             return;
         };
+
         let path = &format!("{root}.metadata");
         metadata.retain(|field, _| {
             let keep = ["labels", "annotations"].contains(&field.as_str());
@@ -183,39 +198,42 @@ impl Strip {
             }
             keep
         });
+
         for field in ["labels", "annotations"] {
-            self.not_null(path, metadata, field);
+            self.reject_deletion(path, metadata, field);
             let Some(entries) = metadata.get_mut(field).and_then(Value::as_object_mut) else {
                 continue;
             };
+
             entries.retain(|key, _| {
-                let reserved = labels::RESERVED.contains(&key.as_str())
-                    || own.contains(&key.as_str())
+                let is_reserved = labels::RESERVED.contains(&key.as_str())
+                    || extra_keys.contains(&key.as_str())
                     || [labels::FINGERPRINT, labels::CHANGED_IN_PLACE].contains(&key.as_str());
-                if reserved {
+                if is_reserved {
                     self.ignore(
                         &format!("{path}.{field}.{key}"),
                         "the operator reserves this key; use another key",
                     );
                 }
-                !reserved
+                !is_reserved
             });
         }
     }
 
     fn fields(&mut self, path: &str, fields: &mut Map<String, Value>, reserved: &[(&str, &str)]) {
-        for (field, replacement) in reserved {
+        for (field, reason) in reserved {
             if fields.remove(*field).is_some() {
-                self.ignore(&format!("{path}.{field}"), replacement);
+                self.ignore(&format!("{path}.{field}"), reason);
             }
         }
     }
 
     /// Removes all fields of an object except the `allowed` ones.
-    fn only(&mut self, path: &str, value: &mut Value, allowed: &[&str], reason: &str) {
+    fn keep_only(&mut self, path: &str, value: &mut Value, allowed: &[&str], reason: &str) {
         let Some(fields) = value.as_object_mut() else {
             return;
         };
+
         fields.retain(|field, _| {
             let keep = allowed.contains(&field.as_str());
             if !keep {
@@ -233,10 +251,11 @@ impl Strip {
         field: &str,
         mut keep: impl FnMut(&mut Self, &str, &mut Value) -> bool,
     ) {
-        self.not_null(path, fields, field);
+        self.reject_deletion(path, fields, field);
         let Some(items) = fields.get_mut(field).and_then(Value::as_array_mut) else {
             return;
         };
+
         let mut index = 0;
         items.retain_mut(|item| {
             let path = match item.get("name").and_then(Value::as_str) {
@@ -253,37 +272,37 @@ impl Strip {
         let Some(fields) = container.as_object_mut() else {
             return;
         };
+
         if has_binary {
             // The path is passed to the guard as `--etcd` instead.
             fields.remove("command");
         }
         self.fields(path, fields, ETCD_FIELDS);
+
         self.list(path, fields, "env", |strip, path, variable| {
             let name = variable.get("name").and_then(Value::as_str).unwrap_or_default();
-            let reserved = name.starts_with("ETCD_") || names::is_reserved_variable(name);
-            if reserved {
+            let is_reserved = name.starts_with("ETCD_") || names::is_reserved_variable(name);
+            if is_reserved {
                 strip.ignore(path, "it would override the member's configuration; use spec.etcd");
             }
-            !reserved
+            !is_reserved
         });
+
         self.list(path, fields, "ports", |strip, path, port| {
             let number = port.get("containerPort").and_then(Value::as_u64);
             if names::PORTS.iter().any(|(_, reserved)| Some(u64::from(*reserved)) == number) {
                 let allowed = ["containerPort", "hostPort", "hostIP"];
-                strip.only(path, port, &allowed, "the operator manages this port");
+                strip.keep_only(path, port, &allowed, "the operator manages this port");
             }
             true
         });
+
         self.list(path, fields, "volumeMounts", |strip, path, mount| {
-            let at = mount.get("mountPath").and_then(Value::as_str).unwrap_or_default();
-            let below = |reserved: &str| {
-                at.strip_prefix(reserved)
-                    .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-            };
+            let mount_path = mount.get("mountPath").and_then(Value::as_str).unwrap_or_default();
             // A mount at or below one of these paths would hide the member's files.
             let reserved = [protocol::VOLUME, protocol::POD_DIR, protocol::CERTIFICATES]
                 .into_iter()
-                .find(|reserved| below(reserved));
+                .find(|reserved| is_at_or_below(mount_path, reserved));
             if let Some(reserved) = reserved {
                 strip.ignore(
                     path,
@@ -304,7 +323,12 @@ pub(super) fn etcd_path(container: &Value) -> Option<&str> {
     }
 }
 
-fn named(item: &Value, names: &[&str]) -> bool {
+fn is_at_or_below(path: &str, directory: &str) -> bool {
+    path.strip_prefix(directory)
+        .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+fn has_name(item: &Value, names: &[&str]) -> bool {
     item.get("name")
         .and_then(Value::as_str)
         .is_some_and(|name| names.contains(&name))

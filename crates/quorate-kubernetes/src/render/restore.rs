@@ -72,7 +72,9 @@ pub fn succeeds(member: &EtcdMember, cluster: &EtcdCluster) -> bool {
 /// Returns the cluster ID and the provenance that the last restore of an EtcdCluster has recorded.
 pub(crate) fn last_restore(cluster: &impl ResourceExt) -> Option<(ClusterId, Provenance)> {
     let (id, json) = cluster.annotations().get(labels::LINEAGE)?.split_once('/')?;
-    Some((id.parse::<TimelineId>().ok()?.cluster_id, serde_json::from_str(json).ok()?))
+    let cluster_id = id.parse::<TimelineId>().ok()?.cluster_id;
+    let provenance = serde_json::from_str(json).ok()?;
+    Some((cluster_id, provenance))
 }
 
 /// Returns the lineage and the intent of the etcd cluster that the status describes.
@@ -80,74 +82,104 @@ pub fn lineage(cluster: &EtcdCluster) -> Provenance {
     let Some(status) = &cluster.status else {
         return Provenance::default();
     };
+
     // An older operator leaves the annotation unchanged when it restores the cluster again.
-    let stored = last_restore(cluster).filter(|(id, _)| Some(id.to_string()) == status.cluster_id);
-    let in_message =
-        || Some(backup::compat::lineage_in_message(&status.get(ConditionType::Restored)?.message).into());
-    stored.map(|(_, provenance)| provenance).or_else(in_message).unwrap_or_default()
+    if let Some((id, provenance)) = last_restore(cluster)
+        && Some(id.to_string()) == status.cluster_id
+    {
+        return provenance;
+    }
+
+    match status.get(ConditionType::Restored) {
+        Some(condition) => backup::compat::lineage_in_message(&condition.message).into(),
+        None => Provenance::default(),
+    }
 }
 
 /// Returns the volumes and mounts through which a Pod accesses a backup store.
 pub(super) fn store_volumes(store: &BackupStore, read_only: bool) -> Vec<(Value, Value)> {
-    let pvc = store.claim_name.as_ref().map(|name| {
+    let mut volumes = Vec::new();
+
+    if let Some(name) = &store.claim_name {
         let volume = json!({"name": BACKUPS, "persistentVolumeClaim": {"claimName": name}});
-        (volume, json!({"name": BACKUPS, "mountPath": pod::VOLUME, "readOnly": read_only}))
-    });
-    let settings = store.secret_name.as_ref().map(|name| {
+        let mount = json!({"name": BACKUPS, "mountPath": pod::VOLUME, "readOnly": read_only});
+        volumes.push((volume, mount));
+    }
+
+    if let Some(name) = &store.secret_name {
         let source = json!({"secretName": name, "defaultMode": CERTIFICATES_MODE});
-        (
-            json!({"name": STORE, "secret": source}),
-            json!({"name": STORE, "mountPath": pod::SETTINGS, "readOnly": true}),
-        )
-    });
-    pvc.into_iter().chain(settings).collect()
+        let volume = json!({"name": STORE, "secret": source});
+        let mount = json!({"name": STORE, "mountPath": pod::SETTINGS, "readOnly": true});
+        volumes.push((volume, mount));
+    }
+
+    volumes
 }
 
 /// Returns the volumes and mounts through which a Pod reads and decrypts a backup. The Secret with the private keys
 /// is optional, so that it can be deleted after a restore, and so that its absence is reported as a missing key.
 pub(super) fn source_volumes(source: &BackupSource) -> Vec<(Value, Value)> {
-    let secret = source.identity.as_ref().and_then(|identity| identity.secret_name.as_deref());
-    let identity = secret.map(|secret| optional_secret("quorate-identity", secret, pod::IDENTITY));
-    store_volumes(&source.store, true).into_iter().chain(identity).collect()
+    let mut volumes = store_volumes(&source.store, true);
+    if let Some(secret) = source.identity.as_ref().and_then(|identity| identity.secret_name.as_deref()) {
+        volumes.push(optional_secret("quorate-identity", secret, pod::IDENTITY));
+    }
+    volumes
 }
 
 /// Like [`source_volumes`], with the admin password that the first member sets in the restored data.
 pub(super) fn seed_volumes(source: &BackupSource, cluster: &str) -> Vec<(Value, Value)> {
-    let login = optional_secret("quorate-login", &labels::login_secret(cluster), pod::LOGIN);
-    source_volumes(source).into_iter().chain([login]).collect()
+    let mut volumes = source_volumes(source);
+    volumes.push(optional_secret("quorate-login", &labels::login_secret(cluster), pod::LOGIN));
+    volumes
 }
 
 /// Returns the volume and the mount for a Secret that need not exist.
 pub(super) fn optional_secret(volume: &str, secret: &str, path: &str) -> (Value, Value) {
     let secret = json!({"secretName": secret, "defaultMode": CERTIFICATES_MODE, "optional": true});
-    (json!({"name": volume, "secret": secret}), json!({"name": volume, "mountPath": path, "readOnly": true}))
+    let mount = json!({"name": volume, "mountPath": path, "readOnly": true});
+    (json!({"name": volume, "secret": secret}), mount)
 }
 
 /// Returns why a store that names a directory cannot be used: `template` mounts no persistent volume there in
 /// `container`. Returns `None` for every other store.
 pub(super) fn unmounted(store: &BackupStore, template: Option<&Value>, container: &str) -> Option<String> {
-    let address = store.url.as_ref().map(|_| store.address(pod::VOLUME))?;
+    let address = match store.url {
+        Some(_) => store.address(pod::VOLUME),
+        None => return None,
+    };
     let directory = match address.split_once("://") {
-        Some((scheme, path)) => scheme.eq_ignore_ascii_case("file").then_some(Path::new(path))?,
+        Some((scheme, path)) if scheme.eq_ignore_ascii_case("file") => Path::new(path),
+        Some(_) => return None,
         None => Path::new(&address),
     };
-    let persists = |mount: &&Value| {
-        let name = mount.get("name").and_then(Value::as_str).unwrap_or_default();
-        let volume = template::container(template, "volumes", name);
-        volume.is_some_and(|volume| ["emptyDir", "ephemeral"].iter().all(|kind| volume.get(kind).is_none()))
-    };
-    let mounts =
-        template::container(template, "containers", container).and_then(|item| item.get("volumeMounts"));
-    let mut paths = (mounts.and_then(Value::as_array).into_iter().flatten())
-        .filter(persists)
-        .filter_map(|mount| mount.get("mountPath")?.as_str());
-    let escapes = directory.components().any(|part| part == Component::ParentDir);
-    (escapes || !paths.any(|path| directory.starts_with(path))).then(|| {
-        format!(
-            "{address} is a directory inside the Pod, and would be lost with it; use claimName or an object store, \
-             or mount a persistent volume there in container {container} of the Pod template"
-        )
-    })
+
+    let may_escape = directory.components().any(|part| part == Component::ParentDir);
+    if !may_escape && is_on_persistent_volume(directory, template, container) {
+        return None;
+    }
+
+    Some(format!(
+        "{address} is a directory inside the Pod, and would be lost with it; use claimName or an object store, \
+         or mount a persistent volume there in container {container} of the Pod template"
+    ))
+}
+
+fn is_on_persistent_volume(directory: &Path, template: Option<&Value>, container: &str) -> bool {
+    let mounts = template::container(template, "containers", container)
+        .and_then(|container| container.get("volumeMounts")?.as_array());
+
+    mounts
+        .into_iter()
+        .flatten()
+        .filter(|mount| is_persistent(mount, template))
+        .filter_map(|mount| mount.get("mountPath")?.as_str())
+        .any(|path| directory.starts_with(path))
+}
+
+fn is_persistent(mount: &Value, template: Option<&Value>) -> bool {
+    let name = mount.get("name").and_then(Value::as_str).unwrap_or_default();
+    let volume = template::container(template, "volumes", name);
+    volume.is_some_and(|volume| volume.get("emptyDir").is_none() && volume.get("ephemeral").is_none())
 }
 
 /// Returns the restore source for the guard of a member that starts from a backup.
@@ -177,24 +209,29 @@ pub(crate) fn selection(member: &EtcdMember) -> Result<Option<Selection>, String
     let Some(source) = &member.spec.restores else {
         return Ok(None);
     };
+
     let refused = |field: &str, reason: String| format!("{}invalid {field}: {reason}", pod::REFUSED);
     let parse = |field: &str, text: Option<&String>| {
         text.map(|text| text.parse::<TimelineId>())
             .transpose()
             .map_err(|error| refused(field, error))
     };
+
     target(member, source).map_err(|error| refused("at", error))?;
     if source.identity.as_ref().is_some_and(|identity| !identity.files.is_empty()) {
         return Err(refused("identity", "files are not supported on Kubernetes; use secretName".to_owned()));
     }
+
     let replaced = parse(labels::REPLACES, member.annotations().get(labels::REPLACES))?;
     // A restore in place must never replace the data with nothing.
     let optional = source.optional && replaced.is_none();
+
     // Such a directory is always empty, so the cluster would start empty after a disaster.
     let template = member.spec.pod_template.as_ref();
-    if let Some(reason) = unmounted(&source.store, template, labels::CONTAINER).filter(|_| optional) {
+    if optional && let Some(reason) = unmounted(&source.store, template, labels::CONTAINER) {
         return Err(refused("store", reason));
     }
+
     Ok(Some(Selection {
         timeline: parse("timeline", source.timeline.as_ref())?,
         replaces: replaced.map(|id| id.cluster_id),

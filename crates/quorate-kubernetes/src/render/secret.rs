@@ -27,11 +27,8 @@ pub fn client_secret(cluster: &EtcdCluster, name: String, data: SecretData) -> S
 /// Renders the Secret with the admin credentials. It has no owner, because the volumes and backups that need
 /// the password outlive the cluster.
 pub fn login_secret(cluster: &EtcdCluster, name: String, data: SecretData) -> Secret {
-    secret(
-        ObjectMeta { name: Some(name), namespace: cluster.namespace(), ..ObjectMeta::default() },
-        "kubernetes.io/basic-auth",
-        data,
-    )
+    let metadata = ObjectMeta { name: Some(name), namespace: cluster.namespace(), ..ObjectMeta::default() };
+    secret(metadata, "kubernetes.io/basic-auth", data)
 }
 
 /// Renders a member's Secret. The EtcdMember owns it.
@@ -56,15 +53,10 @@ pub fn user_secret(namespace: &str, name: String, (user, uid): (&str, &str), dat
         owner_references: Some(vec![owner]),
         ..ObjectMeta::default()
     };
-    secret(
-        metadata,
-        if ["tls.crt", "tls.key"].iter().all(|key| data.contains_key(*key)) {
-            "kubernetes.io/tls"
-        } else {
-            "Opaque"
-        },
-        data,
-    )
+
+    let has_key_pair = data.contains_key("tls.crt") && data.contains_key("tls.key");
+    let kind = if has_key_pair { "kubernetes.io/tls" } else { "Opaque" };
+    secret(metadata, kind, data)
 }
 
 fn secret(metadata: ObjectMeta, kind: &str, secret_data: SecretData) -> Secret {
@@ -92,6 +84,7 @@ pub fn certificate_names(
             name,
         ]
     };
+
     let peers = labels::peer_service(cluster);
     let clients = labels::client_service(cluster);
     let shared = match side {
@@ -99,15 +92,21 @@ pub fn certificate_names(
         Side::Client => forms(clients),
     };
     let loopback = ["localhost", "127.0.0.1", "::1"].map(str::to_owned);
-    let all = forms(format!("{member}.{peers}")).into_iter().chain(shared).chain(loopback);
-    all.map(|name| name.to_lowercase()).collect()
+
+    forms(format!("{member}.{peers}"))
+        .into_iter()
+        .chain(shared)
+        .chain(loopback)
+        .map(|name| name.to_lowercase())
+        .collect()
 }
 
 /// Returns a member's client URLs, one for each scheme that it listens on. Each scheme has its own port.
 pub fn client_urls(name: &str, domain: &str, listen: Listen) -> Vec<String> {
     let ports = [(Scheme::Http, CLIENT_PORT), (Scheme::Https, CLIENT_TLS_PORT)];
-    let listens = ports.into_iter().filter(|(scheme, _)| listen.has(*scheme));
-    listens
+    ports
+        .into_iter()
+        .filter(|(scheme, _)| listen.has(*scheme))
         .map(|(scheme, port)| format!("{}://{name}.{domain}:{port}", scheme.name()))
         .collect()
 }

@@ -50,12 +50,14 @@ pub fn client_service(cluster: &EtcdCluster, listens: &[Listen]) -> Result<Servi
     let Some(desired) = cluster.spec.services.as_ref().and_then(|services| services.client.as_ref()) else {
         return Ok(service);
     };
+
     let invalid = |reason: String| RenderError::Template {
         template: Template::ClientService,
         object: format!("Service {name}"),
         why: reason,
     };
     template::check_service(desired).map_err(invalid)?;
+
     let mut merged: Value = serde_json::to_value(service).map_err(|error| invalid(error.to_string()))?;
     merge::merge(&mut merged, &reserved::strip_service(desired).0);
     let mut service: Service = serde_json::from_value(merged).map_err(|error| invalid(error.to_string()))?;
@@ -68,14 +70,15 @@ pub fn client_service(cluster: &EtcdCluster, listens: &[Listen]) -> Result<Servi
 /// A connection may reach any member, so the standard port is plaintext only while all members accept
 /// plaintext, and TLS otherwise. The TLS port always uses TLS, so clients can move to it one at a time.
 fn client_ports(listens: &[Listen]) -> Vec<ServicePort> {
-    let all = |scheme| listens.iter().all(|listen| listen.has(scheme));
-    let usual = if all(Scheme::Http) {
+    let all_accept = |scheme| listens.iter().all(|listen| listen.has(scheme));
+    let standard_target = if all_accept(Scheme::Http) {
         names::CLIENT
     } else {
         names::CLIENT_TLS
     };
-    let mut ports = vec![port("client", CLIENT_PORT, IntOrString::String(usual.into()))];
-    if !listens.is_empty() && all(Scheme::Https) {
+
+    let mut ports = vec![port("client", CLIENT_PORT, IntOrString::String(standard_target.into()))];
+    if !listens.is_empty() && all_accept(Scheme::Https) {
         ports.push(port("client-tls", CLIENT_TLS_PORT, IntOrString::String(names::CLIENT_TLS.into())));
     }
     ports
@@ -92,6 +95,7 @@ fn mark(service: &mut Service) {
     if let Some(annotations) = &mut service.metadata.annotations {
         annotations.remove(labels::FINGERPRINT);
     }
+
     let meta = &service.metadata;
     let fingerprint = meta::fingerprint(&(&meta.labels, &meta.annotations, &service.spec));
     meta::mark(&mut service.metadata, fingerprint);

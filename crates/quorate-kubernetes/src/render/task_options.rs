@@ -20,9 +20,10 @@ pub struct TaskOptions {
 impl TaskOptions {
     /// Returns the options with which a check tells the store of a restore.
     pub fn announcing(provenance: Provenance) -> Self {
-        match provenance.is_successor() {
-            true => Self { arguments: provenance.flags(), writes: true, cluster_id: None },
-            false => Self::default(),
+        if provenance.is_successor() {
+            Self { arguments: provenance.flags(), writes: true, cluster_id: None }
+        } else {
+            Self::default()
         }
     }
 
@@ -34,15 +35,19 @@ impl TaskOptions {
                 .command
                 .get_or_insert_default()
                 .extend(self.arguments.iter().map(|word| literal(word)));
+
             if let Some(id) = &self.cluster_id {
                 let variable =
                     EnvVar { name: pod::CLUSTER_ID.into(), value: Some(literal(id)), value_from: None };
                 container.env.get_or_insert_default().push(variable);
             }
-            let mounts = container.volume_mounts.iter_mut().flatten();
-            mounts
-                .filter(|mount| self.writes && mount.name == BACKUPS)
-                .for_each(|mount| mount.read_only = None);
+
+            if self.writes {
+                let mounts = container.volume_mounts.iter_mut().flatten();
+                for mount in mounts.filter(|mount| mount.name == BACKUPS) {
+                    mount.read_only = None;
+                }
+            }
         }
     }
 }

@@ -18,15 +18,16 @@ use crate::labels;
 /// item without its merge key.
 pub fn check(template: &Value) -> Result<(), String> {
     validate::<PodTemplateSpec>(template)?;
+
     // The API server's own error names neither the field nor the value.
     for (path, value) in quantities(template) {
-        if value
-            .as_str()
-            .is_some_and(|text| Quantity(text.trim().to_owned()).parse().is_none())
+        if let Some(text) = value.as_str()
+            && Quantity(text.trim().to_owned()).parse().is_none()
         {
             return Err(format!("{path}: {value} is not a quantity; use a value such as 1Gi, 1G or 500m"));
         }
     }
+
     Ok(())
 }
 
@@ -34,38 +35,45 @@ pub fn check(template: &Value) -> Result<(), String> {
 fn quantities(template: &Value) -> Vec<(String, &Value)> {
     let mut owners = Vec::from_iter(template.get("spec").map(|spec| ("spec".to_owned(), spec)));
     for list in ["containers", "initContainers", "volumes"] {
-        let items = containers(Some(template), list).enumerate();
-        let applied = items.filter(|(_, item)| list != "volumes" || !names::VOLUMES.contains(&name(item)));
-        owners.extend(applied.map(|(index, item)| (format!("spec.{list}[{index}]"), item)));
-    }
-    let mut found = Vec::new();
-    for (path, owner) in owners {
-        found.extend(
-            owner
-                .pointer("/emptyDir/sizeLimit")
-                .map(|size| (format!("{path}.emptyDir.sizeLimit"), size)),
-        );
-        for kind in ["requests", "limits"] {
-            let amounts = owner.pointer(&format!("/resources/{kind}")).and_then(Value::as_object);
-            for (resource, value) in amounts.into_iter().flatten() {
-                found.push((format!("{path}.resources.{kind}.{resource}"), value));
+        for (index, item) in containers(Some(template), list).enumerate() {
+            let is_reserved = list == "volumes" && names::VOLUMES.contains(&name(item));
+            if !is_reserved {
+                owners.push((format!("spec.{list}[{index}]"), item));
             }
         }
     }
-    found
+
+    let mut quantities = Vec::new();
+    for (path, owner) in owners {
+        if let Some(size) = owner.pointer("/emptyDir/sizeLimit") {
+            quantities.push((format!("{path}.emptyDir.sizeLimit"), size));
+        }
+        for kind in ["requests", "limits"] {
+            let amounts = owner.pointer(&format!("/resources/{kind}")).and_then(Value::as_object);
+            for (resource, value) in amounts.into_iter().flatten() {
+                quantities.push((format!("{path}.resources.{kind}.{resource}"), value));
+            }
+        }
+    }
+
+    quantities
 }
 
 /// Describes the containers that a template adds without an image, which suggests a mistyped name. This is no error, because an
 /// admission webhook may set the image. `main` is the container that the operator creates.
 pub(super) fn without_image(field: &str, template: Option<&Value>, main: &str) -> Vec<String> {
-    let mut found = Vec::new();
+    let mut warnings = Vec::new();
     for (list, own) in [("containers", main), ("initContainers", labels::INIT_CONTAINER)] {
-        let lacking = containers(template, list).filter(|item| item.get("image").is_none());
-        found.extend(lacking.map(name).filter(|name| *name != own).map(|name| {
-            format!("{field} adds the container {name} without an image; to change the operator's container, name it {own}")
-        }));
+        for container in containers(template, list) {
+            let name = name(container);
+            if name != own && container.get("image").is_none() {
+                warnings.push(format!(
+                    "{field} adds the container {name} without an image; to change the operator's container, name it {own}"
+                ));
+            }
+        }
     }
-    found
+    warnings
 }
 
 fn name(item: &Value) -> &str {
@@ -109,6 +117,7 @@ fn validate<T: DeserializeOwned>(template: &Value) -> Result<(), String> {
     if !template.is_object() {
         return Err("expected an object with the fields metadata and spec".into());
     }
+
     let unknown = read::<T>(&template).map_err(|error| match locate_error::<T>(&template) {
         field_path if field_path.is_empty() => error,
         field_path => format!("{field_path}: {error}"),
@@ -117,6 +126,7 @@ fn validate<T: DeserializeOwned>(template: &Value) -> Result<(), String> {
         let fields = if unknown.len() == 1 { "field" } else { "fields" };
         return Err(format!("unknown {fields} {}", unknown.join(", ")));
     }
+
     let mut missing_keys = Vec::new();
     find_missing_keys("", "", &template, &mut missing_keys);
     if missing_keys.is_empty() {
@@ -129,8 +139,8 @@ fn validate<T: DeserializeOwned>(template: &Value) -> Result<(), String> {
 /// Deserializes a template as `T`, and returns the paths of the unknown fields.
 fn read<T: DeserializeOwned>(template: &Value) -> Result<Vec<String>, String> {
     let mut unknown = Vec::new();
-    let noted = |path: serde_ignored::Path<'_>| unknown.push(dotted(&path));
-    serde_ignored::deserialize::<_, _, T>(template, noted).map_err(|error| error.to_string())?;
+    let on_unknown = |path: serde_ignored::Path<'_>| unknown.push(dotted(&path));
+    serde_ignored::deserialize::<_, _, T>(template, on_unknown).map_err(|error| error.to_string())?;
     Ok(unknown)
 }
 
@@ -138,17 +148,21 @@ fn read<T: DeserializeOwned>(template: &Value) -> Result<Vec<String>, String> {
 fn dotted(path: &serde_ignored::Path<'_>) -> String {
     use serde_ignored::Path;
 
-    let join = |parent: &Path<'_>, name: &str| match dotted(parent) {
-        parent if parent.is_empty() => name.to_owned(),
-        parent => format!("{parent}.{name}"),
-    };
     match path {
         Path::Root => String::new(),
         Path::Seq { parent, index } => format!("{}[{index}]", dotted(parent)),
-        Path::Map { parent, key } => join(parent, key),
+        Path::Map { parent, key } => join_path(&dotted(parent), key),
         Path::Some { parent } | Path::NewtypeStruct { parent } | Path::NewtypeVariant { parent } => {
             dotted(parent)
         }
+    }
+}
+
+fn join_path(parent: &str, name: &str) -> String {
+    if parent.is_empty() {
+        name.to_owned()
+    } else {
+        format!("{parent}.{name}")
     }
 }
 
@@ -161,25 +175,24 @@ fn locate_error<T: DeserializeOwned>(template: &Value) -> String {
         let children: Vec<(String, String)> = match template.pointer(&pointer) {
             Some(Value::Object(fields)) => fields
                 .keys()
-                .map(|name| {
-                    let dot = if field_path.is_empty() { "" } else { "." };
-                    (format!("{field_path}{dot}{name}"), name.replace('~', "~0").replace('/', "~1"))
-                })
+                .map(|name| (join_path(&field_path, name), name.replace('~', "~0").replace('/', "~1")))
                 .collect(),
             Some(Value::Array(items)) => (0..items.len())
                 .map(|index| (format!("{field_path}[{index}]"), index.to_string()))
                 .collect(),
             _ => return field_path,
         };
+
         let culprit = children.into_iter().find(|(_, token)| {
             let mut rest = template.clone();
             remove(&mut rest, &pointer, token);
             read::<T>(&rest).is_ok()
         });
-        let Some((named, token)) = culprit else {
+        let Some((child_path, token)) = culprit else {
             return field_path;
         };
-        field_path = named;
+
+        field_path = child_path;
         pointer = format!("{pointer}/{token}");
     }
 }
@@ -200,12 +213,11 @@ fn remove(value: &mut Value, pointer: &str, token: &str) {
 }
 
 /// Collects a message for each list item that cannot be merged because it lacks its merge key.
-fn find_missing_keys(path: &str, field: &str, value: &Value, found: &mut Vec<String>) {
+fn find_missing_keys(path: &str, field: &str, value: &Value, messages: &mut Vec<String>) {
     match value {
         Value::Object(fields) => {
             for (name, value) in fields {
-                let dot = if path.is_empty() { "" } else { "." };
-                find_missing_keys(&format!("{path}{dot}{name}"), name, value, found);
+                find_missing_keys(&join_path(path, name), name, value, messages);
             }
         }
         Value::Array(items) => {
@@ -213,9 +225,10 @@ fn find_missing_keys(path: &str, field: &str, value: &Value, found: &mut Vec<Str
                 let path = format!("{path}[{index}]");
                 let keys = merge::keys(field);
                 if !keys.is_empty() && merge::key(field, item).is_none() {
-                    found.push(format!("{path} has no {}, which is required to merge it", keys.join(" or ")));
+                    messages
+                        .push(format!("{path} has no {}, which is required to merge it", keys.join(" or ")));
                 }
-                find_missing_keys(&path, "", item, found);
+                find_missing_keys(&path, "", item, messages);
             }
         }
         _ => {}
