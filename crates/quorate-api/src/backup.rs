@@ -200,10 +200,13 @@ impl BackupStore {
     /// Returns the URL or path of the store, for a process that has the PVC mounted at `mount`.
     pub fn address(&self, mount: &str) -> String {
         let base = self.url.as_deref().unwrap_or(mount);
-        let base = match base.split_once("://").filter(|(scheme, _)| !scheme.contains('/')) {
-            Some((scheme, rest)) => format!("{}://{rest}", scheme.to_ascii_lowercase()),
-            None => base.to_owned(),
+        let base = match base.split_once("://") {
+            Some((scheme, rest)) if !scheme.contains('/') => {
+                format!("{}://{rest}", scheme.to_ascii_lowercase())
+            }
+            _ => base.to_owned(),
         };
+
         match &self.path {
             Some(path) => format!("{}/{}", base.trim_end_matches('/'), path.trim_matches('/')),
             None => base,
@@ -212,10 +215,15 @@ impl BackupStore {
 
     /// Returns whether the stores are the same, or one lies inside the other.
     pub fn overlaps(&self, other: &Self) -> bool {
-        let [own, others] = [self, other].map(|store| {
-            format!("{}/", store.address("").trim_start_matches("file://").trim_end_matches('/'))
-        });
-        self.claim_name == other.claim_name && (own.starts_with(&others) || others.starts_with(&own))
+        let prefix = self.prefix();
+        let other_prefix = other.prefix();
+        let is_nested = prefix.starts_with(&other_prefix) || other_prefix.starts_with(&prefix);
+        self.claim_name == other.claim_name && is_nested
+    }
+
+    /// Returns the address with one trailing slash, and without the optional `file://`.
+    fn prefix(&self) -> String {
+        format!("{}/", self.address("").trim_start_matches("file://").trim_end_matches('/'))
     }
 }
 

@@ -56,17 +56,21 @@ fn installed<Spec: JsonSchema, Status: JsonSchema>(
 ) -> Result<CustomResourceDefinition, yaml::Error> {
     let to_yaml_error =
         |error: serde_json::Error| yaml::Error { at: None, message: error.to_string(), missing: None };
+
     let mut value = serde_json::to_value(crd).map_err(to_yaml_error)?;
     added::extend_crd::<Spec, Status>(&mut value);
     join_lines(&mut value);
+
     // kstatus, which Helm and Flux use, takes an object without a status as healthy. With this default, the
     // object is in progress until the operator has written a status.
     let status = value.pointer_mut("/spec/versions/0/schema/openAPIV3Schema/properties/status");
-    if let Some(status) = status.filter(|status| status.pointer("/properties/observedGeneration").is_some())
+    if let Some(status) = status
+        && status.pointer("/properties/observedGeneration").is_some()
         && let Some(status) = status.as_object_mut()
     {
         status.insert("default".into(), json!({ "observedGeneration": -1 }));
     }
+
     serde_json::from_value(value).map_err(to_yaml_error)
 }
 
@@ -89,16 +93,15 @@ fn join_lines(value: &mut Value) {
 /// Returns the names of the EtcdCluster fields under a path such as `spec.etcd`, or an empty list if there
 /// are none.
 pub(super) fn fields(path: &str) -> Vec<String> {
-    let schema = cluster_crd()
+    let mut schema = cluster_crd()
         .into_iter()
         .flat_map(|crd| crd.spec.versions)
         .find_map(|version| version.schema.and_then(|schema| schema.open_api_v3_schema));
-    let found = path.split('.').filter(|part| !part.is_empty()).fold(schema, |schema, part| {
-        schema
-            .and_then(|schema| schema.properties)
-            .and_then(|mut properties| properties.remove(part))
-    });
-    found
+    for part in path.split('.').filter(|part| !part.is_empty()) {
+        schema = schema.and_then(|schema| schema.properties?.remove(part));
+    }
+
+    schema
         .and_then(|schema| schema.properties)
         .unwrap_or_default()
         .into_keys()

@@ -58,17 +58,21 @@ pub(super) fn exclusive_bootstrap() -> Rule {
 
 /// Returns whether `text` is an HTTP or HTTPS URL with a host and a port, and without credentials or a path.
 pub fn is_client_url(text: &str) -> bool {
-    let rest = text
-        .strip_prefix("https://")
-        .or(text.strip_prefix("http://"))
-        .filter(|_| text.len() <= URL_LENGTH);
+    if text.len() > URL_LENGTH {
+        return false;
+    }
+
+    let rest = text.strip_prefix("https://").or(text.strip_prefix("http://"));
     let Some((host, port)) = rest.and_then(|rest| rest.rsplit_once(':')) else {
         return false;
     };
+
     let consists_of = |text: &str, allowed: fn(char) -> bool| !text.is_empty() && text.chars().all(allowed);
-    let named = match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
+    let is_valid_host = match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
         Some(address) => consists_of(address, |c| c.is_ascii_hexdigit() || ":.".contains(c)),
         None => consists_of(host, |c| c.is_ascii_alphanumeric() || "._-".contains(c)),
     };
-    named && port.len() <= 5 && consists_of(port, |c| c.is_ascii_digit())
+    let is_valid_port = port.len() <= 5 && consists_of(port, |c| c.is_ascii_digit());
+
+    is_valid_host && is_valid_port
 }

@@ -34,9 +34,11 @@ pub struct MaintenanceSpec {
 
 impl From<MaintenanceSpec> for Maintenance {
     fn from(spec: MaintenanceSpec) -> Self {
-        let [defragment, make_space, replace_corrupt] =
-            [spec.defragment, spec.make_space, spec.replace_corrupt]
-                .map(|mode| mode.as_deref() != Some("Never"));
-        Self { defragment, make_space, replace_corrupt }
+        let is_enabled = |mode: Option<String>| mode.as_deref() != Some("Never");
+        Self {
+            defragment: is_enabled(spec.defragment),
+            make_space: is_enabled(spec.make_space),
+            replace_corrupt: is_enabled(spec.replace_corrupt),
+        }
     }
 }

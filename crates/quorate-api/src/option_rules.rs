@@ -14,19 +14,7 @@ use super::rules::{list, rule};
 /// Returns the rule for the value of one option, or `None` if the option's type is the only constraint.
 pub(super) fn of_option(option: &EtcdOption) -> Option<Rule> {
     let expression = match option.takes {
-        AllowedValues::Numbers(from, to, others) => {
-            let most = if to == i64::MAX {
-                String::new()
-            } else {
-                format!(" && self <= {to}")
-            };
-            let others = if others.is_empty() {
-                String::new()
-            } else {
-                format!("self in {others:?} || ")
-            };
-            format!("{others}self >= {from}{most}")
-        }
+        AllowedValues::Numbers(from, to, others) => number_expression(from, to, others),
         AllowedValues::Words(words) => format!("self in {}", list(words)),
         AllowedValues::Durations(from, to) => format!(
             "self.matches('^[0-9]{{1,{DURATION_DIGITS}}}(ms|s|m|h)$') && duration(self) >= duration('{from}') && \
@@ -34,26 +22,46 @@ pub(super) fn of_option(option: &EtcdOption) -> Option<Rule> {
         ),
         AllowedValues::Text | AllowedValues::Switch(_) => return None,
     };
+
     Some(rule(expression, format!("use {}", option.hint)))
+}
+
+fn number_expression(from: i64, to: i64, others: &[i64]) -> String {
+    let upper_bound = if to == i64::MAX {
+        String::new()
+    } else {
+        format!(" && self <= {to}")
+    };
+    let exceptions = if others.is_empty() {
+        String::new()
+    } else {
+        format!("self in {others:?} || ")
+    };
+
+    format!("{exceptions}self >= {from}{upper_bound}")
 }
 
 /// Rejects options that the etcd version in the spec does not support.
 pub(super) fn options_of_version() -> Rule {
-    let (mut expression, mut needs) = (Vec::new(), Vec::new());
+    let mut clauses = Vec::new();
+    let mut requirements = Vec::new();
     for option in OPTIONS {
         for minor in Minor::ALL.into_iter().filter(|minor| option.flag_of(*minor).is_none()) {
-            expression
+            clauses
                 .push(format!("!(has(self.etcd.{}) && self.version.startsWith('{minor}.'))", option.field));
         }
-        if let Some(since) = option.since().filter(|since| *since > Minor::V3_5) {
-            needs.push(format!("{} needs etcd {since}", option.field));
+        if let Some(since) = option.since()
+            && since > Minor::V3_5
+        {
+            requirements.push(format!("{} needs etcd {since}", option.field));
         }
     }
+
     rule(
-        format!("!has(self.etcd) || !has(self.version) || ({})", expression.join(" && ")),
+        format!("!has(self.etcd) || !has(self.version) || ({})", clauses.join(" && ")),
         format!(
             "an option is not supported by this etcd version ({}); remove the option or use a later version",
-            needs.join(", ")
+            requirements.join(", ")
         ),
     )
     .field_path(".etcd")
@@ -66,6 +74,7 @@ pub(super) fn set_once(option: &EtcdOption) -> Option<Rule> {
         .extra_names()?
         .map(|name| format!("'{name}' in self.extraArgs"))
         .join(" || ");
+
     Some(rule(
         format!("!has(self.{field}) || !has(self.extraArgs) || !({present})"),
         format!("{field} is also set by its flag in extraArgs: remove the flag"),
@@ -134,6 +143,7 @@ pub(super) fn flags_not_typed() -> Rule {
     let typed = typed_flags();
     let flags: Vec<_> = typed.iter().map(|(flag, _)| *flag).collect();
     let pairs: Vec<_> = typed.iter().map(|(flag, field)| format!("{flag}: {field}")).collect();
+
     rule(
         format!("self.all(flag, !(flag in {}))", list(&flags)),
         format!(

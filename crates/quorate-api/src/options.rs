@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use kube::core::Rule;
 use quorate_plan::{
     EtcdOptions,
     options::{AllowedValues, OPTIONS, REFUSED_FLAGS},
@@ -30,39 +31,56 @@ impl JsonSchema for EtcdSpec {
                 object.insert(name.to_owned(), value);
             }
         };
+
         for option in OPTIONS {
             let pointer = format!("/properties/{}", option.field);
-            if matches!(
+            let is_string = matches!(
                 option.takes,
                 AllowedValues::Words(_) | AllowedValues::Durations(..) | AllowedValues::Text
-            ) {
+            );
+            if is_string {
                 add(&pointer, "maxLength", json!(rules::WORD_LENGTH));
             }
             if let Some(rule) = option_rules::of_option(option) {
                 add(&pointer, RULES, json!([rule]));
             }
         }
-        let mut args = vec![option_rules::flag_names()];
-        args.extend(REFUSED_FLAGS.iter().map(option_rules::flags_allowed));
-        args.push(option_rules::flags_not_typed());
-        args.extend(option_rules::features_not_typed());
-        let env = vec![option_rules::variable_names(), option_rules::variables_not_etcd()];
-        for (pointer, rules) in [("/properties/extraArgs", args), ("/properties/extraEnv", env)] {
+
+        for (pointer, rules) in
+            [("/properties/extraArgs", extra_args_rules()), ("/properties/extraEnv", extra_env_rules())]
+        {
             add(pointer, "nullable", json!(true));
             add(pointer, "maxProperties", json!(rules::MAP_SIZE));
             add(pointer, "additionalProperties", rules::map_value());
             add(pointer, RULES, json!(rules));
         }
-        let mut together = vec![
-            option_rules::compaction_complete(),
-            option_rules::compaction_by_revision(),
-            option_rules::compaction_by_time(),
-            option_rules::election_covers_heartbeats(),
-        ];
-        together.extend(OPTIONS.iter().filter_map(option_rules::set_once));
-        add("", RULES, json!(together));
+
+        add("", RULES, json!(cross_field_rules()));
         schema
     }
+}
+
+fn extra_args_rules() -> Vec<Rule> {
+    let mut rules = vec![option_rules::flag_names()];
+    rules.extend(REFUSED_FLAGS.iter().map(option_rules::flags_allowed));
+    rules.push(option_rules::flags_not_typed());
+    rules.extend(option_rules::features_not_typed());
+    rules
+}
+
+fn extra_env_rules() -> Vec<Rule> {
+    vec![option_rules::variable_names(), option_rules::variables_not_etcd()]
+}
+
+fn cross_field_rules() -> Vec<Rule> {
+    let mut rules = vec![
+        option_rules::compaction_complete(),
+        option_rules::compaction_by_revision(),
+        option_rules::compaction_by_time(),
+        option_rules::election_covers_heartbeats(),
+    ];
+    rules.extend(OPTIONS.iter().filter_map(option_rules::set_once));
+    rules
 }
 
 /// The schema key that holds the CEL validation rules.

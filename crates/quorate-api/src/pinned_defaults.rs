@@ -72,6 +72,7 @@ impl EtcdClusterSpec {
     pub fn completed(&self, pinned: PinnedDefaults) -> Self {
         let mut spec = self.clone();
         spec.version.get_or_insert(pinned.version);
+
         if let Some((mode, retention)) = pinned.compaction {
             let EtcdSpec(etcd) = spec.etcd.get_or_insert_default();
             // If only one of the two fields is set, leave the other unset so that validation reports it.
@@ -80,6 +81,7 @@ impl EtcdClusterSpec {
                 etcd.auto_compaction_retention = Some(retention);
             }
         }
+
         spec
     }
 }

@@ -50,19 +50,22 @@ impl Quantity {
             Some(rest) => (-1, rest),
             None => (1, text.strip_prefix('+').unwrap_or(text)),
         };
+
         let end = rest.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(rest.len());
         let (number, suffix) = rest.split_at(end);
         let (integer, fraction) = number.split_once('.').unwrap_or((number, ""));
         if integer.len() + fraction.len() == 0 || fraction.contains('.') {
             return None;
         }
-        let (two, ten) = scale(suffix)?;
+        let (binary_exponent, decimal_exponent) = scale(suffix)?;
+
         let mut nanos: i128 = 0;
         for digit in integer.bytes().chain(fraction.bytes()) {
             nanos = nanos.saturating_mul(10).saturating_add(i128::from(digit - b'0'));
         }
-        nanos = nanos.saturating_mul(1 << two);
-        let shift = ten + 9 - i32::try_from(fraction.len()).ok()?;
+
+        nanos = nanos.saturating_mul(1 << binary_exponent);
+        let shift = decimal_exponent + 9 - i32::try_from(fraction.len()).ok()?;
         for _ in 0..shift.unsigned_abs().min(60) {
             nanos = if shift > 0 {
                 nanos.saturating_mul(10)
@@ -70,12 +73,14 @@ impl Quantity {
                 nanos.div_euclid(10)
             };
         }
+
         Some(Amount { nanos: nanos.saturating_mul(sign) })
     }
 
     /// Returns the smallest integer greater than this quantity, or `None` if the quantity is malformed.
     pub fn above(&self) -> Option<Self> {
-        Some(Self((self.parse()?.nanos.div_euclid(1_000_000_000) + 1).to_string()))
+        let floor = self.parse()?.nanos.div_euclid(1_000_000_000);
+        Some(Self((floor + 1).to_string()))
     }
 
     /// Returns the quantity without its fraction, or `None` if it is malformed, negative or too large.

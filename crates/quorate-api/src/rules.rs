@@ -175,6 +175,7 @@ fn version_floor(older: Minor, newer: Minor, early: &str) -> Rule {
             older.to_string().replace('.', "[.]")
         )
     };
+
     rule(
         format!("{} && {}", crosses("oldSelf", "self"), crosses("self", "oldSelf")),
         format!(
@@ -250,7 +251,8 @@ pub(super) fn namespace_and_name() -> Rule {
 /// Checks only the format of a schedule. Invalid values, such as hour 25, are reported later in the
 /// `SpecApplied` condition.
 pub(super) fn schedule() -> Rule {
-    let (zone, field) = ("(CRON_)?TZ=[0-9A-Za-z_/+-]+ +", "[0-9A-Za-z*,/?#-]+");
+    let zone = "(CRON_)?TZ=[0-9A-Za-z_/+-]+ +";
+    let field = "[0-9A-Za-z*,/?#-]+";
     let macros = SCHEDULE_MACROS.join("|");
     rule(format!("self.matches('^({zone})?({macros}|{field}( +{field}){{4}})$')"), SCHEDULE_FORMAT)
 }
@@ -262,12 +264,18 @@ pub(super) fn window() -> Rule {
 /// Parses a duration that [`window`] accepts.
 pub(super) fn parse_window(text: &str) -> Option<Duration> {
     let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
-    let seconds = [("s", 1), ("m", 60), ("h", 3600)]
-        .into_iter()
-        .find(|(name, _)| *name == unit)?
-        .1;
-    let valid = digits.len() <= 3 && digits.starts_with(|first| matches!(first, '1'..='9'));
-    Some(Duration::from_secs(digits.parse::<u64>().ok().filter(|_| valid)? * seconds))
+    if digits.len() > 3 || !digits.starts_with(|first| matches!(first, '1'..='9')) {
+        return None;
+    }
+
+    let count: u64 = digits.parse().ok()?;
+    let unit_seconds = match unit {
+        "s" => 1,
+        "m" => 60,
+        "h" => 3600,
+        _ => return None,
+    };
+    Some(Duration::from_secs(count * unit_seconds))
 }
 
 pub(super) fn retention() -> Rule {
@@ -398,7 +406,9 @@ pub(super) fn pvc_does_not_shrink(default_size: &str) -> Rule {
              '{default_size}')"
         )
     };
-    let (old, new) = (size("oldSelf"), size("self"));
+    let old = size("oldSelf");
+    let new = size("self");
+
     rule(
         format!(
             "!isQuantity({new}) || !isQuantity({old}) || quantity({new}).compareTo(quantity({old})) >= 0 || \

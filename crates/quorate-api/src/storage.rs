@@ -43,12 +43,12 @@ impl Storage {
 
     /// Returns the size of each member's PVC, or `None` for emptyDir volumes.
     pub fn volume_size(storage: Option<&Self>) -> Option<Quantity> {
-        match storage {
-            Some(storage) => {
-                Some(storage.volume_claim_template.as_ref()?.spec.resources.requests.storage.clone())
-            }
-            None => Some(Quantity(DEFAULT_VOLUME_SIZE.into())),
-        }
+        let Some(storage) = storage else {
+            return Some(Quantity(DEFAULT_VOLUME_SIZE.into()));
+        };
+
+        let template = storage.volume_claim_template.as_ref()?;
+        Some(template.spec.resources.requests.storage.clone())
     }
 }
 
@@ -95,16 +95,22 @@ pub struct ClaimSpec {
     pub resources: ClaimResources,
 }
 
+impl ClaimSpec {
+    fn effective_modes(&self) -> BTreeSet<&str> {
+        if self.access_modes.is_empty() {
+            BTreeSet::from([DEFAULT_MODE])
+        } else {
+            self.access_modes.iter().map(String::as_str).collect()
+        }
+    }
+}
+
 /// Specs that produce the same PVC are equal however they are written, because a difference can cause members
 /// to be replaced.
 impl PartialEq for ClaimSpec {
     fn eq(&self, other: &Self) -> bool {
-        let modes = |spec: &Self| match spec.access_modes.is_empty() {
-            true => BTreeSet::from([DEFAULT_MODE.to_owned()]),
-            false => spec.access_modes.iter().cloned().collect(),
-        };
         self.storage_class_name == other.storage_class_name
-            && modes(self) == modes(other)
+            && self.effective_modes() == other.effective_modes()
             && self.resources == other.resources
     }
 }
@@ -147,8 +153,9 @@ pub struct EmptyDir {
 /// Settings that produce the same volume are equal, as for [`ClaimSpec`].
 impl PartialEq for EmptyDir {
     fn eq(&self, other: &Self) -> bool {
-        let [medium, others] = [self, other].map(|dir| dir.medium.as_deref().unwrap_or_default());
-        medium == others && self.size_limit == other.size_limit
+        let medium = self.medium.as_deref().unwrap_or_default();
+        let other_medium = other.medium.as_deref().unwrap_or_default();
+        medium == other_medium && self.size_limit == other.size_limit
     }
 }
 

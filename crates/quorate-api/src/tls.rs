@@ -206,14 +206,16 @@ impl Tls {
     /// Returns `extraNames`, with IP addresses in the canonical form in which they are read from a
     /// certificate.
     pub fn extra_names(spec: Option<&Self>) -> Vec<String> {
-        let names = spec
-            .and_then(|tls| tls.client.as_ref())
-            .into_iter()
-            .flat_map(|client| &client.extra_names);
-        names
-            .map(|name| {
-                name.parse::<IpAddr>()
-                    .map_or_else(|_| name.clone(), |address| address.to_string())
+        let Some(client) = spec.and_then(|tls| tls.client.as_ref()) else {
+            return Vec::new();
+        };
+
+        client
+            .extra_names
+            .iter()
+            .map(|name| match name.parse::<IpAddr>() {
+                Ok(address) => address.to_string(),
+                Err(_) => name.clone(),
             })
             .collect()
     }

@@ -176,21 +176,24 @@ fn add_observed_generation(schema: &mut schemars::Schema) {
 impl Access {
     /// Converts the entry to an etcd permission.
     fn permission(&self) -> Permission {
-        // In etcd, a single zero byte is the smallest key. As a range end, it means that the range is
-        // unbounded.
-        let key = |text: Option<&String>| {
-            text.filter(|text| !text.is_empty()).map_or(vec![0], |text| text.clone().into())
-        };
-        let from = key(self.prefix.as_ref().or(self.from.as_ref()));
-        let mut to = key(self.prefix.as_ref().or(self.to.as_ref()));
-        if let Some(last) = to
-            .last_mut()
-            .filter(|_| self.prefix.as_ref().is_some_and(|prefix| !prefix.is_empty()))
-        {
+        let from = range_bound(self.prefix.as_deref().or(self.from.as_deref()));
+        let mut to = range_bound(self.prefix.as_deref().or(self.to.as_deref()));
+
+        let has_prefix = self.prefix.as_ref().is_some_and(|prefix| !prefix.is_empty());
+        if has_prefix && let Some(last) = to.last_mut() {
             // This cannot overflow, because UTF-8 never contains the byte 255.
             *last += 1;
         }
+
         Permission { from, to, may: self.may }
+    }
+}
+
+/// In etcd, a single zero byte is the smallest key. As a range end, it means that the range is unbounded.
+fn range_bound(key: Option<&str>) -> Vec<u8> {
+    match key {
+        None | Some("") => vec![0],
+        Some(key) => key.into(),
     }
 }
 

@@ -78,6 +78,7 @@ pub(super) fn server_only_needs_auth() -> Rule {
         format!("has(self.tls) && has({client}) && has({client}.serverOnly) && {client}.serverOnly");
     let secured = format!("(!has({client}.mode) || {client}.mode != 'Disabled')");
     let enabled = "has(self.auth) && has(self.auth.mode) && self.auth.mode == 'Enabled'";
+
     rule(format!("!({requested}) || {secured} && {enabled}"), SERVER_ONLY)
         .field_path(".tls.client.serverOnly")
 }

@@ -48,8 +48,10 @@ impl CertificateOptions {
     /// Returns the key's algorithm and its size in bits, which is 0 for Ed25519.
     pub fn key(&self) -> (&str, u16) {
         let name = self.key_type.as_deref().unwrap_or("ECDSA-256");
-        name.split_once('-')
-            .map_or((name, 0), |(algorithm, size)| (algorithm, size.parse().unwrap_or_default()))
+        match name.split_once('-') {
+            Some((algorithm, size)) => (algorithm, size.parse().unwrap_or_default()),
+            None => (name, 0),
+        }
     }
 }
 

@@ -49,8 +49,10 @@ impl<R: Serialize, A: Serialize + Default + PartialEq> Serialize for Extended<R,
         if is_default(&self.added) {
             return self.released.serialize(serializer);
         }
+
         let mut document = serde_json::to_value(&self.released).map_err(ser::Error::custom)?;
-        merge(&mut document, serde_json::to_value(&self.added).map_err(ser::Error::custom)?);
+        let added = serde_json::to_value(&self.added).map_err(ser::Error::custom)?;
+        merge(&mut document, added);
         document.serialize(serializer)
     }
 }
@@ -102,7 +104,9 @@ pub(crate) fn merge(document: &mut Value, added: Value) {
             }
         }
         (Value::Array(items), Value::Array(added)) => {
-            items.iter_mut().zip(added).for_each(|(item, added)| merge(item, added));
+            for (item, added) in items.iter_mut().zip(added) {
+                merge(item, added);
+            }
         }
         (document, added) => *document = added,
     }

@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 use crate::{rules, scalars};
 
 pub(crate) const POSITIVE: &str = "use a positive number, or set mode to Never";
+const DEFAULT_MIN_INTERVAL: Duration = Duration::from_secs(300);
+const DEFAULT_KEEP: Duration = Duration::from_secs(3600);
 
 /// When extra backups are taken, and how long they are kept.
 #[derive(KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,19 +48,25 @@ pub struct ExtraBackupsSpec {
 impl ExtraBackupsSpec {
     /// Returns the settings, or `None` if extra backups are turned off or a field is invalid.
     pub fn settings(&self) -> Option<ExtraBackups> {
-        let limit =
-            |limit: Option<i64>| limit.is_none_or(|limit| limit > 0).then(|| limit.map(i64::unsigned_abs));
-        let period = |text: Option<&str>, seconds| {
-            text.map_or(Some(Duration::from_secs(seconds)), rules::parse_window)
-        };
-        self.mode
-            .as_deref()
-            .is_none_or(|mode| mode == "Automatic")
-            .then_some(ExtraBackups {
-                revisions: limit(self.after_revisions)?,
-                bytes: limit(self.after_bytes)?,
-                interval: period(self.min_interval.as_deref(), 300)?,
-                keep: period(self.keep.as_deref(), 3600)?,
-            })
+        let is_enabled = self.mode.as_deref().is_none_or(|mode| mode == "Automatic");
+        let has_valid_limits = self.after_revisions.is_none_or(i64::is_positive)
+            && self.after_bytes.is_none_or(i64::is_positive);
+        if !is_enabled || !has_valid_limits {
+            return None;
+        }
+
+        Some(ExtraBackups {
+            revisions: self.after_revisions.map(i64::unsigned_abs),
+            bytes: self.after_bytes.map(i64::unsigned_abs),
+            interval: parse_period(self.min_interval.as_deref(), DEFAULT_MIN_INTERVAL)?,
+            keep: parse_period(self.keep.as_deref(), DEFAULT_KEEP)?,
+        })
+    }
+}
+
+fn parse_period(text: Option<&str>, default: Duration) -> Option<Duration> {
+    match text {
+        Some(text) => rules::parse_window(text),
+        None => Some(default),
     }
 }

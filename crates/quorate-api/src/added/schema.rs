@@ -16,7 +16,10 @@ pub(crate) fn extend_crd<Spec: JsonSchema, Status: JsonSchema>(crd: &mut Value) 
 /// Generates a schema with the settings of kube's `CustomResource` derive.
 fn schema<T: JsonSchema>() -> Value {
     SchemaSettings::openapi3()
-        .with(|settings| (settings.inline_subschemas, settings.meta_schema) = (true, None))
+        .with(|settings| {
+            settings.inline_subschemas = true;
+            settings.meta_schema = None;
+        })
         .with_transform(AddNullable::default())
         .with_transform(StructuralSchemaRewriter)
         .with_transform(OptionalEnum)
@@ -28,25 +31,30 @@ fn schema<T: JsonSchema>() -> Value {
 
 /// Adds properties and CEL rules at any depth. A released property keeps its description and its other keywords.
 fn extend(released: &mut Value, added: &Value) {
-    // An object without properties, such as a member's copy of `spec.storage`, accepts any field.
-    let is_open =
-        |schema: &&mut serde_json::Map<_, _>| schema.contains_key("x-kubernetes-preserve-unknown-fields");
-    let Some(released) = released.as_object_mut().filter(|schema| !is_open(schema)) else {
+    let Some(released) = released.as_object_mut() else {
         return;
     };
-    if let Some(Value::Array(rules)) = added.get(RULES)
-        && let Value::Array(all) = released.entry(RULES).or_insert_with(|| json!([]))
-    {
-        all.extend(rules.iter().cloned());
+    // An object without properties, such as a member's copy of `spec.storage`, accepts any field.
+    if released.contains_key("x-kubernetes-preserve-unknown-fields") {
+        return;
     }
+
+    if let Some(Value::Array(added_rules)) = added.get(RULES)
+        && let Value::Array(rules) = released.entry(RULES).or_insert_with(|| json!([]))
+    {
+        rules.extend(added_rules.iter().cloned());
+    }
+
     if let Some((released, added)) = released.get_mut("items").zip(added.get("items")) {
         extend(released, added);
     }
-    if let (Some(Value::Object(all)), Some(Value::Object(added))) =
-        (released.get_mut("properties"), added.get("properties"))
+
+    if let Some(Value::Object(properties)) = released.get_mut("properties")
+        && let Some(Value::Object(added)) = added.get("properties")
     {
         for (name, added) in added {
-            all.entry(name)
+            properties
+                .entry(name)
                 .and_modify(|released| extend(released, added))
                 .or_insert_with(|| added.clone());
         }

@@ -20,17 +20,18 @@ pub(super) fn read<A: DeserializeOwned + Default>(
     if unknown.iter().all(|path| is_within(path, "metadata")) {
         return Ok(A::default());
     }
+
     let (added, ignored) =
         yaml::parse_with_ignored(document).map_err(|error| error::from_yaml(error, document))?;
+
     // An ignored path stands for everything below it, so of two nested paths the inner one is unknown to both.
-    let (one, other) = (inner(unknown, &ignored), inner(&ignored, unknown));
-    let mut seen = BTreeSet::new();
-    *unknown = one
-        .into_iter()
-        .chain(other)
-        .filter(|path| seen.insert(*path))
-        .cloned()
-        .collect();
+    let mut paths = paths_within(unknown, &ignored);
+    paths.extend(paths_within(&ignored, unknown));
+
+    let mut unique = BTreeSet::new();
+    paths.retain(|path| unique.insert(*path));
+    *unknown = paths.into_iter().cloned().collect();
+
     Ok(added)
 }
 
@@ -43,13 +44,14 @@ pub(super) fn read_spec<A: DeserializeOwned + Default>(
 }
 
 /// Returns those of `paths` that are one of `outer`, or below one.
-fn inner<'p>(paths: &'p [String], outer: &[String]) -> Vec<&'p String> {
+fn paths_within<'p>(paths: &'p [String], outer: &[String]) -> Vec<&'p String> {
     let outer: BTreeSet<_> = outer.iter().map(String::as_str).collect();
-    let is_inner = |path: &&String| {
-        let mut parents = path.match_indices('.').filter_map(|(end, _)| path.get(..end));
-        outer.contains(path.as_str()) || parents.any(|parent| outer.contains(parent))
-    };
-    paths.iter().filter(is_inner).collect()
+    paths.iter().filter(|path| is_within_any(path, &outer)).collect()
+}
+
+fn is_within_any(path: &str, outer: &BTreeSet<&str>) -> bool {
+    let mut parents = path.match_indices('.').filter_map(|(end, _)| path.get(..end));
+    outer.contains(path) || parents.any(|parent| outer.contains(parent))
 }
 
 fn is_within(path: &str, parent: &str) -> bool {

@@ -12,6 +12,7 @@ use super::{ManifestError, read_document};
 pub fn with_size(text: &str, size: i64) -> Result<String, ManifestError> {
     let (.., document) = read_document(text)?;
     let refuse = |reason: &str| ManifestError::SizeNotEditable { why: reason.to_owned() };
+
     let nodes = yaml::outline(&document).map_err(|error| super::error::from_yaml(error.into(), &document))?;
     let node = nodes
         .iter()
@@ -20,6 +21,7 @@ pub fn with_size(text: &str, size: i64) -> Result<String, ManifestError> {
     let Shape::Plain(_) = node.shape else {
         return Err(refuse("the value is not a plain number"));
     };
+
     let bytes = node
         .bytes
         .clone()
@@ -27,6 +29,7 @@ pub fn with_size(text: &str, size: i64) -> Result<String, ManifestError> {
     let (Some(before), Some(after)) = (text.get(..bytes.start), text.get(bytes.end..)) else {
         return Err(refuse("the position of the value is unknown"));
     };
+
     let edited = format!("{before}{size}{after}");
     if differs_only_in_size(&document, &edited, size) {
         Ok(edited)
@@ -45,6 +48,7 @@ fn differs_only_in_size(document: &str, edited: &str, size: i64) -> bool {
         return false;
     };
     *old = size.into();
+
     let Ok((.., document)) = read_document(edited) else {
         return false;
     };

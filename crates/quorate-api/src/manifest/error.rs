@@ -19,7 +19,7 @@ pub enum ManifestError {
     /// The only document is not an EtcdCluster.
     #[error(
         "{} is not an EtcdCluster: expected apiVersion: {API_VERSION} and kind: {KIND}",
-        named(api_version, kind)
+        describe_kind(api_version, kind)
     )]
     WrongKind {
         /// The document's `apiVersion`, or an empty string.
@@ -51,7 +51,7 @@ pub enum ManifestError {
     #[error("spec is missing: add at least spec: {{size: 3}}")]
     NoSpec,
     /// The text is not valid YAML, or a field has an invalid value.
-    #[error("{}", invalid(*at, field, message))]
+    #[error("{}", describe_invalid(*at, field, message))]
     Invalid {
         /// The position of the error, if known.
         at: Option<Position>,
@@ -61,7 +61,7 @@ pub enum ManifestError {
         message: String,
     },
     /// The document has fields that are not in the EtcdCluster schema.
-    #[error("{}", all(.0))]
+    #[error("{}", describe_unknown(.0))]
     UnknownFields(Vec<UnknownField>),
     /// `spec.size` is written in a way that cannot be edited automatically.
     #[error("cannot update spec.size because {why}: edit the file manually")]
@@ -99,27 +99,21 @@ impl fmt::Display for UnknownField {
 pub(super) fn from_yaml(ParseError { error, kind }: ParseError, document: &str) -> ManifestError {
     let nodes = yaml::outline(document).unwrap_or_default();
     let node = error.at.and_then(|at| node_at(&nodes, at));
-    let mut field = node.map(yaml::Node::dotted).unwrap_or_default();
-    let mut at = error.at;
-    let mut message = error.message;
-    let hint = |field: &str| if field == "spec.size" { "; use 3, 5, 7 or 9" } else { "" };
+    let field = node.map(yaml::Node::dotted).unwrap_or_default();
+
     if let Some(missing) = error.missing {
         let object = error.at.map(|at| object_at(&nodes, at)).unwrap_or_default();
-        field = if object.is_empty() {
+        let field = if object.is_empty() {
             missing.to_owned()
         } else {
             format!("{object}.{missing}")
         };
-        message = format!("required field is missing{}", hint(&field));
-    } else if kind == ErrorKind::DuplicateKey && ["apiVersion", "kind"].contains(&field.as_str()) {
-        message =
-            format!("duplicate key {field}; if another document begins here, put a line with --- before it");
-    } else if kind == ErrorKind::NeedsQuotes
-        && let Some(Shape::Plain(text)) = node.map(|node| &node.shape)
-    {
-        message = not_a_string(&field, text).unwrap_or(message);
-    } else if let Some(node) = node
-        && let ErrorKind::WrongType(expected) = kind
+        let message = format!("required field is missing{}", hint(&field));
+        return ManifestError::Invalid { at: error.at, field, message };
+    }
+
+    if let ErrorKind::WrongType(expected) = &kind
+        && let Some(node) = node
         && let Shape::Plain(text) | Shape::Text(text) = &node.shape
     {
         let is_empty = node.bytes.as_ref().is_some_and(std::ops::Range::is_empty);
@@ -128,11 +122,26 @@ pub(super) fn from_yaml(ParseError { error, kind }: ParseError, document: &str) 
         } else {
             format!("{text:?}")
         };
-        message = format!("{text} is not {expected}{}", hint(&field));
+        let message = format!("{text} is not {expected}{}", hint(&field));
+
         // The parser may have reported the position of the key. Use the position of the value.
-        at = Some(node.at);
+        return ManifestError::Invalid { at: Some(node.at), field, message };
     }
-    ManifestError::Invalid { at, field, message }
+
+    let message = match (kind, node.map(|node| &node.shape)) {
+        (ErrorKind::DuplicateKey, _) if ["apiVersion", "kind"].contains(&field.as_str()) => {
+            format!("duplicate key {field}; if another document begins here, put a line with --- before it")
+        }
+        (ErrorKind::NeedsQuotes, Some(Shape::Plain(text))) => {
+            not_a_string(&field, text).unwrap_or(error.message)
+        }
+        _ => error.message,
+    };
+    ManifestError::Invalid { at: error.at, field, message }
+}
+
+fn hint(field: &str) -> &'static str {
+    if field == "spec.size" { "; use 3, 5, 7 or 9" } else { "" }
 }
 
 /// Describes a number or a boolean in a string field, for the fields where advice to quote it is not enough.
@@ -153,6 +162,7 @@ fn not_a_string(field: &str, text: &str) -> Option<String> {
         _ if field.starts_with("spec.maintenance.") => &rules::MAINTENANCE_MODES,
         _ => return None,
     };
+
     Some(format!("{text} is not a valid value: use {}", rules::or(words)))
 }
 
@@ -161,6 +171,7 @@ fn object_at(nodes: &[yaml::Node], at: Position) -> String {
     if let Some(object) = nodes.iter().find(|node| node.at == at && node.shape == Shape::Object) {
         return object.dotted();
     }
+
     let field = nodes
         .iter()
         .find(|node| node.key == at)
@@ -169,7 +180,7 @@ fn object_at(nodes: &[yaml::Node], at: Position) -> String {
     field.rsplit_once('.').map(|(object, _)| object.to_owned()).unwrap_or_default()
 }
 
-fn invalid(at: Option<Position>, field: &str, message: &str) -> String {
+fn describe_invalid(at: Option<Position>, field: &str, message: &str) -> String {
     let position = at.map(|at| format!("{at}: ")).unwrap_or_default();
     let field = if field.is_empty() {
         String::new()
@@ -179,7 +190,7 @@ fn invalid(at: Option<Position>, field: &str, message: &str) -> String {
     format!("{position}{field}{message}")
 }
 
-fn named(api_version: &str, kind: &str) -> String {
+fn describe_kind(api_version: &str, kind: &str) -> String {
     match (api_version, kind) {
         ("", "") => "a document without apiVersion and kind".into(),
         ("", kind) => format!("{kind} without an apiVersion"),
@@ -188,6 +199,6 @@ fn named(api_version: &str, kind: &str) -> String {
     }
 }
 
-fn all(fields: &[UnknownField]) -> String {
+fn describe_unknown(fields: &[UnknownField]) -> String {
     fields.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
 }

@@ -56,14 +56,17 @@ impl HostSpec {
     /// # Errors
     /// Returns an error if `address` is neither.
     pub fn new(name: &str, address: &str) -> Result<Self, String> {
-        let ip = address.parse().ok();
-        let dns_name = ip.is_none().then(|| address.to_ascii_lowercase());
+        let (ip, dns_name) = match address.parse() {
+            Ok(ip) => (ip, None),
+            Err(_) => (Ipv4Addr::UNSPECIFIED.into(), Some(address.to_ascii_lowercase())),
+        };
         if dns_name.as_deref().is_some_and(|name| !is_dns_name(name)) {
             return Err(format!("{address:?} is not an IP address or a DNS name"));
         }
+
         Ok(Self {
             name: name.to_owned(),
-            address: ip.unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
+            address: ip,
             ssh: dns_name.clone(),
             dns_name,
             zone: None,
@@ -98,8 +101,11 @@ impl HostSpec {
 
     /// Returns the addresses on which the host accepts peers or clients. An empty set stands for all of them.
     pub fn listens_on(&self, side: Side) -> BTreeSet<IpAddr> {
-        let is_own = side == Side::Peer && !self.listen_peer.is_empty();
-        let addresses = if is_own { &self.listen_peer } else { &self.listen };
+        let addresses = match side {
+            Side::Peer if !self.listen_peer.is_empty() => &self.listen_peer,
+            Side::Peer | Side::Client => &self.listen,
+        };
+
         if addresses.iter().any(IpAddr::is_unspecified) {
             BTreeSet::new()
         } else {
@@ -118,37 +124,48 @@ impl HostSpec {
         if !self.listen.is_empty() {
             return Ok(self);
         }
-        let (listen, listen_peer) = match cluster.iter().find(|known| known.name == self.name) {
-            Some(known) => {
-                let moves = known.dns_name.is_none() && self.dns_name.is_none();
-                let follow = |ip: &IpAddr| {
-                    if moves && *ip == known.address {
-                        self.address
-                    } else {
-                        *ip
-                    }
-                };
-                (known.listen.iter().map(follow).collect(), known.listen_peer.iter().map(follow).collect())
-            }
-            None => {
-                let [clients, peers] = [Side::Client, Side::Peer].map(|side| {
-                    !cluster.is_empty() && cluster.iter().all(|host| !host.listens_on(side).is_empty())
-                });
-                if self.dns_name.is_some() && (clients || peers && self.listen_peer.is_empty()) {
-                    return Err(format!(
-                        "the other hosts listen only on some of their addresses: set listen for host {} too",
-                        self.name
-                    ));
-                }
-                let only = |restricted: bool| BTreeSet::from_iter(restricted.then_some(self.address));
-                (only(clients), only(peers && !clients))
-            }
-        };
-        self.listen = listen;
-        if self.listen_peer.is_empty() {
-            self.listen_peer = listen_peer;
+
+        match cluster.iter().find(|previous| previous.name == self.name) {
+            Some(previous) => self.keep_listeners(previous),
+            None => self.restrict_listeners_like(cluster)?,
         }
         Ok(self)
+    }
+
+    fn keep_listeners(&mut self, previous: &Self) {
+        let both_use_ips = previous.dns_name.is_none() && self.dns_name.is_none();
+        let follow = |ip: &IpAddr| {
+            if both_use_ips && *ip == previous.address {
+                self.address
+            } else {
+                *ip
+            }
+        };
+
+        self.listen = previous.listen.iter().map(follow).collect();
+        if self.listen_peer.is_empty() {
+            self.listen_peer = previous.listen_peer.iter().map(follow).collect();
+        }
+    }
+
+    fn restrict_listeners_like(&mut self, cluster: &[Self]) -> Result<(), String> {
+        let addresses = if is_restricted(cluster, Side::Client) {
+            &mut self.listen
+        } else if is_restricted(cluster, Side::Peer) && self.listen_peer.is_empty() {
+            &mut self.listen_peer
+        } else {
+            return Ok(());
+        };
+
+        if self.dns_name.is_some() {
+            return Err(format!(
+                "the other hosts listen only on some of their addresses: set listen for host {} too",
+                self.name
+            ));
+        }
+
+        addresses.insert(self.address);
+        Ok(())
     }
 
     fn check(&self) -> Result<(), String> {
@@ -159,33 +176,63 @@ impl HostSpec {
                  underscores, and begin with a letter or digit"
             ));
         }
-        let is_local = |ip: &IpAddr| ip.is_loopback() || ip.is_unspecified() || ip.is_multicast();
-        if dns_name.as_ref().map_or_else(|| is_local(address), |name| name == "localhost") {
+
+        let is_unreachable = match dns_name {
+            Some(dns_name) => dns_name == "localhost",
+            None => is_local(address),
+        };
+        if is_unreachable {
             return Err(format!(
                 "other hosts cannot reach {name} at {}: use the host's address on the shared network",
                 self.host()
             ));
         }
-        if let Some(ssh) = ssh.as_ref().filter(|ssh| !is_word(ssh, "-._@:/[]")) {
+
+        if let Some(ssh) = ssh
+            && !is_word(ssh, "-._@:/[]")
+        {
             return Err(format!(
                 "{ssh:?} is not a valid SSH destination: use USER@HOST or ssh://USER@HOST:PORT, and put \
                  options in ~/.ssh/config"
             ));
         }
+
         if !PORTS.contains(&self.client_port()) {
             return Err(format!("the port of {name} must be between {} and {}", PORTS.start(), PORTS.end()));
         }
-        let lists = Side::ALL.map(|side| self.listens_on(side));
-        let serves_both = |ip: &IpAddr| lists.iter().all(|list| list.is_empty() || list.contains(ip));
-        let mut listed = lists.iter().flatten().peekable();
-        if listed.peek().is_some() && !listed.any(|ip| !is_local(ip) && serves_both(ip)) {
+
+        if !self.has_reachable_listener() {
             return Err(format!(
                 "other hosts cannot reach {name}: add the local address of {} to listen and to listenPeer",
                 self.host()
             ));
         }
+
         Ok(())
     }
+
+    /// Returns whether both peers and clients are accepted on an address that other hosts can reach.
+    fn has_reachable_listener(&self) -> bool {
+        let lists = Side::ALL.map(|side| self.listens_on(side));
+        if lists.iter().all(BTreeSet::is_empty) {
+            return true;
+        }
+
+        lists
+            .iter()
+            .flatten()
+            .filter(|ip| !is_local(ip))
+            .any(|ip| lists.iter().all(|list| list.is_empty() || list.contains(ip)))
+    }
+}
+
+/// Returns whether there are hosts, and none of them listens on all of its addresses.
+fn is_restricted(cluster: &[HostSpec], side: Side) -> bool {
+    !cluster.is_empty() && cluster.iter().all(|host| !host.listens_on(side).is_empty())
+}
+
+fn is_local(ip: &IpAddr) -> bool {
+    ip.is_loopback() || ip.is_unspecified() || ip.is_multicast()
 }
 
 /// Parses `NAME=ADDRESS`.
@@ -201,14 +248,15 @@ impl FromStr for HostSpec {
 
 /// Returns whether `text` is a lowercase DNS name that cannot be mistaken for an IP address.
 pub fn is_dns_name(text: &str) -> bool {
-    let is_label = |label: &str| label.len() <= 63 && is_word(label, "-") && !label.ends_with('-');
-    text.len() <= 253
-        && text.split('.').all(is_label)
-        && !text.contains(|c: char| c.is_ascii_uppercase())
-        && text
-            .rsplit('.')
-            .next()
-            .is_some_and(|last| last.contains(|c: char| !c.is_ascii_digit()))
+    let last_label = text.rsplit('.').next().unwrap_or_default();
+    let looks_like_ip = last_label.chars().all(|c| c.is_ascii_digit());
+    let has_uppercase = text.contains(|c: char| c.is_ascii_uppercase());
+
+    text.len() <= 253 && text.split('.').all(is_dns_label) && !has_uppercase && !looks_like_ip
+}
+
+fn is_dns_label(label: &str) -> bool {
+    label.len() <= 63 && is_word(label, "-") && !label.ends_with('-')
 }
 
 fn is_word(text: &str, punctuation: &str) -> bool {
@@ -222,11 +270,16 @@ fn is_word(text: &str, punctuation: &str) -> bool {
 /// # Errors
 /// Returns the problem with the first invalid host.
 pub fn check(hosts: &[HostSpec]) -> Result<(), String> {
-    let (mut names, mut addresses) = (BTreeMap::new(), BTreeMap::new());
+    let mut names = BTreeMap::new();
+    let mut addresses = BTreeMap::new();
     for host in hosts {
         host.check()?;
-        let (name, address) = (&host.name, host.host());
-        if let Some(duplicate) = names.insert(name, host).or(addresses.insert(address.clone(), host)) {
+
+        let name = &host.name;
+        let address = host.host();
+        let same_name = names.insert(name, host);
+        let same_address = addresses.insert(address.clone(), host);
+        if let Some(duplicate) = same_name.or(same_address) {
             return Err(format!(
                 "{}={} conflicts with {name}={address}: each host needs a unique name and address",
                 duplicate.name,
@@ -234,6 +287,7 @@ pub fn check(hosts: &[HostSpec]) -> Result<(), String> {
             ));
         }
     }
+
     Ok(())
 }
 
@@ -242,10 +296,9 @@ pub fn check(hosts: &[HostSpec]) -> Result<(), String> {
 /// # Errors
 /// Returns an error if there are fewer hosts than members.
 pub fn check_size(size: i64, hosts: usize) -> Result<(), String> {
-    match usize::try_from(size).is_ok_and(|size| size <= hosts) {
-        true => Ok(()),
-        false => Err(format!(
-            "{size} members need {size} hosts, but the cluster would have {hosts}: add a host first"
-        )),
+    if usize::try_from(size).is_ok_and(|size| size <= hosts) {
+        return Ok(());
     }
+
+    Err(format!("{size} members need {size} hosts, but the cluster would have {hosts}: add a host first"))
 }

@@ -34,6 +34,7 @@ pub fn check_size(bytes: usize) -> Result<(), ManifestError> {
     if bytes <= MAX_SIZE {
         return Ok(());
     }
+
     let message =
         format!("the file exceeds the limit of {} MiB for a manifest: check its path", MAX_SIZE >> 20);
     Err(ManifestError::Invalid { at: None, field: String::new(), message })
@@ -89,67 +90,85 @@ fn check_added(text: &str, manifest: &Manifest, added: &AddedFields) -> Result<(
 /// reports.
 pub fn position(text: &str, field: &str) -> Option<yaml::Position> {
     let nodes = yaml::outline(&cluster_document(text).ok()?).ok()?;
-    let around = |node: &&Node| {
-        let path = node.dotted();
-        path == field
-            || path.is_empty()
-            || field.strip_prefix(&path).is_some_and(|rest| rest.starts_with(['.', '[']))
-    };
     nodes
         .iter()
-        .filter(around)
+        .filter(|node| contains_field(node, field))
         .max_by_key(|node| node.path.len())
         .map(|node| node.at)
+}
+
+fn contains_field(node: &Node, field: &str) -> bool {
+    let path = node.dotted();
+    let is_ancestor =
+        path.is_empty() || field.strip_prefix(&path).is_some_and(|rest| rest.starts_with(['.', '[']));
+    path == field || is_ancestor
 }
 
 /// Returns a warning for each value of a valid manifest that was probably left empty by mistake.
 pub fn warnings(text: &str, manifest: &Manifest) -> Vec<String> {
     const AT: &str = "spec.bootstrap.from.at";
+
     let from = manifest.spec.bootstrap.as_ref().and_then(|bootstrap| bootstrap.from.as_ref());
-    let document = from.filter(|from| from.at.is_none()).and_then(|_| cluster_document(text).ok());
-    let nodes = document.and_then(|document| yaml::outline(&document).ok()).unwrap_or_default();
-    let warning = |node: &Node| {
-        format!(
-            "{}: {AT} is empty, so the latest data is restored; set a time, a revision or latest",
-            node.key
-        )
+    let restores_latest = from.is_some_and(|from| from.at.is_none());
+    if !restores_latest {
+        return Vec::new();
+    }
+    let Ok(document) = cluster_document(text) else {
+        return Vec::new();
     };
-    nodes.iter().filter(|node| node.dotted() == AT).map(warning).collect()
+
+    let nodes = yaml::outline(&document).unwrap_or_default();
+    nodes
+        .iter()
+        .filter(|node| node.dotted() == AT)
+        .map(|node| {
+            format!(
+                "{}: {AT} is empty, so the latest data is restored; set a time, a revision or latest",
+                node.key
+            )
+        })
+        .collect()
 }
 
 /// Like [`read`], but also returns the added fields of the cluster and its users, and the EtcdCluster document.
 fn read_document(text: &str) -> Result<(Manifest, AddedFields, String), ManifestError> {
     let document = cluster_document(text)?;
-    let (parsed, mut ignored) = match yaml::parse_with_ignored::<Document>(&document) {
-        Ok(read) => read,
-        Err(error) => return Err(error::from_yaml(error, &document)),
-    };
+    let (parsed, mut ignored) = yaml::parse_with_ignored::<Document>(&document)
+        .map_err(|error| error::from_yaml(error, &document))?;
     let mut added =
         AddedFields { spec: added::read_spec(&document, &mut ignored)?, ..AddedFields::default() };
+    reject_unknown_fields(&document, &ignored)?;
+
+    let metadata = parsed.metadata.unwrap_or_default();
+    let name = metadata.name.filter(|name| !name.is_empty()).ok_or(ManifestError::NoName)?;
+    let spec = parsed.spec.ok_or(ManifestError::NoSpec)?;
+
+    let mut users = UserSpecs::new();
+    for (name, user) in users::read_extended(text, &name)? {
+        if !is_default(&user.added) {
+            added.users.insert(name.clone(), user.added);
+        }
+        users.insert(name, user.released.access);
+    }
+
+    kinds::check(text)?;
+    Ok((Manifest { name, namespace: metadata.namespace, spec, users }, added, document))
+}
+
+fn reject_unknown_fields(document: &str, ignored: &[String]) -> Result<(), ManifestError> {
     // Metadata and status may contain anything that Kubernetes allows, so only the API server checks them.
     let unknown: Vec<_> = ignored
         .iter()
         .filter(|path| !path.starts_with("metadata."))
         .take(MAX_REPORTED)
         .collect();
-    if !unknown.is_empty() {
-        let nodes = yaml::outline(&document).unwrap_or_default();
-        return Err(ManifestError::UnknownFields(
-            unknown.iter().map(|path| unknown_field(path, &nodes)).collect(),
-        ));
+    if unknown.is_empty() {
+        return Ok(());
     }
-    let metadata = parsed.metadata.unwrap_or_default();
-    let name = metadata.name.filter(|name| !name.is_empty()).ok_or(ManifestError::NoName)?;
-    let spec = parsed.spec.ok_or(ManifestError::NoSpec)?;
-    let mut users = UserSpecs::new();
-    for (name, user) in users::read_extended(text, &name)? {
-        added
-            .users
-            .extend((!is_default(&user.added)).then(|| (name.clone(), user.added)));
-        users.insert(name, user.released.access);
-    }
-    kinds::check(text)?;
-    Ok((Manifest { name, namespace: metadata.namespace, spec, users }, added, document))
+
+    let nodes = yaml::outline(document).unwrap_or_default();
+    let fields = unknown.iter().map(|path| unknown_field(path, &nodes)).collect();
+    Err(ManifestError::UnknownFields(fields))
 }
 
 /// The top-level fields of an EtcdCluster document.
@@ -191,14 +210,17 @@ fn kind_of(document: yaml::Document<'_>) -> String {
 /// Returns the only EtcdCluster document of `text`, padded so that positions match those in `text`.
 fn cluster_document(text: &str) -> Result<String, ManifestError> {
     check_size(text.len())?;
+
     let mut clusters = Vec::new();
     let mut others = Vec::new();
     for document in yaml::split(text) {
-        let header =
-            yaml::parse::<Option<Header>>(document.alone()).or_else(|_| yaml::parse(&document.in_place()));
-        let Some(header) = header.map_err(|error| error::from_yaml(error, &document.in_place()))? else {
+        let header = yaml::parse::<Option<Header>>(document.alone())
+            .or_else(|_| yaml::parse(&document.in_place()))
+            .map_err(|error| error::from_yaml(error, &document.in_place()))?;
+        let Some(header) = header else {
             continue;
         };
+
         let kind = header.kind.unwrap_or_default();
         let api_version = header.api_version.unwrap_or_default();
         if kind == KIND && api_version == API_VERSION {
@@ -207,6 +229,7 @@ fn cluster_document(text: &str) -> Result<String, ManifestError> {
             others.push((api_version, kind));
         }
     }
+
     match (clusters.len(), others.as_slice()) {
         (0, []) => Err(ManifestError::Empty),
         (0, [(api_version, kind)]) => {

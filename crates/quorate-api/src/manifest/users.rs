@@ -56,97 +56,143 @@ pub(super) fn read_extended(
         if !kind.trim_end_matches('s').eq_ignore_ascii_case(KIND) {
             continue;
         }
-        let (read, mut ignored) = yaml::parse_with_ignored::<Document>(document.alone())
+
+        let (user, mut ignored) = yaml::parse_with_ignored::<Document>(document.alone())
             .or_else(|_| yaml::parse_with_ignored(&document.in_place()))
             .map_err(|error| error::from_yaml(error, &document.in_place()))?;
         let added = added::read_spec(document.alone(), &mut ignored)
             .or_else(|_| added::read_spec(&document.in_place(), &mut ignored))?;
-        let name = read.metadata.name.unwrap_or_default();
-        let unknown = ignored
-            .iter()
-            .find(|field| !field.starts_with("metadata") && !field.starts_with("status"));
-        let problem = match unknown {
-            Some(field) => Some(format!("unknown field {field}")),
-            // Ignoring a misspelled kind or version like any other kind would delete the user.
-            None if kind != KIND || read.api_version.is_some_and(|version| version != API_VERSION) => {
-                Some(format!("expected apiVersion: {API_VERSION} and kind: {KIND}"))
-            }
-            None if read.spec.cluster != cluster => Some(format!(
-                "spec.cluster is {:?}, but the cluster in this manifest is {cluster}",
-                read.spec.cluster
-            )),
-            None if users.contains_key(&name) => Some("the user is defined twice".into()),
-            None => problem(&name, &read.spec).or_else(|| credentials_problem(&read.spec).map(str::to_owned)),
+
+        let name = user.metadata.name.clone().unwrap_or_default();
+        let invalid = |message: &str| ManifestError::Invalid {
+            at: None,
+            field: format!("{KIND} {name:?}"),
+            message: message.to_owned(),
         };
-        if let Some(message) = problem {
-            return Err(ManifestError::Invalid { at: None, field: format!("{KIND} {name:?}"), message });
+
+        check_document(&user, &kind, &ignored, cluster).map_err(|message| invalid(&message))?;
+        if users.contains_key(&name) {
+            return Err(invalid("the user is defined twice"));
         }
-        users.insert(name, Extended { released: read.spec, added });
+        check_name(&name, cluster).map_err(invalid)?;
+        check_access(&user.spec.access).map_err(|message| invalid(&message))?;
+        check_credentials(&user.spec).map_err(invalid)?;
+
+        users.insert(name, Extended { released: user.spec, added });
     }
+
     Ok(users)
 }
 
-/// Returns the message of the first CRD validation rule that the user violates.
-fn problem(name: &str, EtcdUserSpec { cluster, access, .. }: &EtcdUserSpec) -> Option<String> {
-    let letter = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
-    let shaped =
-        name.len() <= 63 && name.starts_with(letter) && name.chars().all(|c| letter(c) || ".-".contains(c));
-    let mut keys = access
+fn check_document(user: &Document, kind: &str, ignored: &[String], cluster: &str) -> Result<(), String> {
+    let unknown = ignored
+        .iter()
+        .find(|field| !field.starts_with("metadata") && !field.starts_with("status"));
+    if let Some(field) = unknown {
+        return Err(format!("unknown field {field}"));
+    }
+
+    // Ignoring a misspelled kind or version like any other kind would delete the user.
+    if kind != KIND || user.api_version.as_ref().is_some_and(|version| version != API_VERSION) {
+        return Err(format!("expected apiVersion: {API_VERSION} and kind: {KIND}"));
+    }
+
+    if user.spec.cluster != cluster {
+        return Err(format!(
+            "spec.cluster is {:?}, but the cluster in this manifest is {cluster}",
+            user.spec.cluster
+        ));
+    }
+
+    Ok(())
+}
+
+/// Applies the CRD's rules for `metadata.name`.
+fn check_name(name: &str, cluster: &str) -> Result<(), &'static str> {
+    let is_alphanumeric = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
+    let is_well_formed = name.len() <= 63
+        && name.starts_with(is_alphanumeric)
+        && name.chars().all(|c| is_alphanumeric(c) || ".-".contains(c));
+    if !is_well_formed {
+        return Err(rules::NAME_FORMAT);
+    }
+
+    if rules::RESERVED.contains(&name) || MemberName::is_of(cluster, name) {
+        return Err(rules::NAME_RESERVED);
+    }
+
+    Ok(())
+}
+
+/// Applies the CRD's rules for `spec.access`.
+fn check_access(access: &[Access]) -> Result<(), String> {
+    let has_long_key = access
         .iter()
         .flat_map(|entry| [&entry.prefix, &entry.from, &entry.to])
-        .flatten();
-    let bounded = (1..=rules::ENTRIES).contains(&access.len())
-        && keys.all(|key| key.chars().count() <= rules::KEY_LENGTH);
-    let bounds = format!(
-        "access must have 1 to {} entries, with keys of at most {} characters",
-        rules::ENTRIES,
-        rules::KEY_LENGTH
-    );
-    let either = |entry: &Access| {
-        entry.from.is_some() == entry.to.is_some() && entry.prefix.is_some() != entry.from.is_some()
-    };
+        .flatten()
+        .any(|key| key.chars().count() > rules::KEY_LENGTH);
+    if !(1..=rules::ENTRIES).contains(&access.len()) || has_long_key {
+        return Err(format!(
+            "access must have 1 to {} entries, with keys of at most {} characters",
+            rules::ENTRIES,
+            rules::KEY_LENGTH
+        ));
+    }
+
+    if !access.iter().all(is_prefix_or_range) {
+        return Err(rules::PREFIX_OR_RANGE.to_owned());
+    }
+    if access.iter().any(|entry| entry.from.is_some() && entry.from >= entry.to) {
+        return Err(rules::EMPTY_RANGE.to_owned());
+    }
+    if has_overlapping_prefixes(access) {
+        return Err(rules::OVERLAP.to_owned());
+    }
+
+    Ok(())
+}
+
+fn is_prefix_or_range(entry: &Access) -> bool {
+    matches!((&entry.prefix, &entry.from, &entry.to), (Some(_), None, None) | (None, Some(_), Some(_)))
+}
+
+fn has_overlapping_prefixes(access: &[Access]) -> bool {
     let prefixes = || access.iter().filter_map(|entry| entry.prefix.as_deref());
-    let checks = [
-        (shaped, rules::NAME_FORMAT),
-        (!rules::RESERVED.contains(&name) && !MemberName::is_of(cluster, name), rules::NAME_RESERVED),
-        (bounded, &bounds),
-        (access.iter().all(either), rules::PREFIX_OR_RANGE),
-        (access.iter().all(|entry| entry.from.is_none() || entry.from < entry.to), rules::EMPTY_RANGE),
-        (
-            !bounded
-                || prefixes().all(|prefix| prefixes().filter(|other| prefix.starts_with(other)).count() == 1),
-            rules::OVERLAP,
-        ),
-    ];
-    checks
-        .into_iter()
-        .find(|(holds, _)| !holds)
-        .map(|(_, message)| message.to_owned())
+    // Each prefix also begins with itself.
+    prefixes().any(|prefix| prefixes().filter(|other| prefix.starts_with(other)).count() > 1)
 }
 
 /// Returns the first problem with `spec.password` or `spec.secret`.
-fn credentials_problem(spec: &EtcdUserSpec) -> Option<&'static str> {
+fn check_credentials(spec: &EtcdUserSpec) -> Result<(), &'static str> {
     let password = spec.password.clone().unwrap_or_default();
+    if password.secret_name.is_some() && password.file.is_some() {
+        return Err("set either password.secretName or password.file");
+    }
+    if password.key.is_some() && password.secret_name.is_none() {
+        return Err(rules::KEY_NEEDS_SECRET);
+    }
+    if password.file.is_some_and(|file| Path::new(&file).is_relative()) {
+        return Err("password.file must be an absolute path");
+    }
+
     let keys = spec.secret.clone().unwrap_or_default().keys;
-    let is_name = |name: &String| {
-        (1..=NAME_LENGTH).contains(&name.len())
-            && !name.starts_with('.')
-            && name.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c))
-    };
+    if !keys.keys().all(|key| rules::FILES.contains(&key.as_str())) {
+        return Err(rules::UNKNOWN_KEY);
+    }
+    if !keys.values().all(|name| is_key_name(name)) {
+        return Err(rules::KEY_FORMAT);
+    }
+
     let names = BTreeSet::from(rules::FILES.map(|file| keys.get(file).map_or(file, String::as_str)));
-    let checks = [
-        (
-            password.secret_name.is_none() || password.file.is_none(),
-            "set either password.secretName or password.file",
-        ),
-        (password.key.is_none() || password.secret_name.is_some(), rules::KEY_NEEDS_SECRET),
-        (
-            password.file.is_none_or(|file| Path::new(&file).is_absolute()),
-            "password.file must be an absolute path",
-        ),
-        (keys.keys().all(|key| rules::FILES.contains(&key.as_str())), rules::UNKNOWN_KEY),
-        (keys.values().all(is_name), rules::KEY_FORMAT),
-        (names.len() == rules::FILES.len(), rules::DUPLICATE_KEY),
-    ];
-    checks.into_iter().find(|(holds, _)| !holds).map(|(_, message)| message)
+    if names.len() != rules::FILES.len() {
+        return Err(rules::DUPLICATE_KEY);
+    }
+
+    Ok(())
+}
+
+fn is_key_name(name: &str) -> bool {
+    (1..=NAME_LENGTH).contains(&name.len())
+        && !name.starts_with('.')
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c))
 }

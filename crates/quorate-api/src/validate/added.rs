@@ -22,9 +22,11 @@ pub fn check_cluster(spec: &EtcdClusterSpec, added: &added::ClusterSpec) -> Vec<
     for side in Side::ALL {
         check_tls(side, Tls::side(spec.tls.as_ref(), side).mode, added.tls.side(side), &mut problems);
     }
+
     if added.test_only.as_deref() == Some("invalid") {
         problems.add("spec.testOnly", "the tests reserve this value for a refusal");
     }
+
     problems.0
 }
 
@@ -33,6 +35,7 @@ fn check_tls(side: Side, mode: Option<&str>, tls: &added::SideTls, problems: &mu
     if tls.ca_bundle.is_some() && !matches!(mode, Some("Secret" | "CertManager")) {
         problems.add(field("caBundle"), certificates::NEEDS_EXTERNAL_MODE);
     }
+
     let Some(options) = &tls.certificate else {
         return;
     };
@@ -45,6 +48,7 @@ fn check_tls(side: Side, mode: Option<&str>, tls: &added::SideTls, problems: &mu
         &certificates::KEY_TYPES,
         "key type",
     );
+
     for (name, text) in
         [("certificate.duration", &options.duration), ("certificate.renewBefore", &options.renew_before)]
     {
@@ -57,11 +61,13 @@ fn check_tls(side: Side, mode: Option<&str>, tls: &added::SideTls, problems: &mu
 fn check_extra_backups(spec: &added::ExtraBackupsSpec, problems: &mut Problems) {
     let field = |name: &str| format!("spec.backup.extraBackups.{name}");
     problems.one_of(field("mode"), spec.mode.as_deref(), &rules::MAINTENANCE_MODES, "mode");
+
     for (name, limit) in [("afterRevisions", spec.after_revisions), ("afterBytes", spec.after_bytes)] {
         if limit.is_some_and(|limit| limit <= 0) {
             problems.add(field(name), added::extra_backups::POSITIVE);
         }
     }
+
     for (name, period) in [("minInterval", &spec.min_interval), ("keep", &spec.keep)] {
         if period.as_deref().is_some_and(|text| rules::parse_window(text).is_none()) {
             problems.add(field(name), rules::WINDOW_FORMAT);

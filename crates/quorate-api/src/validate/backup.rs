@@ -12,6 +12,7 @@ const ROOT: &str = "spec.bootstrap.from";
 
 pub(super) fn check_policy(policy: &BackupPolicy, problems: &mut Problems) {
     check_store("spec.backup", &policy.store, problems);
+
     let schedule = &policy.schedule;
     if !is_schedule(schedule) {
         problems.add(
@@ -19,19 +20,22 @@ pub(super) fn check_policy(policy: &BackupPolicy, problems: &mut Problems) {
             format!("{schedule:?} is not a cron schedule: {}", rules::SCHEDULE_FORMAT),
         );
     }
-    if let Some(keep) = policy.keep.as_deref().filter(|keep| !is_retention(keep)) {
+
+    if let Some(keep) = &policy.keep
+        && !is_retention(keep)
+    {
         problems.add(
             "spec.backup.keep",
             format!("{keep:?} is not a retention period: {}", rules::RETENTION_FORMAT),
         );
     }
-    if policy
-        .compression
-        .as_deref()
-        .is_some_and(|name| !backup_rules::COMPRESSIONS.contains(&name))
+
+    if let Some(name) = policy.compression.as_deref()
+        && !backup_rules::COMPRESSIONS.contains(&name)
     {
         problems.add("spec.backup.compression", backup_rules::COMPRESSION);
     }
+
     if let Some(recipients) = policy.recipients() {
         problems.take("spec.backup.encryption.recipients", check_recipients(recipients));
     }
@@ -47,41 +51,59 @@ pub fn check_backup(policy: &BackupPolicy) -> Vec<Problem> {
 /// Warns about the public key in age's README, which is valid. It is not an error, because clusters already use it.
 pub fn sample_key_warning(policy: Option<&BackupPolicy>) -> Option<String> {
     const SAMPLE: &str = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p";
-    policy?.recipients()?.iter().any(|key| key == SAMPLE).then(|| {
+
+    if !policy?.recipients()?.iter().any(|key| key == SAMPLE) {
+        return None;
+    }
+
+    Some(
         "spec.backup.encryption.recipients has the sample key from age's documentation, whose private key you do not \
          have; replace it with a key from `age-keygen -o FILE`, and take a new backup"
-            .to_owned()
-    })
+            .to_owned(),
+    )
 }
 
 /// No message repeats a recipient, because it may be a private key.
 fn check_recipients(recipients: &[String]) -> Result<(), String> {
-    let is_post_quantum = |key: &str| key.starts_with(backup_rules::POST_QUANTUM);
     for (number, key) in (1..).zip(recipients) {
-        let (prefix, length) = if is_post_quantum(key) {
-            ("age1pq", backup_rules::RECIPIENT_LENGTH)
-        } else {
-            ("age", 62)
-        };
-        match UncheckedHrpstring::new(key) {
-            Ok(parsed) if key.len() == length && parsed.hrp().as_str() == prefix => {
-                if !parsed.has_valid_checksum::<RecipientChecksum>() {
-                    return Err(format!(
-                        "recipient {number} has a wrong checksum; copy the public key again"
-                    ));
-                }
-            }
-            _ => return Err(format!("recipient {number} is invalid: {}", backup_rules::RECIPIENT_FORMAT)),
-        }
+        check_recipient(number, key)?;
     }
-    match (recipients.len(), recipients.iter().filter(|key| is_post_quantum(key)).count()) {
-        (0, _) => Err(backup_rules::NO_RECIPIENTS.to_owned()),
-        (all, _) if all > backup_rules::RECIPIENTS => {
-            Err(format!("list at most {} keys", backup_rules::RECIPIENTS))
-        }
-        (all, some) if some != 0 && some != all => Err(backup_rules::MIXED.to_owned()),
-        _ => Ok(()),
+
+    if recipients.is_empty() {
+        return Err(backup_rules::NO_RECIPIENTS.to_owned());
     }
+    if recipients.len() > backup_rules::RECIPIENTS {
+        return Err(format!("list at most {} keys", backup_rules::RECIPIENTS));
+    }
+
+    let post_quantum_keys = recipients.iter().filter(|key| is_post_quantum(key)).count();
+    if post_quantum_keys != 0 && post_quantum_keys != recipients.len() {
+        return Err(backup_rules::MIXED.to_owned());
+    }
+
+    Ok(())
+}
+
+fn check_recipient(number: usize, key: &str) -> Result<(), String> {
+    let (prefix, length) = if is_post_quantum(key) {
+        ("age1pq", backup_rules::RECIPIENT_LENGTH)
+    } else {
+        ("age", 62)
+    };
+
+    let recipient = match UncheckedHrpstring::new(key) {
+        Ok(recipient) if key.len() == length && recipient.hrp().as_str() == prefix => recipient,
+        _ => return Err(format!("recipient {number} is invalid: {}", backup_rules::RECIPIENT_FORMAT)),
+    };
+    if !recipient.has_valid_checksum::<RecipientChecksum>() {
+        return Err(format!("recipient {number} has a wrong checksum; copy the public key again"));
+    }
+
+    Ok(())
+}
+
+fn is_post_quantum(key: &str) -> bool {
+    key.starts_with(backup_rules::POST_QUANTUM)
 }
 
 /// The Bech32 checksum, with a length limit that fits a post-quantum recipient.
@@ -100,39 +122,53 @@ impl Checksum for RecipientChecksum {
 }
 
 fn check_identity(BackupIdentity { secret_name, files }: &BackupIdentity) -> Result<(), String> {
-    if secret_name.is_some() != files.is_empty() {
-        Err(backup_rules::ONE_IDENTITY.to_owned())
-    } else if files
+    let has_files = !files.is_empty();
+    if secret_name.is_some() == has_files {
+        return Err(backup_rules::ONE_IDENTITY.to_owned());
+    }
+
+    let has_private_key = files
         .iter()
         .chain(secret_name)
-        .any(|name| name.to_ascii_uppercase().contains("AGE-SECRET-KEY-"))
-    {
-        Err("name the file or Secret that holds the private key, not the key itself".to_owned())
-    } else if secret_name
-        .as_ref()
-        .is_some_and(|name| name.is_empty() || name.len() > rules::NAME_LENGTH)
-    {
-        Err(format!("a name must be 1 to {} characters", rules::NAME_LENGTH))
-    } else {
-        Ok(())
+        .any(|name| name.to_ascii_uppercase().contains("AGE-SECRET-KEY-"));
+    if has_private_key {
+        return Err("name the file or Secret that holds the private key, not the key itself".to_owned());
     }
+
+    check_object_name(secret_name.as_deref())
+}
+
+fn check_object_name(name: Option<&str>) -> Result<(), String> {
+    if name.is_some_and(|name| name.is_empty() || name.len() > rules::NAME_LENGTH) {
+        return Err(format!("a name must be 1 to {} characters", rules::NAME_LENGTH));
+    }
+    Ok(())
 }
 
 fn is_schedule(text: &str) -> bool {
-    let is_word = |word: &str, punctuation: &str| {
-        !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || punctuation.contains(c))
+    if text.len() > rules::SCHEDULE_LENGTH || text.trim_matches(' ') != text {
+        return false;
+    }
+
+    let words: Vec<_> = text.split(' ').filter(|word| !word.is_empty()).collect();
+    let fields = match words.as_slice() {
+        [first, rest @ ..] if is_time_zone(first) => rest,
+        words => words,
     };
-    let is_zone = |word: &&str| {
-        let name = word.strip_prefix("CRON_TZ=").or_else(|| word.strip_prefix("TZ="));
-        name.is_some_and(|name| is_word(name, "_/+-"))
-    };
-    let mut words = text.split(' ').filter(|word| !word.is_empty()).peekable();
-    words.next_if(is_zone);
-    let has_times = match words.collect::<Vec<_>>().as_slice() {
+
+    match fields {
         [name] => rules::SCHEDULE_MACROS.contains(name),
         fields => fields.len() == 5 && fields.iter().all(|field| is_word(field, "*,/?#-")),
-    };
-    has_times && text.len() <= rules::SCHEDULE_LENGTH && text.trim_matches(' ') == text
+    }
+}
+
+fn is_time_zone(word: &str) -> bool {
+    let name = word.strip_prefix("CRON_TZ=").or_else(|| word.strip_prefix("TZ="));
+    name.is_some_and(|name| is_word(name, "_/+-"))
+}
+
+fn is_word(word: &str, punctuation: &str) -> bool {
+    !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || punctuation.contains(c))
 }
 
 fn is_retention(text: &str) -> bool {
@@ -142,7 +178,10 @@ fn is_retention(text: &str) -> bool {
 
 pub(super) fn check(source: &BackupSource, problems: &mut Problems) {
     check_store(ROOT, &source.store, problems);
-    if let Some(name) = source.cluster.as_deref().filter(|name| !is_cluster_reference(name)) {
+
+    if let Some(name) = &source.cluster
+        && !is_cluster_reference(name)
+    {
         problems.add(
             format!("{ROOT}.cluster"),
             format!(
@@ -151,13 +190,17 @@ pub(super) fn check(source: &BackupSource, problems: &mut Problems) {
             ),
         );
     }
+
     if let Some(identity) = &source.identity {
         problems.take(&format!("{ROOT}.identity"), check_identity(identity));
     }
     if let Some(at) = &source.at {
         problems.take(&format!("{ROOT}.at"), check_restore_point(at));
     }
-    if let Some(timeline) = source.timeline.as_deref().filter(|timeline| !is_timeline(timeline)) {
+
+    if let Some(timeline) = &source.timeline
+        && !is_timeline(timeline)
+    {
         problems.add(
             format!("{ROOT}.timeline"),
             format!("{timeline:?} is not a timeline: {}", rules::TIMELINE_FORMAT),
@@ -181,9 +224,11 @@ fn check_restore_point(at: &str) -> Result<(), String> {
 /// Returns whether `text` is a cluster ID as etcd prints it, with an optional number of at least 2.
 fn is_timeline(text: &str) -> bool {
     let (id, number) = text.split_once('-').unwrap_or((text, "2"));
-    let is_number = |parsed: u32| (2..1_000_000_000).contains(&parsed) && parsed.to_string() == number;
-    u64::from_str_radix(id, 16).is_ok_and(|parsed| format!("{parsed:x}") == id)
-        && number.parse().is_ok_and(is_number)
+    let is_valid_id = u64::from_str_radix(id, 16).is_ok_and(|parsed| format!("{parsed:x}") == id);
+    let is_valid_number = number
+        .parse::<u32>()
+        .is_ok_and(|parsed| (2..1_000_000_000).contains(&parsed) && parsed.to_string() == number);
+    is_valid_id && is_valid_number
 }
 
 /// Validates a backup source that is not part of a spec. Problems are reported under `spec.bootstrap.from`.
@@ -198,7 +243,10 @@ fn check_store(root: &str, store: &BackupStore, problems: &mut Problems) {
         problems
             .add(format!("{root}.store"), "set exactly one of url (an object store) and claimName (a PVC)");
     }
-    if let Some(url) = store.url.as_deref().filter(|url| !is_store(url)) {
+
+    if let Some(url) = &store.url
+        && !is_store(url)
+    {
         let cause = match url.split_once("://") {
             Some((scheme, _)) if scheme.eq_ignore_ascii_case("file") => "; a directory needs three slashes",
             Some(_) if url.contains(' ') => "; remove the space",
@@ -213,26 +261,23 @@ fn check_store(root: &str, store: &BackupStore, problems: &mut Problems) {
             ),
         );
     }
+
     for (field, name) in [("claimName", &store.claim_name), ("secretName", &store.secret_name)] {
-        if name
-            .as_ref()
-            .is_some_and(|name| name.is_empty() || name.len() > rules::NAME_LENGTH)
-        {
-            problems.add(
-                format!("{root}.store.{field}"),
-                format!("a name must be 1 to {} characters", rules::NAME_LENGTH),
-            );
-        }
+        problems.take(&format!("{root}.store.{field}"), check_object_name(name.as_deref()));
     }
 }
 
 fn is_store(url: &str) -> bool {
-    let (scheme, rest) = url.split_once("://").filter(|_| !url.starts_with('/')).unwrap_or(("file", url));
+    let (scheme, rest) = match url.split_once("://") {
+        Some(parts) if !url.starts_with('/') => parts,
+        _ => ("file", url),
+    };
     let name = match scheme.to_ascii_lowercase().as_str() {
         "s3" | "gs" | "az" if !rest.contains(' ') => Some(rest),
         "file" => rest.strip_prefix('/'),
         _ => None,
     };
+
     url.len() <= rules::URL_LENGTH && name.is_some_and(|name| !name.is_empty() && !name.starts_with('/'))
 }
 

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use quorate_plan::{
     EtcdOptions, EtcdVersion,
     options::{
-        DEFAULT_ELECTION, DEFAULT_HEARTBEAT, OPTIONS, Value, refused_flag, refused_value, refused_variable,
+        DEFAULT_ELECTION, DEFAULT_HEARTBEAT, EtcdOption, OPTIONS, Value, refused_flag, refused_value,
+        refused_variable,
     },
 };
 
@@ -16,30 +17,13 @@ use crate::EtcdSpec;
 /// added.
 pub(super) fn check(EtcdSpec(etcd): &EtcdSpec, problems: &mut Problems) -> EtcdOptions {
     for option in OPTIONS {
-        if let Some(value) = (option.value)(etcd).filter(|value| !option.takes.allows(*value)) {
-            let value = match value {
-                Value::Text(text) => format!("{text:?}"),
-                value => value.to_string(),
-            };
-            problems.add(
-                format!("spec.etcd.{}", option.field),
-                format!("{value} is not allowed: use {}", option.hint),
-            );
-        }
-        let names = option.extra_names().filter(|_| (option.value)(etcd).is_some());
-        if names.is_some_and(|names| names.iter().any(|name| etcd.extra_args.contains_key(name))) {
-            problems.add(
-                "spec.etcd.extraArgs",
-                format!("{} is also set by its flag in extraArgs: remove the flag", option.field),
-            );
-        }
+        check_option(option, etcd, problems);
     }
     check_timing(etcd, problems);
     check_compaction(etcd, problems);
-    let refused_argument =
-        |flag: &str, value: &str| refused_flag(flag).or_else(|| refused_value(flag, value));
     check_map("spec.etcd.extraArgs", &etcd.extra_args, refused_argument, problems);
     check_map("spec.etcd.extraEnv", &etcd.extra_env, |name, _| refused_variable(name), problems);
+
     // An explicit true is no reason to restart members. Platforms read it from the spec at each start.
     EtcdOptions {
         initial_corruption_check: etcd.initial_corruption_check.filter(|check| !check),
@@ -47,10 +31,42 @@ pub(super) fn check(EtcdSpec(etcd): &EtcdSpec, problems: &mut Problems) -> EtcdO
     }
 }
 
+fn check_option(option: &EtcdOption, etcd: &EtcdOptions, problems: &mut Problems) {
+    let Some(value) = (option.value)(etcd) else {
+        return;
+    };
+
+    if !option.takes.allows(value) {
+        let value = match value {
+            Value::Text(text) => format!("{text:?}"),
+            value => value.to_string(),
+        };
+        problems.add(
+            format!("spec.etcd.{}", option.field),
+            format!("{value} is not allowed: use {}", option.hint),
+        );
+    }
+
+    if let Some(flags) = option.extra_names()
+        && flags.iter().any(|flag| etcd.extra_args.contains_key(flag))
+    {
+        problems.add(
+            "spec.etcd.extraArgs",
+            format!("{} is also set by its flag in extraArgs: remove the flag", option.field),
+        );
+    }
+}
+
+fn refused_argument(flag: &str, value: &str) -> Option<String> {
+    refused_flag(flag).or_else(|| refused_value(flag, value))
+}
+
 /// Rejects options that the given etcd version does not support.
 pub(super) fn check_version(EtcdSpec(etcd): &EtcdSpec, version: EtcdVersion, problems: &mut Problems) {
     for option in OPTIONS.iter().filter(|option| (option.value)(etcd).is_some()) {
-        if let (None, Some(since)) = (option.flag_of(version.minor()), option.since()) {
+        if option.flag_of(version.minor()).is_none()
+            && let Some(since) = option.since()
+        {
             let field = option.field;
             problems.add(
                 format!("spec.etcd.{field}"),
@@ -67,6 +83,7 @@ pub(super) fn check_version(EtcdSpec(etcd): &EtcdSpec, version: EtcdVersion, pro
 fn check_timing(etcd: &EtcdOptions, problems: &mut Problems) {
     let heartbeat = etcd.heartbeat_interval.unwrap_or(DEFAULT_HEARTBEAT);
     let election = etcd.election_timeout.unwrap_or(DEFAULT_ELECTION);
+
     if heartbeat > election / 5 {
         let default_note = |specified: Option<i64>| if specified.is_some() { "" } else { ", etcd's default" };
         problems.add(
@@ -82,26 +99,24 @@ fn check_timing(etcd: &EtcdOptions, problems: &mut Problems) {
 }
 
 fn check_compaction(etcd: &EtcdOptions, problems: &mut Problems) {
-    let (mode, retention) = match (&etcd.auto_compaction_mode, &etcd.auto_compaction_retention) {
+    let (present, absent) = match (&etcd.auto_compaction_mode, &etcd.auto_compaction_retention) {
         (None, None) => return,
-        (Some(mode), Some(retention)) => (mode, retention),
-        (mode, _) => {
-            let (present, absent) = if mode.is_some() {
-                ("Mode", "Retention")
-            } else {
-                ("Retention", "Mode")
-            };
-            problems.add(
-                "spec.etcd",
-                format!(
-                    "autoCompactionMode and autoCompactionRetention must be set together: add \
-                     autoCompaction{absent} or remove autoCompaction{present}"
-                ),
-            );
-            return;
-        }
+        (Some(mode), Some(retention)) => return check_retention(mode, retention, problems),
+        (Some(_), None) => ("Mode", "Retention"),
+        (None, Some(_)) => ("Retention", "Mode"),
     };
-    let (valid, expected) = match mode.as_str() {
+
+    problems.add(
+        "spec.etcd",
+        format!(
+            "autoCompactionMode and autoCompactionRetention must be set together: add \
+             autoCompaction{absent} or remove autoCompaction{present}"
+        ),
+    );
+}
+
+fn check_retention(mode: &str, retention: &str, problems: &mut Problems) {
+    let (is_valid, expected) = match mode {
         "revision" => (is_count(retention), "a number of revisions such as 1000"),
         "periodic" => (
             is_duration(retention),
@@ -109,7 +124,8 @@ fn check_compaction(etcd: &EtcdOptions, problems: &mut Problems) {
         ),
         _ => return,
     };
-    if !valid || retention.len() > rules::WORD_LENGTH {
+
+    if !is_valid || retention.len() > rules::WORD_LENGTH {
         problems.add(
             "spec.etcd.autoCompactionRetention",
             format!(
@@ -127,10 +143,10 @@ fn is_count(text: &str) -> bool {
 /// Returns whether `text` is a number of hours, or a sequence of numbers with the units h, m or s. Each
 /// number is limited to six digits so that it cannot overflow in etcd.
 fn is_duration(text: &str) -> bool {
-    let short = |digits: &str| digits.len() <= 6 && is_count(digits);
+    let is_short_count = |digits: &str| digits.len() <= 6 && is_count(digits);
     match text.strip_suffix(['h', 'm', 's']) {
-        Some(parts) => parts.split(['h', 'm', 's']).all(short),
-        None => short(text),
+        Some(parts) => parts.split(['h', 'm', 's']).all(is_short_count),
+        None => is_short_count(text),
     }
 }
 
@@ -143,6 +159,7 @@ fn check_map(
     if map.len() > rules::MAP_SIZE {
         problems.add(field, format!("{} entries are too many: use at most {}", map.len(), rules::MAP_SIZE));
     }
+
     for (key, value) in map {
         if let Some(reason) = refused(key, value) {
             problems.add(field, reason);

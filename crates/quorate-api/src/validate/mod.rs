@@ -12,7 +12,7 @@ use std::fmt;
 pub use self::backup::{check_backup, check_source, sample_key_warning};
 
 use quorate_plan::{
-    CLUSTER_NAME_LIMIT, ClusterSize, Desired, EtcdVersion, Side, Sides,
+    CLUSTER_NAME_LIMIT, ClusterSize, Desired, EtcdOptions, EtcdVersion, Side, Sides,
     certificates::Source,
     version::{self, DEFAULT_VERSION},
 };
@@ -45,12 +45,20 @@ impl Problems {
 
     /// Returns the value of `result`, or records its error as a problem and returns `None`.
     fn take<T, E: fmt::Display>(&mut self, field: &str, result: Result<T, E>) -> Option<T> {
-        result.map_err(|error| self.add(field, error)).ok()
+        match result {
+            Ok(value) => Some(value),
+            Err(error) => {
+                self.add(field, error);
+                None
+            }
+        }
     }
 
     /// Checks that an optional value is one of `words`. `description` names the setting in the message.
     fn one_of(&mut self, field: impl Into<String>, value: Option<&str>, words: &[&str], description: &str) {
-        if let Some(value) = value.filter(|value| !words.contains(value)) {
+        if let Some(value) = value
+            && !words.contains(&value)
+        {
             self.add(field, format!("{value:?} is not a valid {description}: use {}", rules::or(words)));
         }
     }
@@ -69,34 +77,20 @@ pub fn check(name: &str, spec: &EtcdClusterSpec) -> Result<Desired, Vec<Problem>
     check_name(name, &mut problems);
     let size = problems.take("spec.size", ClusterSize::new(spec.size));
     let version = check_version(spec.version.as_deref().unwrap_or(DEFAULT_VERSION), &mut problems);
-    let options = spec
-        .etcd
-        .as_ref()
-        .map(|etcd| etcd::check(etcd, &mut problems))
-        .unwrap_or_default();
-    if let (Some(etcd), Some(version)) = (&spec.etcd, version) {
-        etcd::check_version(etcd, version, &mut problems);
+
+    let mut options = EtcdOptions::default();
+    if let Some(etcd) = &spec.etcd {
+        options = etcd::check(etcd, &mut problems);
+        if let Some(version) = version {
+            etcd::check_version(etcd, version, &mut problems);
+        }
     }
-    if let Some(storage) = &spec.storage {
-        storage::check(storage, &mut problems);
-    }
-    if let Some(tls) = &spec.tls {
-        tls::check(tls, &mut problems);
-    }
-    if let Some(token) = spec.token() {
-        check_token(token, &mut problems);
-    }
-    if let Some(source) = spec.bootstrap.as_ref().and_then(|bootstrap| bootstrap.from.as_ref()) {
-        backup::check(source, &mut problems);
-    }
-    if let Some(policy) = &spec.backup {
-        backup::check_policy(policy, &mut problems);
-    }
-    pods::check(spec, &mut problems);
-    check_join(spec, &mut problems);
-    check_maintenance(spec, &mut problems);
+
+    check_sections(spec, &mut problems);
+
     let auth = check_auth(spec, &mut problems);
     let server_only = check_server_only(spec, auth, &mut problems);
+
     match (size, version) {
         (Some(size), Some(version)) if problems.0.is_empty() => Ok(Desired {
             size,
@@ -132,6 +126,29 @@ pub fn check(name: &str, spec: &EtcdClusterSpec) -> Result<Desired, Vec<Problem>
     }
 }
 
+/// Runs the checks that only report problems, and return no value.
+fn check_sections(spec: &EtcdClusterSpec, problems: &mut Problems) {
+    if let Some(storage) = &spec.storage {
+        storage::check(storage, problems);
+    }
+    if let Some(tls) = &spec.tls {
+        tls::check(tls, problems);
+    }
+    if let Some(token) = spec.token() {
+        check_token(token, problems);
+    }
+    if let Some(source) = spec.bootstrap.as_ref().and_then(|bootstrap| bootstrap.from.as_ref()) {
+        backup::check(source, problems);
+    }
+    if let Some(policy) = &spec.backup {
+        backup::check_policy(policy, problems);
+    }
+
+    pods::check(spec, problems);
+    check_join(spec, problems);
+    check_maintenance(spec, problems);
+}
+
 /// Validates an update, and returns an empty list if the update is allowed.
 ///
 /// Checks immutable fields, restricted transitions, and values that an existing cluster may keep but that
@@ -154,23 +171,30 @@ pub fn check_update(
             ),
         );
     }
+
     let version = |spec: &EtcdClusterSpec| spec.version.as_ref()?.parse::<EtcdVersion>().ok();
-    let chosen = version(new).filter(|chosen| old.and_then(version) != Some(*chosen));
-    if let Some(reason) = chosen.and_then(EtcdVersion::never_ready) {
+    let old_version = old.and_then(version);
+    let new_version = version(new);
+    if new_version != old_version
+        && let Some(reason) = new_version.and_then(EtcdVersion::never_ready)
+    {
         problems.add("spec.version", reason);
     }
+
     let Some(old) = old else {
         return problems.0;
     };
-    if let (Some(from), Some(to)) = (version(old), version(new)) {
+    if let Some((from, to)) = old_version.zip(new_version) {
         problems.take("spec.version", version::transition(from, to));
     }
     storage::check_update(old.storage.as_ref(), new.storage.as_ref(), &mut problems);
     tls::check_update(old.tls.as_ref(), new.tls.as_ref(), &mut problems);
+
     if old.token() != new.token() {
-        let fix = old
-            .token()
-            .map_or_else(|| "remove it".into(), |token| format!("restore {token:?}"));
+        let fix = match old.token() {
+            Some(token) => format!("restore {token:?}"),
+            None => "remove it".into(),
+        };
         problems.add(
             "spec.bootstrap.token",
             format!(
@@ -178,6 +202,7 @@ pub fn check_update(
             ),
         );
     }
+
     problems.0
 }
 
@@ -185,18 +210,20 @@ fn check_join(spec: &EtcdClusterSpec, problems: &mut Problems) {
     let Some((bootstrap, source)) = spec.bootstrap.as_ref().zip(spec.join()) else {
         return;
     };
+
     if bootstrap.adopt || bootstrap.from.is_some() {
         problems.add("spec.bootstrap", join::EXCLUSIVE_BOOTSTRAP);
     }
-    if !(1..=9).contains(&source.endpoints.len())
-        || !source.endpoints.iter().all(|url| join::is_client_url(url))
-    {
+
+    let has_valid_endpoints = (1..=9).contains(&source.endpoints.len())
+        && source.endpoints.iter().all(|url| join::is_client_url(url));
+    if !has_valid_endpoints {
         problems.add("spec.bootstrap.join.endpoints", join::INVALID_ENDPOINTS);
     }
+
     for (field, location) in [("tls", &source.tls), ("login", &source.login)] {
-        if location
-            .as_ref()
-            .is_some_and(|location| location.secret_name.is_some() == location.folder.is_some())
+        if let Some(location) = location
+            && location.secret_name.is_some() == location.folder.is_some()
         {
             problems.add(format!("spec.bootstrap.join.{field}"), join::SECRET_OR_DIR);
         }
@@ -216,6 +243,7 @@ fn check_maintenance(spec: &EtcdClusterSpec, problems: &mut Problems) {
             "maintenance mode",
         );
     }
+
     if spec.asleep && spec.storage.as_ref().is_some_and(|storage| storage.empty_dir.is_some()) {
         problems.add("spec.asleep", rules::SLEEP_LOSES_DATA);
     }
@@ -229,17 +257,18 @@ fn check_auth(spec: &EtcdClusterSpec, problems: &mut Problems) -> Option<bool> {
 
 fn check_server_only(spec: &EtcdClusterSpec, auth: Option<bool>, problems: &mut Problems) -> bool {
     let server_only = Tls::server_only(spec.tls.as_ref());
-    let is_disabled = Tls::requested_source(spec.tls.as_ref(), Side::Client) == Some(Source::None);
-    if server_only && (auth != Some(true) || is_disabled) {
+    let is_tls_disabled = Tls::requested_source(spec.tls.as_ref(), Side::Client) == Some(Source::None);
+    if server_only && (auth != Some(true) || is_tls_disabled) {
         problems.add("spec.tls.client.serverOnly", user_rules::SERVER_ONLY);
     }
     server_only
 }
 
 fn check_name(name: &str, problems: &mut Problems) {
-    let label = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
-    if !name.starts_with(|c: char| c.is_ascii_lowercase()) || !name.chars().all(label) || name.ends_with('-')
-    {
+    let is_well_formed = name.starts_with(|c: char| c.is_ascii_lowercase())
+        && name.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-'))
+        && !name.ends_with('-');
+    if !is_well_formed {
         problems.add(
             "metadata.name",
             format!(
@@ -248,6 +277,7 @@ fn check_name(name: &str, problems: &mut Problems) {
             ),
         );
     }
+
     if name.len() > CLUSTER_NAME_LIMIT {
         problems.add(
             "metadata.name",
@@ -268,12 +298,14 @@ fn check_version(version: &str, problems: &mut Problems) -> Option<EtcdVersion> 
         );
         return None;
     }
+
     problems.take("spec.version", version.parse())
 }
 
 fn check_token(token: &str, problems: &mut Problems) {
-    let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
-    if token.is_empty() || token.len() > rules::TOKEN_LENGTH || !token.chars().all(allowed) {
+    let has_valid_characters =
+        token.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-'));
+    if token.is_empty() || token.len() > rules::TOKEN_LENGTH || !has_valid_characters {
         problems.add(
             "spec.bootstrap.token",
             format!(

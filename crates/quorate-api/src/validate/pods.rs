@@ -7,8 +7,8 @@ use crate::EtcdClusterSpec;
 
 pub(super) fn check(spec: &EtcdClusterSpec, problems: &mut Problems) {
     if let Some(image) = &spec.image {
-        let printable = image.bytes().all(|byte| byte.is_ascii_graphic());
-        if image.is_empty() || image.len() > rules::IMAGE_LENGTH || !printable {
+        let is_printable = image.bytes().all(|byte| byte.is_ascii_graphic());
+        if image.is_empty() || image.len() > rules::IMAGE_LENGTH || !is_printable {
             problems.add(
                 "spec.image",
                 format!(
@@ -19,6 +19,7 @@ pub(super) fn check(spec: &EtcdClusterSpec, problems: &mut Problems) {
             );
         }
     }
+
     problems.one_of(
         "spec.imagePullPolicy",
         spec.image_pull_policy.as_deref(),
@@ -31,6 +32,7 @@ pub(super) fn check(spec: &EtcdClusterSpec, problems: &mut Problems) {
         &rules::DELETION_POLICIES,
         "deletion policy",
     );
+
     if let Some(template) = &spec.pod_template {
         check_template("spec.podTemplate", template, problems);
     }
@@ -45,29 +47,38 @@ fn check_template(field: &str, template: &Value, problems: &mut Problems) {
     let Some(parts) = fields(field, template, &["metadata", "spec"], problems) else {
         return;
     };
+
     if let Some(metadata) = parts.get("metadata") {
-        let field = format!("{field}.metadata");
-        let known = ["labels", "annotations"];
-        let metadata = fields(&field, metadata, &known, problems);
-        for (name, entries) in metadata
-            .into_iter()
-            .flatten()
-            .filter(|(name, _)| known.contains(&name.as_str()))
-        {
-            let field = format!("{field}.{name}");
-            let Some(entries) = object(&field, entries, problems) else {
-                continue;
-            };
-            for (key, value) in entries.iter().filter(|(_, value)| !value.is_string() && !value.is_null()) {
-                problems.add(
-                    format!("{field}.{key}"),
-                    format!("expected a string: write it in quotes, \"{value}\""),
-                );
-            }
-        }
+        check_metadata(&format!("{field}.metadata"), metadata, problems);
     }
     if let Some(spec) = parts.get("spec") {
         object(&format!("{field}.spec"), spec, problems);
+    }
+}
+
+fn check_metadata(field: &str, metadata: &Value, problems: &mut Problems) {
+    let known = ["labels", "annotations"];
+    let Some(metadata) = fields(field, metadata, &known, problems) else {
+        return;
+    };
+
+    for (name, entries) in metadata {
+        if known.contains(&name.as_str()) {
+            check_string_map(&format!("{field}.{name}"), entries, problems);
+        }
+    }
+}
+
+fn check_string_map(field: &str, map: &Value, problems: &mut Problems) {
+    let Some(entries) = object(field, map, problems) else {
+        return;
+    };
+
+    for (key, value) in entries {
+        if !value.is_string() && !value.is_null() {
+            problems
+                .add(format!("{field}.{key}"), format!("expected a string: write it in quotes, \"{value}\""));
+        }
     }
 }
 

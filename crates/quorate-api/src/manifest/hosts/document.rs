@@ -99,59 +99,81 @@ pub fn read_settings(text: &str) -> Result<Option<(Vec<HostSpec>, HostSettings)>
     if documents.is_empty() {
         return Ok(None);
     }
+
     let default_port = documents.iter().find_map(|document| document.port);
-    let (mut hosts, mut settings) = (Vec::new(), HostSettings::default());
+    let mut hosts = Vec::new();
+    let mut settings = HostSettings::default();
     for document in documents {
         for Host { name, address, ssh, zone, port, listen, listen_peer, .. } in document.hosts {
             let host = HostSpec::new(&name, &address).map_err(|error| invalid("hosts", error))?;
             let host = HostSpec { ssh: ssh.or(host.ssh), zone, listen, listen_peer, ..host };
             hosts.push(host.with_port(port.or(default_port)));
         }
+
         settings.tls = settings.tls.or(document.tls);
         settings.login = settings.login.or(document.login);
         settings.require_client_certificates |= document.require_client_certificates;
         settings.credential_groups.extend(document.credential_groups);
     }
+
     check(&hosts).map_err(|error| invalid("hosts", error))?;
-    for (field, field_path) in [("tls", &settings.tls), ("login", &settings.login)] {
-        if field_path
-            .as_ref()
-            .is_some_and(|field_path| field_path.folder.is_none() || field_path.secret_name.is_some())
+    check_settings(&settings)?;
+    Ok(Some((hosts, settings)))
+}
+
+fn check_settings(settings: &HostSettings) -> Result<(), ManifestError> {
+    for (field, location) in [("tls", &settings.tls), ("login", &settings.login)] {
+        if let Some(location) = location
+            && (location.folder.is_none() || location.secret_name.is_some())
         {
             return Err(invalid(field, "set only folder, to the directory that holds the files".into()));
         }
     }
-    let is_group = |group: &str| is_word(group.trim_start_matches('_'), "-._");
-    if let Some(group) = settings.credential_groups.values().find(|group| !is_group(group)) {
+
+    if let Some(group) = settings.credential_groups.values().find(|group| !is_group_name(group)) {
         return Err(invalid("credentialGroups", format!("{group:?} is not a valid name of a Unix group")));
     }
-    Ok(Some((hosts, settings)))
+
+    Ok(())
+}
+
+fn is_group_name(name: &str) -> bool {
+    is_word(name.trim_start_matches('_'), "-._")
 }
 
 /// Returns the added fields that apply to the whole cluster, and those of each host that sets any.
 pub(in crate::manifest) fn read_added(
     text: &str,
 ) -> Result<(added::HostSettings, BTreeMap<String, added::Host>), ManifestError> {
-    let (mut settings, mut hosts) = (json!({}), BTreeMap::new());
+    let mut settings = json!({});
+    let mut hosts = BTreeMap::new();
+
     // As with the released fields, the first document that sets a field decides.
     for document in documents(text)?.into_iter().rev() {
         merge(&mut settings, json!(document.added));
-        let set = document.hosts.into_iter().filter(|host| !is_default(&host.added));
-        hosts.extend(set.map(|host| (host.name, host.added)));
+        for host in document.hosts {
+            if !is_default(&host.added) {
+                hosts.insert(host.name, host.added);
+            }
+        }
     }
-    Ok((serde_json::from_value(settings).map_err(|error| invalid("", error.to_string()))?, hosts))
+
+    let settings = serde_json::from_value(settings).map_err(|error| invalid("", error.to_string()))?;
+    Ok((settings, hosts))
 }
 
 impl Document {
     fn set_added(&mut self, settings: added::HostSettings, AddedToHosts { hosts }: AddedToHosts) {
         self.added = settings;
-        self.hosts.iter_mut().zip(hosts).for_each(|(host, added)| host.added = added);
+        for (host, added) in self.hosts.iter_mut().zip(hosts) {
+            host.added = added;
+        }
     }
 }
 
 /// Returns each EtcdHosts document, followed by its `spec` if it has one.
 fn documents(text: &str) -> Result<Vec<Document>, ManifestError> {
-    let mut all = Vec::new();
+    let mut documents = Vec::new();
     for document in yaml::split(text) {
         let kind = kind_of(document);
         if kind != KIND {
@@ -161,34 +183,44 @@ fn documents(text: &str) -> Result<Vec<Document>, ManifestError> {
             }
             continue;
         }
+
         // Only the position of an error needs a copy of the whole text.
-        let (read, ignored) = parse(document.alone()).or_else(|_| parse(&document.in_place()))?;
+        let (root, ignored) = parse(document.alone()).or_else(|_| parse(&document.in_place()))?;
         if let Some(field) = ignored.iter().find(|field| !field.starts_with("metadata")) {
             let known = "the fields are hosts, port, tls, login, requireClientCertificates and \
                          credentialGroups, and a host has name, address, ssh, zone, port, listen and listenPeer";
             return Err(invalid(field, format!("unknown field in {KIND}: {known}")));
         }
-        if read.api_version.as_ref().is_some_and(|version| version != API_VERSION) {
+        if root.api_version.as_ref().is_some_and(|version| version != API_VERSION) {
             return Err(invalid("apiVersion", format!("must be {API_VERSION} for {KIND}")));
         }
-        let mut next = Some(read);
+
+        let mut next = Some(root);
         while let Some(mut part) = next {
             next = part.spec.take().map(|spec| *spec);
-            all.push(part);
+            documents.push(part);
         }
     }
-    Ok(all)
+
+    Ok(documents)
 }
 
 /// Parses one EtcdHosts document. Also returns the paths of its unknown fields.
 fn parse(document: &str) -> Result<(Document, Vec<String>), ManifestError> {
-    let (mut read, mut ignored) =
+    let (mut root, mut ignored) =
         yaml::parse_with_ignored::<Document>(document).map_err(|error| error::from_yaml(error, document))?;
-    read.set_added(read_fields(document, &mut ignored)?, read_fields(document, &mut ignored)?);
-    if let Some(spec) = &mut read.spec {
-        spec.set_added(read_spec(document, &mut ignored)?, read_spec(document, &mut ignored)?);
+
+    let settings = read_fields(document, &mut ignored)?;
+    let hosts = read_fields(document, &mut ignored)?;
+    root.set_added(settings, hosts);
+
+    if let Some(spec) = &mut root.spec {
+        let settings = read_spec(document, &mut ignored)?;
+        let hosts = read_spec(document, &mut ignored)?;
+        spec.set_added(settings, hosts);
     }
-    Ok((read, ignored))
+
+    Ok((root, ignored))
 }
 
 fn invalid(field: &str, message: String) -> ManifestError {
