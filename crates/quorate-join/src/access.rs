@@ -31,10 +31,14 @@ pub fn authority_files(side: Side) -> [&'static str; 2] {
 impl Access {
     /// Returns the Secrets or directories that the spec names, each with the file names to read from it.
     pub fn places(spec: &JoinSpec) -> Vec<(&JoinSecret, &'static [&'static str])> {
-        [(&spec.tls, &TLS[..]), (&spec.login, &LOGIN[..])]
-            .into_iter()
-            .filter_map(|(location, names)| Some((location.as_ref()?, names)))
-            .collect()
+        let mut places = Vec::new();
+        if let Some(tls) = &spec.tls {
+            places.push((tls, TLS.as_slice()));
+        }
+        if let Some(login) = &spec.login {
+            places.push((login, LOGIN.as_slice()));
+        }
+        places
     }
 
     /// Reads the files from the directories that the spec names. Missing files are skipped.
@@ -50,14 +54,17 @@ impl Access {
     /// # Errors
     /// Returns an error if a directory or a file cannot be read, or if a directory lacks its main file.
     pub fn of_hosts(settings: &HostSettings) -> Result<Self, JoinError> {
-        let (tls, login) = (settings.tls.clone(), settings.login.clone());
-        let access = Self::read(&JoinSpec { endpoints: Vec::new(), tls, login }, "EtcdHosts")?;
+        let spec =
+            JoinSpec { endpoints: Vec::new(), tls: settings.tls.clone(), login: settings.login.clone() };
+        let access = Self::read(&spec, "EtcdHosts")?;
+
         if settings.tls.is_some() && !access.has_ca(Side::Peer) {
             return Err(JoinError("EtcdHosts: tls.folder has no file ca.crt".into()));
         }
         if settings.login.is_some() && access.credentials()?.login.is_none() {
             return Err(JoinError("EtcdHosts: login.folder has no file password".into()));
         }
+
         Ok(access)
     }
 
@@ -71,22 +78,25 @@ impl Access {
             if !files::is_dir(Path::new(dir)).map_err(|error| JoinError(error.to_string()))? {
                 return Err(JoinError(format!("{field}: directory {dir} does not exist")));
             }
+
             for name in names {
-                let text =
-                    files::read(&Path::new(dir).join(name)).map_err(|error| JoinError(error.to_string()))?;
-                access.0.extend(text.map(|text| ((*name).to_owned(), text)));
+                let path = Path::new(dir).join(name);
+                if let Some(text) = files::read(&path).map_err(|error| JoinError(error.to_string()))? {
+                    access.0.insert((*name).to_owned(), text);
+                }
             }
         }
+
         Ok(access)
     }
 
     /// Returns the CA file names for `side`. Peers use the client CA unless `peer-ca.crt` is provided.
     fn files(&self, side: Side) -> [&'static str; 2] {
-        authority_files(if self.0.contains_key("peer-ca.crt") {
-            side
+        if self.0.contains_key("peer-ca.crt") {
+            authority_files(side)
         } else {
-            Side::Client
-        })
+            authority_files(Side::Client)
+        }
     }
 
     /// Returns whether the certificate of the peer or client CA is provided.
@@ -114,6 +124,7 @@ impl Access {
                  provide both CA certificates with the key of the second"
             )));
         };
+
         Authorities::taken_over(pem, &SecretKey::new(secret))
             .map_err(|error| JoinError(format!("{certificate}, {key}: {error}")))
     }
@@ -121,18 +132,23 @@ impl Access {
     /// Returns credentials with short-lived certificates like those that the new members and the operator
     /// will get. A certificate is omitted if its CA cannot sign.
     pub(super) fn signed(&self) -> Credentials {
-        let config = |side| {
-            let authorities = Authorities::of(&self.authorities(side).ok()?);
-            let request = Request { common_name: OPERATOR.to_owned(), names: Vec::new() };
-            let issued = authorities
-                .issuer()?
-                .issue(&request, Timestamp::now(), Duration::from_secs(3600))
-                .ok()?;
-            tls_config(&authorities.bundle(), Some((&issued.certificate, &issued.key)))
-                .ok()
-                .map(Arc::new)
-        };
-        Credentials { client: config(Side::Client), peer: config(Side::Peer), ..Credentials::default() }
+        Credentials {
+            client: self.issue_tls_config(Side::Client),
+            peer: self.issue_tls_config(Side::Peer),
+            ..Credentials::default()
+        }
+    }
+
+    fn issue_tls_config(&self, side: Side) -> Option<Arc<ClientConfig>> {
+        let authorities = Authorities::of(&self.authorities(side).ok()?);
+        let request = Request { common_name: OPERATOR.to_owned(), names: Vec::new() };
+        let leaf = authorities
+            .issuer()?
+            .issue(&request, Timestamp::now(), Duration::from_secs(3600))
+            .ok()?;
+
+        let config = tls_config(&authorities.bundle(), Some((&leaf.certificate, &leaf.key))).ok()?;
+        Some(Arc::new(config))
     }
 
     /// Returns the TLS configuration of a client that presents no certificate.
@@ -147,18 +163,18 @@ impl Access {
     /// Returns an error if the provided certificate or key is invalid.
     pub fn credentials(&self) -> Result<Credentials, JoinError> {
         let client = match ["ca.crt", "tls.crt", "tls.key"].map(|name| self.0.get(name)) {
-            [Some(trust), Some(certificate), Some(key)] => {
-                let config = tls_config(trust, Some((certificate, &SecretKey::new(key))));
-                Some(Arc::new(
-                    config.map_err(|error| JoinError(format!("ca.crt, tls.crt, tls.key: {error}")))?,
-                ))
+            [Some(ca_bundle), Some(certificate), Some(key)] => {
+                let config = tls_config(ca_bundle, Some((certificate, &SecretKey::new(key))))
+                    .map_err(|error| JoinError(format!("ca.crt, tls.crt, tls.key: {error}")))?;
+                Some(Arc::new(config))
             }
             _ => self.signed().client.or_else(|| self.anonymous()),
         };
+
         let [user, password, bitnami_password] = LOGIN.map(|name| self.0.get(name));
-        let login = password
-            .or(bitnami_password)
-            .map(|text| Login::new(user.map_or(ROOT, |user| user.trim()), Password::new(text)));
+        let user = user.map_or(ROOT, |user| user.trim());
+        let login = password.or(bitnami_password).map(|text| Login::new(user, Password::new(text)));
+
         Ok(Credentials { client, login, ..Credentials::default() })
     }
 }

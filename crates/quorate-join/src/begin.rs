@@ -11,7 +11,7 @@ use quorate_api::{EtcdClusterSpec, Tls};
 use quorate_etcd::{MemberClient, http::Http};
 use quorate_pki::{Authorities, Entries, Password};
 use quorate_plan::{
-    EtcdVersion, Side, Sides,
+    EtcdVersion, Side,
     auth::{ADMIN, AuthChange, ROOT},
     join::{CLAIM_KEY, Join, JoinPhase},
     maintenance::quota,
@@ -45,105 +45,117 @@ impl Joiner<'_> {
     ///
     /// # Errors
     /// Returns an error that lists everything that blocks the migration.
-    pub fn check(&self, old: &Inspection, access: &Access) -> Result<MigrationStart, JoinError> {
+    pub fn check(&self, source: &Inspection, access: &Access) -> Result<MigrationStart, JoinError> {
         let running: Option<EtcdVersion> =
-            old.reports().filter_map(|report| report.version.parse().ok()).max();
+            source.reports().filter_map(|report| report.version.parse().ok()).max();
         let version = self.spec.version.as_ref().and_then(|version| version.parse().ok()).or(running);
-        let mut obstacles = [old.obstacles.clone(), self.incompatibilities(old)].concat();
-        if let Some((version, running)) = version.zip(running).filter(|(version, running)| {
-            version.minor() != running.minor() || version.never_ready().is_some()
-        }) {
+
+        let mut obstacles = [source.obstacles.clone(), self.incompatibilities(source)].concat();
+        if let Some((version, running)) = version.zip(running)
+            && !can_join(version, running)
+        {
             obstacles.push(format!(
                 "etcd {version} cannot join source members that run {running}: set spec.version to a recent \
                  {} release",
                 running.minor()
             ));
         }
-        let Some(version) = version.filter(|_| obstacles.is_empty()) else {
-            return Err(JoinError(obstacles.join("; ")));
+
+        let version = match version {
+            Some(version) if obstacles.is_empty() => version,
+            _ => return Err(JoinError(obstacles.join("; "))),
         };
-        let secured = Side::ALL.into_iter().filter(|side| *old.tls.get(*side));
-        let taken: BTreeMap<_, _> = secured
-            .map(|side| Ok((side, access.authorities(side)?)))
-            .collect::<Result<_, JoinError>>()?;
+
+        let mut authorities = BTreeMap::new();
+        for side in Side::ALL {
+            if *source.tls.get(side) {
+                authorities.insert(side, access.authorities(side)?);
+            }
+        }
+
+        let endpoints = source
+            .members
+            .iter()
+            .filter_map(|member| member.answer.as_ref())
+            .map(|(client, _)| client.endpoint().client_url.clone())
+            .collect();
+        let trusted_cas = authorities
+            .values()
+            .flat_map(|files| Authorities::of(files).observed().trusted())
+            .collect();
         let join = Join {
-            cluster_id: old.cluster_id,
+            cluster_id: source.cluster_id,
             phase: JoinPhase::Joining,
             since: Timestamp::now(),
-            endpoints: old
-                .members
-                .iter()
-                .filter_map(|member| Some(member.answer.as_ref()?.0.endpoint().client_url.clone()))
-                .collect(),
+            endpoints,
             version,
-            tls: old.tls,
-            authorities: taken
-                .values()
-                .flat_map(|entries| Authorities::of(entries).observed().trusted())
-                .collect(),
-            made_admin: old.auth.enabled,
+            tls: source.tls,
+            authorities: trusted_cas,
+            made_admin: source.auth.enabled,
         };
-        let written =
-            |entries: BTreeMap<_, _>| entries.into_iter().map(|(name, text)| (name, Some(text))).collect();
-        Ok(MigrationStart {
-            authorities: taken.into_iter().map(|(side, entries)| (side, written(entries))).collect(),
-            join,
-        })
+
+        let authorities = authorities.into_iter().map(|(side, files)| (side, to_entries(files))).collect();
+        Ok(MigrationStart { authorities, join })
     }
 
     /// Returns the obstacles that depend on this cluster's name, spec or platform.
-    fn incompatibilities(&self, old: &Inspection) -> Vec<String> {
-        let size = old.reports().map(|report| report.db_size).max().unwrap_or_default();
+    fn incompatibilities(&self, source: &Inspection) -> Vec<String> {
+        let mut obstacles = Vec::new();
+        if let Some(claim) = &source.claim
+            && *claim != self.claim()
+        {
+            obstacles.push(already_claimed(claim));
+        }
+
+        let count = i64::try_from(source.members.len()).unwrap_or(i64::MAX);
+        if self.spec.size < count - 1 {
+            obstacles.push(format!(
+                "a cluster of {} tolerates fewer failures than the {count} source members: raise spec.size",
+                self.spec.size
+            ));
+        }
+
+        let db_size = source.reports().map(|report| report.db_size).max().unwrap_or_default();
         let quota = quota(&self.spec.etcd.clone().unwrap_or_default().0);
-        let count = i64::try_from(old.members.len()).unwrap_or(i64::MAX);
-        let external = Sides::each(|side| {
-            *old.tls.get(side) && Tls::external_source(self.spec.tls.as_ref(), side).is_some()
-        });
-        let checks = [
-            (
-                self.spec.size < count - 1,
-                format!(
-                    "a cluster of {} tolerates fewer failures than the {count} source members: raise \
-                     spec.size",
-                    self.spec.size
-                ),
-            ),
-            (
-                quota.is_some_and(|quota| size > quota / 10 * 9),
-                format!(
-                    "the source database ({}) exceeds 90% of the quota: raise spec.etcd.quotaBackendBytes",
-                    amount(size)
-                ),
-            ),
-            (
-                self.local && !old.is_local(),
+        if quota.is_some_and(|quota| db_size > quota / 10 * 9) {
+            obstacles.push(format!(
+                "the source database ({}) exceeds 90% of the quota: raise spec.etcd.quotaBackendBytes",
+                amount(db_size)
+            ));
+        }
+
+        if self.local && !source.is_local() {
+            obstacles.push(
                 "the source members cannot reach local mode members on 127.0.0.1: list hosts in an EtcdHosts \
                  document"
                     .into(),
-            ),
-            (
-                !self.local && old.is_local(),
-                "the source peer URLs use a loopback address: change them with `etcdctl member update`".into(),
-            ),
-            (
-                external.peer || external.client,
-                "a migration takes over the CAs of the source cluster: remove the modes from spec.tls"
+            );
+        }
+        if !self.local && source.is_local() {
+            obstacles.push(
+                "the source peer URLs use a loopback address: change them with `etcdctl member update`"
                     .into(),
-            ),
-            (
-                old.members.iter().any(|member| member.listed.is_named_for(self.name)),
-                format!(
-                    "source members have names in the format of the members of cluster {}: choose another \
-                     cluster name",
-                    self.name
-                ),
-            ),
-        ];
-        let claimed = old.claim.as_deref().filter(|claim| *claim != self.claim()).map(already_claimed);
-        claimed
-            .into_iter()
-            .chain(checks.into_iter().filter(|(applies, _)| *applies).map(|(_, reason)| reason))
-            .collect()
+            );
+        }
+
+        let has_external_ca = Side::ALL.into_iter().any(|side| {
+            *source.tls.get(side) && Tls::external_source(self.spec.tls.as_ref(), side).is_some()
+        });
+        if has_external_ca {
+            obstacles.push(
+                "a migration takes over the CAs of the source cluster: remove the modes from spec.tls".into(),
+            );
+        }
+
+        if source.members.iter().any(|member| member.listed.is_named_for(self.name)) {
+            obstacles.push(format!(
+                "source members have names in the format of the members of cluster {}: choose another \
+                 cluster name",
+                self.name
+            ));
+        }
+
+        obstacles
     }
 
     fn claim(&self) -> String {
@@ -156,21 +168,25 @@ impl Joiner<'_> {
     /// # Errors
     /// Returns an error if a check or a write fails. If creating the admin user fails, the writes are rolled
     /// back, provided that the source cluster is reachable.
-    pub async fn begin(&self, old: &Inspection, access: &Access) -> Result<MigrationStart, JoinError> {
-        let migration = self.check(old, access)?;
-        if let Some(signed) = old.client.signs_tokens().await {
-            self.check_tokens(signed)?;
+    pub async fn begin(&self, source: &Inspection, access: &Access) -> Result<MigrationStart, JoinError> {
+        let migration = self.check(source, access)?;
+        if let Some(source_uses_jwt) = source.client.signs_tokens().await {
+            self.check_tokens(source_uses_jwt)?;
         }
-        let claim = old.client.claim(&self.claim()).await?;
+
+        let claim = source.client.claim(&self.claim()).await?;
         if claim != self.claim() {
             return Err(JoinError(already_claimed(&claim)));
         }
-        if old.auth.enabled
-            && let Err(error) = self.create_admin_or_undo(old, access).await
-        {
-            let _ = old.client.release_claim().await;
-            return Err(error);
+
+        if source.auth.enabled {
+            let result = self.create_admin_or_undo(source, access).await;
+            if let Err(error) = result {
+                let _ = source.client.release_claim().await;
+                return Err(error);
+            }
         }
+
         Ok(migration)
     }
 
@@ -178,65 +194,80 @@ impl Joiner<'_> {
     ///
     /// # Errors
     /// Returns an error if the auth tokens are incompatible or the user cannot be created.
-    pub async fn add_admin(&self, old: &Inspection, access: &Access) -> Result<(), JoinError> {
-        if let Some(signed) = old.client.signs_tokens().await {
-            self.check_tokens(signed)?;
+    pub async fn add_admin(&self, source: &Inspection, access: &Access) -> Result<(), JoinError> {
+        if let Some(source_uses_jwt) = source.client.signs_tokens().await {
+            self.check_tokens(source_uses_jwt)?;
         }
-        self.create_admin_or_undo(old, access).await
+        self.create_admin_or_undo(source, access).await
     }
 
-    async fn create_admin_or_undo(&self, old: &Inspection, access: &Access) -> Result<(), JoinError> {
-        let created = self.create_admin(old, access).await;
-        if created.is_err() && !old.auth.users.contains_key(ADMIN) {
-            let _ = old.client.change_auth(AuthChange::UserDelete(ADMIN.into()), None).await;
+    async fn create_admin_or_undo(&self, source: &Inspection, access: &Access) -> Result<(), JoinError> {
+        let result = self.create_admin(source, access).await;
+        if result.is_err() && !source.auth.users.contains_key(ADMIN) {
+            let _ = source.client.change_auth(AuthChange::UserDelete(ADMIN.into()), None).await;
         }
-        created
+        result
     }
 
-    async fn create_admin(&self, old: &Inspection, access: &Access) -> Result<(), JoinError> {
+    async fn create_admin(&self, source: &Inspection, access: &Access) -> Result<(), JoinError> {
         let password = Some(self.password.clone());
-        if !old.auth.users.contains_key(ADMIN) {
-            old.client
-                .change_auth(AuthChange::UserAddWithPassword(ADMIN.into()), password.clone())
-                .await?;
+        if !source.auth.users.contains_key(ADMIN) {
+            let add_user = AuthChange::UserAddWithPassword(ADMIN.into());
+            source.client.change_auth(add_user, password.clone()).await?;
         }
-        let admin = MemberClient::new(
-            old.client.endpoint().clone(),
-            Http::with(access.signed().with_password(password)),
-            None,
-        );
-        let refused = || match old.auth.users.contains_key(ADMIN) {
-            true => JoinError(format!(
-                "cannot log in to the source cluster as {ADMIN}. If that user is left over from an earlier \
-                 cluster, create another user with a password and the root role, put its credentials in \
-                 the manifest's login field, and only then delete {ADMIN}"
-            )),
-            false => JoinError(format!("timed out logging in to the source cluster as {ADMIN}: try again")),
-        };
-        if old.auth.enabled {
-            self.check_tokens(admin.signs_tokens().await.ok_or_else(refused)?)?;
+
+        let http = Http::with(access.signed().with_password(password));
+        let admin = MemberClient::new(source.client.endpoint().clone(), http, None);
+        if source.auth.enabled {
+            let source_uses_jwt = admin.signs_tokens().await.ok_or_else(|| login_error(source))?;
+            self.check_tokens(source_uses_jwt)?;
         }
-        Ok(old
-            .client
-            .change_auth(AuthChange::UserGrant(ADMIN.into(), ROOT.into()), None)
-            .await?)
+
+        let grant_root = AuthChange::UserGrant(ADMIN.into(), ROOT.into());
+        Ok(source.client.change_auth(grant_root, None).await?)
     }
 
     /// Checks that the source members and the new members use the same type of auth token.
     ///
     /// The member that handles a login chooses the random part of a simple token. A member that issues JWTs
     /// chooses none, so simple tokens can be guessed in a cluster that mixes both types.
-    fn check_tokens(&self, signed: bool) -> Result<(), JoinError> {
-        let extra_args = self.spec.etcd.as_ref().and_then(|etcd| etcd.0.extra_args.get("auth-token"));
-        let (who, remedy) = match (signed, extra_args.is_some_and(|kind| kind.starts_with("jwt"))) {
-            (true, false) => ("source", "set the same auth-token and key for the new members in"),
-            (false, true) => ("new", "until the migration is finished, remove auth-token from"),
-            (true, true) | (false, false) => return Ok(()),
+    fn check_tokens(&self, source_uses_jwt: bool) -> Result<(), JoinError> {
+        let auth_token = self.spec.etcd.as_ref().and_then(|etcd| etcd.0.extra_args.get("auth-token"));
+        let spec_uses_jwt = auth_token.is_some_and(|kind| kind.starts_with("jwt"));
+        if source_uses_jwt == spec_uses_jwt {
+            return Ok(());
+        }
+
+        let (who, remedy) = if source_uses_jwt {
+            ("source", "set the same auth-token and key for the new members in")
+        } else {
+            ("new", "until the migration is finished, remove auth-token from")
         };
+
         Err(JoinError(format!(
             "only the {who} members issue JSON Web Tokens, which makes the tokens of the other members \
              guessable: {remedy} spec.etcd.extraArgs"
         )))
+    }
+}
+
+fn can_join(version: EtcdVersion, running: EtcdVersion) -> bool {
+    version.minor() == running.minor() && version.never_ready().is_none()
+}
+
+fn to_entries(files: BTreeMap<String, String>) -> Entries {
+    files.into_iter().map(|(name, text)| (name, Some(text))).collect()
+}
+
+fn login_error(source: &Inspection) -> JoinError {
+    if source.auth.users.contains_key(ADMIN) {
+        JoinError(format!(
+            "cannot log in to the source cluster as {ADMIN}. If that user is left over from an earlier \
+             cluster, create another user with a password and the root role, put its credentials in \
+             the manifest's login field, and only then delete {ADMIN}"
+        ))
+    } else {
+        JoinError(format!("timed out logging in to the source cluster as {ADMIN}: try again"))
     }
 }
 

@@ -55,76 +55,45 @@ impl Inspection {
             .await
             .into_iter()
             .collect::<Result<Vec<_>, _>>()?;
-        let (client, first) = responses
-            .first()
-            .cloned()
-            .ok_or_else(|| JoinError("no endpoints were provided".into()))?;
+        let client = first_client(&responses)?;
         let url = &client.endpoint().client_url;
-        if let Some((other, report)) =
-            responses.iter().find(|(_, report)| report.cluster_id != first.cluster_id)
-        {
-            let other = &other.endpoint().client_url;
-            return Err(JoinError(format!(
-                "the endpoints belong to different clusters: {url} is in cluster {}, and {other} is in \
-                 cluster {}",
-                first.cluster_id, report.cluster_id
-            )));
-        }
-        let (cluster_id, list) = client.members().await.map_err(|failure| match failure.is_forbidden() {
-            true => failure.into(),
-            false => JoinError(format!("the source cluster has no quorum: {failure}")),
-        })?;
-        let advertised = client.client_urls().await?;
-        // With fewer endpoints than members, an endpoint may be a Service that routes to any member.
-        let responses = if responses.len() >= list.len() {
-            responses
-        } else {
-            Vec::new()
-        };
-        let members = join_all(
-            list.into_iter()
-                .map(|listed| find_member(listed, &advertised, &responses, Scheme::of(url), &http)),
-        )
-        .await;
-        let secured = |url: &String| Scheme::of(url) == Scheme::Https;
-        let tls = Sides {
-            client: secured(url),
-            peer: members.iter().any(|member| member.listed.peer_urls.iter().any(secured)),
-        };
+
+        let (cluster_id, members) = find_members(&client, &responses, &http).await?;
+        let has_peer_tls = members
+            .iter()
+            .flat_map(|member| &member.listed.peer_urls)
+            .any(|url| Scheme::of(url) == Scheme::Https);
+        let tls = Sides { client: Scheme::of(url) == Scheme::Https, peer: has_peer_tls };
+
         let mut obstacles = obstacles(&members);
-        for side in Side::ALL.into_iter().filter(|side| *tls.get(*side)) {
-            obstacles.extend(access.authorities(side).err().map(|error| error.0));
-        }
-        let signed = Http::with(access.signed());
-        obstacles.extend(
-            join_all(members.iter().map(|member| check_connectivity(member, &signed)))
-                .await
-                .into_iter()
-                .flatten(),
-        );
+        obstacles.extend(access_obstacles(&members, tls, access).await);
         if client.key(cluster_id, LEADER).await?.is_some_and(|key| key.lease != 0) {
             obstacles.push(format!(
                 "the cluster is already managed by Quorate agents on hosts, which hold the key {LEADER}"
             ));
         }
+
         let mut auth = AuthStore::default();
         client.read_auth(&mut auth).await?;
         // etcd 3.4 lacks this call. Ignore the failure if an obstacle, such as the version, is already
         // reported.
-        auth.enabled = client
-            .auth_status()
-            .await
-            .map(|(enabled, _)| enabled)
-            .or_else(|failure| obstacles.first().and(Some(false)).ok_or(failure))?;
+        auth.enabled = match client.auth_status().await {
+            Ok((enabled, _)) => enabled,
+            Err(_) if !obstacles.is_empty() => false,
+            Err(failure) => return Err(failure.into()),
+        };
+
         let anonymous = Http::with(Credentials { client: access.anonymous(), ..Credentials::default() });
         let takes_strangers = MemberClient::new(Endpoint::at(url), anonymous, None)
             .cluster_version()
             .await
             .is_ok();
+
         let claim = client
             .key(cluster_id, CLAIM_KEY)
             .await?
             .map(|key| String::from_utf8_lossy(&key.value).into_owned());
+
         Ok(Self { cluster_id, client, members, tls, takes_strangers, auth, claim, obstacles })
     }
 
@@ -138,21 +107,63 @@ impl Inspection {
     /// Returns whether all peer URLs use a loopback address.
     pub fn is_local(&self) -> bool {
         let mut urls = self.members.iter().flat_map(|member| &member.listed.peer_urls);
-        urls.all(|url| {
-            ["://127.", "://localhost:", "://[::1]:"]
-                .iter()
-                .any(|local| url.contains(local))
-        })
+        urls.all(|url| is_loopback_url(url))
     }
+}
+
+fn is_loopback_url(url: &str) -> bool {
+    ["://127.", "://localhost:", "://[::1]:"].iter().any(|host| url.contains(host))
 }
 
 async fn query_status(url: &str, http: &Http) -> Result<(MemberClient, Report), JoinError> {
     let client = patient(MemberClient::new(Endpoint::at(url), http.clone(), None));
-    let report = client.report_of_ready().await;
-    Ok((
-        client,
-        report.map_err(|failure| JoinError(format!("cannot reach etcd at {url}: {}", failure.message)))?,
-    ))
+    match client.report_of_ready().await {
+        Ok(report) => Ok((client, report)),
+        Err(failure) => Err(JoinError(format!("cannot reach etcd at {url}: {}", failure.message))),
+    }
+}
+
+/// Returns the client of the first endpoint, provided that all endpoints belong to one cluster.
+fn first_client(responses: &[(MemberClient, Report)]) -> Result<MemberClient, JoinError> {
+    let Some((client, first)) = responses.first() else {
+        return Err(JoinError("no endpoints were provided".into()));
+    };
+
+    if let Some((other, report)) = responses.iter().find(|(_, report)| report.cluster_id != first.cluster_id)
+    {
+        let url = &client.endpoint().client_url;
+        let other = &other.endpoint().client_url;
+        return Err(JoinError(format!(
+            "the endpoints belong to different clusters: {url} is in cluster {}, and {other} is in \
+             cluster {}",
+            first.cluster_id, report.cluster_id
+        )));
+    }
+
+    Ok(client.clone())
+}
+
+/// Reads the member list, and connects to each member in it.
+async fn find_members(
+    client: &MemberClient,
+    responses: &[(MemberClient, Report)],
+    http: &Http,
+) -> Result<(ClusterId, Vec<Inspected>), JoinError> {
+    let (cluster_id, list) = match client.members().await {
+        Ok(membership) => membership,
+        Err(failure) if failure.is_forbidden() => return Err(failure.into()),
+        Err(failure) => return Err(JoinError(format!("the source cluster has no quorum: {failure}"))),
+    };
+    let advertised = client.client_urls().await?;
+
+    // With fewer endpoints than members, an endpoint may be a Service that routes to any member.
+    let responses = if responses.len() >= list.len() { responses } else { &[] };
+    let scheme = Scheme::of(&client.endpoint().client_url);
+    let lookups = list
+        .into_iter()
+        .map(|listed| find_member(listed, &advertised, responses, scheme, http));
+
+    Ok((cluster_id, join_all(lookups).await))
 }
 
 /// Finds a client URL that reaches only this member. Helm charts often advertise a shared Service URL as
@@ -164,22 +175,26 @@ async fn find_member(
     scheme: Scheme,
     http: &Http,
 ) -> Inspected {
-    let fits = |(client, report): &(MemberClient, Report)| {
+    let reaches_member = |(client, report): &(MemberClient, Report)| {
         report.id == listed.id && Scheme::of(&client.endpoint().client_url) == scheme
     };
-    let mut response = responses.iter().find(|candidate| fits(candidate)).cloned();
+
+    let mut response = responses.iter().find(|candidate| reaches_member(candidate)).cloned();
     for (_, url) in advertised {
-        if response.is_none() && advertised.iter().all(|(id, other)| other != url || *id == listed.id) {
-            response = query_status(url, http).await.ok().filter(fits);
+        let is_exclusive = advertised.iter().all(|(id, other)| other != url || *id == listed.id);
+        if response.is_none() && is_exclusive {
+            response = query_status(url, http).await.ok().filter(reaches_member);
         }
     }
+
     Inspected { listed, answer: response }
 }
 
 fn obstacles(members: &[Inspected]) -> Vec<String> {
-    let (mut found, mut minors) = (Vec::new(), BTreeSet::new());
+    let mut obstacles = Vec::new();
+    let mut minors = BTreeSet::new();
     for Inspected { listed: Listed { id, name, learner, .. }, answer: response } in members {
-        let mut add = |problem: String| found.push(format!("member {name:?} {problem}"));
+        let mut add = |problem: String| obstacles.push(format!("member {name:?} {problem}"));
         let Some((_, report)) = response else {
             add(format!(
                 "is unreachable: provide a URL for every member, start the member, or run \
@@ -187,54 +202,83 @@ fn obstacles(members: &[Inspected]) -> Vec<String> {
             ));
             continue;
         };
+
         match report.version.parse::<EtcdVersion>() {
-            Ok(version) => _ = minors.insert(version.minor()),
+            Ok(version) => {
+                minors.insert(version.minor());
+            }
             Err(_) => add(format!(
                 "runs etcd {}, but Quorate supports 3.5 to 3.7: upgrade it first",
                 report.version
             )),
         }
+
         if *learner {
             add("is a learner, and etcd allows only one at a time: promote or remove it".into());
         } else if !report.ready {
             add("has no leader".into());
         }
-        report
-            .alarms
-            .iter()
-            .for_each(|alarm| add(format!("has an active {alarm} alarm: resolve it first")));
+        for alarm in &report.alarms {
+            add(format!("has an active {alarm} alarm: resolve it first"));
+        }
     }
-    found.extend(
-        (minors.len() > 1)
-            .then(|| "the members run different minor versions: finish the upgrade first".into()),
-    );
+
+    if minors.len() > 1 {
+        obstacles.push("the members run different minor versions: finish the upgrade first".into());
+    }
+
     let schemes: BTreeSet<_> = members
         .iter()
         .flat_map(|member| &member.listed.peer_urls)
         .map(|url| Scheme::of(url).name())
         .collect();
-    found.extend(
-        (schemes.len() > 1)
-            .then(|| "only some peer URLs use TLS: finish the change of peer TLS first".into()),
-    );
-    found
+    if schemes.len() > 1 {
+        obstacles.push("only some peer URLs use TLS: finish the change of peer TLS first".into());
+    }
+
+    obstacles
+}
+
+/// Returns what keeps new members from connecting to the source members with the provided CAs.
+async fn access_obstacles(members: &[Inspected], tls: Sides<bool>, access: &Access) -> Vec<String> {
+    let mut obstacles = Vec::new();
+    for side in Side::ALL {
+        if *tls.get(side)
+            && let Err(JoinError(message)) = access.authorities(side)
+        {
+            obstacles.push(message);
+        }
+    }
+
+    let http = Http::with(access.signed());
+    let failures = join_all(members.iter().map(|member| check_connectivity(member, &http))).await;
+    obstacles.extend(failures.into_iter().flatten());
+
+    obstacles
 }
 
 /// Connects to a member's peer and client ports as a new member would. Returns a message if that fails.
 async fn check_connectivity(
     Inspected { listed, answer: response }: &Inspected,
-    signed: &Http,
+    http: &Http,
 ) -> Option<String> {
-    let endpoint =
-        Endpoint { peer_url: listed.peer_urls.first()?.clone(), ..response.as_ref()?.0.endpoint().clone() };
+    let peer_url = listed.peer_urls.first()?.clone();
+    let (client, _) = response.as_ref()?;
+    let endpoint = Endpoint { peer_url, ..client.endpoint().clone() };
+
     // A missing CA is reported once for the cluster, not again for each member.
-    let peers = Scheme::of(&endpoint.peer_url) == Scheme::Http || signed.credentials().peer.is_some();
-    let client = patient(MemberClient::new(endpoint, signed.clone(), None));
+    let checks_peer_port =
+        Scheme::of(&endpoint.peer_url) == Scheme::Http || http.credentials().peer.is_some();
+    let checks_client_port = http.credentials().client.is_some();
+
+    let client = patient(MemberClient::new(endpoint, http.clone(), None));
     let (as_peer, as_client) = tokio::join!(client.unconfirmed_members(), client.cluster_version());
-    let failure = as_peer
-        .err()
-        .filter(|_| peers)
-        .or(as_client.err().filter(|_| signed.credentials().client.is_some()))?;
+    let failure = match (as_peer, as_client) {
+        (Err(failure), _) if checks_peer_port => failure,
+        (_, Err(failure)) if checks_client_port => failure,
+        _ => return None,
+    };
+
     Some(format!(
         "a new member cannot connect from here to member {:?} at {}: {}",
         listed.name, failure.member, failure.message

@@ -27,13 +27,14 @@ pub struct JoinError(pub String);
 
 impl From<quorate_etcd::Failure> for JoinError {
     fn from(failure: quorate_etcd::Failure) -> Self {
-        Self(match failure.is_forbidden() {
-            true => format!(
-                "the source cluster has authentication enabled: provide the password or the certificate of a \
-                 user with the root role ({})",
-                failure.message
-            ),
-            false => failure.to_string(),
-        })
+        if !failure.is_forbidden() {
+            return Self(failure.to_string());
+        }
+
+        Self(format!(
+            "the source cluster has authentication enabled: provide the password or the certificate of a \
+             user with the root role ({})",
+            failure.message
+        ))
     }
 }
