@@ -21,7 +21,7 @@ use quorate_plan::{
     Desired, Side,
     backlog::Backlog,
     maintenance::quota,
-    status::{CertificatesStatus, ClusterStatus, Condition, ConditionType, MemberStatus, Reason, SideStatus},
+    status::{CertificatesStatus, ClusterStatus, ConditionType, MemberStatus, Reason, SideStatus},
 };
 
 use crate::planned::Disruption;
@@ -47,7 +47,7 @@ pub(super) struct Cluster {
 /// The latest status, and the other results of the last successful reconcile pass.
 #[derive(Debug, Default)]
 struct Facts {
-    at: Option<i64>,
+    last_pass: Option<i64>,
     desired: Option<i64>,
     quota: Option<i64>,
     leader_changes: u64,
@@ -65,18 +65,43 @@ impl Facts {
 
     /// Returns the backlog while a recorder keeps it up to date.
     fn backlog(&self) -> Option<Backlog> {
-        self.backlog.filter(|_| self.status.holds(ConditionType::Recording))
+        if !self.status.holds(ConditionType::Recording) {
+            return None;
+        }
+        self.backlog
     }
 
     /// Returns the status unless the cluster is asleep, which alerts would mistake for an outage.
     fn awake(&self) -> Option<&ClusterStatus> {
-        Some(&self.status).filter(|status| !status.holds(ConditionType::Asleep))
+        if self.status.holds(ConditionType::Asleep) {
+            return None;
+        }
+        Some(&self.status)
     }
 
     /// Like [`Self::awake`], and only if the state of the members is known.
     fn observed(&self) -> Option<&ClusterStatus> {
         self.awake()
             .filter(|status| status.reason(ConditionType::Available) != Some(Reason::NotObserved))
+    }
+
+    fn seconds_until_full(&self) -> Option<i64> {
+        let in_use = self.status.members.iter().filter_map(|member| member.db_size_in_use).max()?;
+        let headroom = (self.quota? - in_use).max(0);
+        headroom.saturating_mul(24 * 3600).checked_div(self.status.daily_growth?)
+    }
+
+    fn condition_samples(&self) -> Vec<Sample> {
+        let is_awake = self.awake().is_some();
+        self.status
+            .conditions
+            .iter()
+            .filter(|condition| is_awake || condition.kind() == Some(ConditionType::Asleep))
+            .map(|condition| Sample {
+                label: Some(("condition", condition.kind.clone())),
+                value: Some(i64::from(condition.is_true())),
+            })
+            .collect()
     }
 }
 
@@ -92,10 +117,13 @@ impl Clusters {
     /// Returns the clusters that have not been dropped. A recreated cluster may briefly overlap with its
     /// predecessor. The newer cluster wins, because a series must not appear twice.
     fn all(&self) -> BTreeMap<ClusterName, Arc<Cluster>> {
-        let mut known = self.0.lock();
-        known.retain(|cluster| cluster.strong_count() > 0);
-        let alive = known.iter().filter_map(Weak::upgrade);
-        alive.map(|cluster| (cluster.name.clone(), cluster)).collect()
+        let mut clusters = self.0.lock();
+        clusters.retain(|cluster| cluster.strong_count() > 0);
+        clusters
+            .iter()
+            .filter_map(Weak::upgrade)
+            .map(|cluster| (cluster.name.clone(), cluster))
+            .collect()
     }
 }
 
@@ -103,12 +131,20 @@ impl Cluster {
     /// Records a successful reconcile pass.
     pub(super) fn pass(&self, desired: &Desired, status: &ClusterStatus, leader_changed: bool) {
         let mut facts = self.facts.lock();
-        let (facts, now) = (facts.get_or_insert_default(), Timestamp::now());
-        facts.at = Some(now.as_second());
+        let facts = facts.get_or_insert_default();
+        let now = Timestamp::now();
+
+        facts.last_pass = Some(now.as_second());
         facts.desired = i64::try_from(desired.size.get()).ok();
         facts.quota = quota(&desired.options);
-        facts.leader_changes += u64::from(leader_changed);
-        facts.unplanned_leader_changes += u64::from(leader_changed && !facts.disruption.is_planned(now));
+
+        if leader_changed {
+            facts.leader_changes += 1;
+            if !facts.disruption.is_planned(now) {
+                facts.unplanned_leader_changes += 1;
+            }
+        }
+
         facts.set_status(status, now);
     }
 
@@ -132,143 +168,162 @@ impl Collector for Clusters {
     fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
         let clusters = self.all();
         let facts: Vec<_> = clusters.iter().map(|(name, cluster)| (name, cluster.facts.lock())).collect();
-        let known = facts
+        let with_facts = facts
             .iter()
             .filter_map(|(name, facts)| Some((*name, facts.as_ref()?)))
             .collect();
-        let mut page = Page { encoder: &mut encoder, known };
-        page.cluster("cluster_size_wanted", "Desired number of members", |facts| {
-            facts.observed().and(facts.desired)
-        })?;
-        let quota = "Database size at which etcd rejects writes";
-        page.cluster("cluster_quota_bytes", quota, |facts| facts.quota)?;
-        page.cluster("cluster_daily_growth_bytes", "Growth of the data per day", |facts| {
-            facts.status.daily_growth
-        })?;
-        page.cluster(
-            "cluster_until_full_seconds",
-            "Estimated time until the data reaches the quota at the current growth rate",
-            |facts| {
-                let in_use = facts.status.members.iter().filter_map(|member| member.db_size_in_use).max()?;
-                (facts.quota? - in_use)
-                    .max(0)
-                    .saturating_mul(24 * 3600)
-                    .checked_div(facts.status.daily_growth?)
-            },
-        )?;
-        let has_leader = |facts: &Facts| facts.observed().map(|status| i64::from(status.leader.is_some()));
-        page.cluster("cluster_has_leader", "1 if a member reports a leader, otherwise 0", has_leader)?;
-        let last_pass = "Time of the last successful reconcile pass";
-        page.cluster("cluster_last_pass_timestamp_seconds", last_pass, |facts| facts.at)?;
-        let changes = "Number of observed leader changes in the cluster";
-        page.counter("cluster_leader_changes", changes, |facts| facts.leader_changes)?;
-        let unplanned = "Number of observed leader changes outside planned changes";
-        page.counter("cluster_unplanned_leader_changes", unplanned, |facts| facts.unplanned_leader_changes)?;
-        let planned =
-            "1 for up to ten minutes of an operation that began while the cluster was healthy, otherwise 0";
-        page.cluster("cluster_planned_change", planned, |facts| {
-            Some(facts.disruption.is_planned(Timestamp::now()).into())
-        })?;
-        page.gauge("cluster_condition", "1 if the cluster's condition is True, otherwise 0", |facts| {
-            let of = |condition: &Condition| {
-                (Some(("condition", condition.kind.clone())), Some(i64::from(condition.is_true())))
-            };
-            facts
-                .status
-                .conditions
-                .iter()
-                .filter(|condition| {
-                    facts.awake().is_some() || condition.kind() == Some(ConditionType::Asleep)
-                })
-                .map(of)
-                .collect()
-        })?;
-        let leaf = "Earliest expiry time of the certificates in use";
-        page.certificate("certificate_expiry_timestamp_seconds", leaf, |side| &side.expires)?;
-        let authority = "Expiry time of the CA that issues certificates";
-        page.certificate("certificate_authority_expiry_timestamp_seconds", authority, |side| {
-            &side.authority_expires
-        })?;
-        page.cluster(
-            "backup_last_success_timestamp_seconds",
-            "Time of the newest verified backup",
-            |facts| facts.awake()?.backup.as_ref()?.time.parse().ok().map(Timestamp::as_second),
-        )?;
-        page.cluster("backup_last_success_size_bytes", "Size of the newest verified backup", |facts| {
-            Some(facts.status.backup.as_ref()?.bytes)
-        })?;
-        let revisions =
-            "Number of revisions in the change log since the newest backup, which a restore replays";
-        page.cluster("backup_backlog_revisions", revisions, |facts| {
-            facts.backlog()?.revisions().try_into().ok()
-        })?;
-        let bytes = "Approximate size of the changes in the change log since the newest backup";
-        page.cluster("backup_backlog_bytes", bytes, |facts| facts.backlog()?.bytes?.try_into().ok())?;
-        page.member("member_ready", "1 if the member is ready, otherwise 0", |member| {
-            Some(i64::from(member.ready))
-        })?;
-        page.member("member_db_size_bytes", "Size of the member's database file", |member| member.db_size)?;
-        let in_use = "Size of the member's database that is in use, excluding free pages";
-        page.member("member_db_size_in_use_bytes", in_use, |member| member.db_size_in_use)
+
+        let mut page = Page { encoder: &mut encoder, clusters: with_facts };
+        encode_capacity(&mut page)?;
+        encode_health(&mut page)?;
+        encode_certificates(&mut page)?;
+        encode_backups(&mut page)?;
+        encode_members(&mut page)
     }
 }
 
-/// An optional label in addition to the cluster's labels, and the value if it is known.
-type Sample = (Option<(&'static str, String)>, Option<i64>);
+fn encode_capacity(page: &mut Page<'_, '_>) -> fmt::Result {
+    let help = "Desired number of members";
+    page.cluster("cluster_size_wanted", help, |facts| facts.observed().and(facts.desired))?;
+
+    let help = "Database size at which etcd rejects writes";
+    page.cluster("cluster_quota_bytes", help, |facts| facts.quota)?;
+
+    let help = "Growth of the data per day";
+    page.cluster("cluster_daily_growth_bytes", help, |facts| facts.status.daily_growth)?;
+
+    let help = "Estimated time until the data reaches the quota at the current growth rate";
+    page.cluster("cluster_until_full_seconds", help, Facts::seconds_until_full)
+}
+
+fn encode_health(page: &mut Page<'_, '_>) -> fmt::Result {
+    let help = "1 if a member reports a leader, otherwise 0";
+    page.cluster("cluster_has_leader", help, |facts| {
+        facts.observed().map(|status| i64::from(status.leader.is_some()))
+    })?;
+
+    let help = "Time of the last successful reconcile pass";
+    page.cluster("cluster_last_pass_timestamp_seconds", help, |facts| facts.last_pass)?;
+
+    let help = "Number of observed leader changes in the cluster";
+    page.counter("cluster_leader_changes", help, |facts| facts.leader_changes)?;
+
+    let help = "Number of observed leader changes outside planned changes";
+    page.counter("cluster_unplanned_leader_changes", help, |facts| facts.unplanned_leader_changes)?;
+
+    let help =
+        "1 for up to ten minutes of an operation that began while the cluster was healthy, otherwise 0";
+    page.cluster("cluster_planned_change", help, |facts| {
+        Some(facts.disruption.is_planned(Timestamp::now()).into())
+    })?;
+
+    let help = "1 if the cluster's condition is True, otherwise 0";
+    page.gauge("cluster_condition", help, Facts::condition_samples)
+}
+
+fn encode_certificates(page: &mut Page<'_, '_>) -> fmt::Result {
+    let help = "Earliest expiry time of the certificates in use";
+    page.certificate("certificate_expiry_timestamp_seconds", help, |side| &side.expires)?;
+
+    let help = "Expiry time of the CA that issues certificates";
+    page.certificate("certificate_authority_expiry_timestamp_seconds", help, |side| &side.authority_expires)
+}
+
+fn encode_backups(page: &mut Page<'_, '_>) -> fmt::Result {
+    let help = "Time of the newest verified backup";
+    page.cluster("backup_last_success_timestamp_seconds", help, |facts| {
+        facts.awake()?.backup.as_ref()?.time.parse().ok().map(Timestamp::as_second)
+    })?;
+
+    let help = "Size of the newest verified backup";
+    page.cluster("backup_last_success_size_bytes", help, |facts| Some(facts.status.backup.as_ref()?.bytes))?;
+
+    let help = "Number of revisions in the change log since the newest backup, which a restore replays";
+    page.cluster("backup_backlog_revisions", help, |facts| facts.backlog()?.revisions().try_into().ok())?;
+
+    let help = "Approximate size of the changes in the change log since the newest backup";
+    page.cluster("backup_backlog_bytes", help, |facts| facts.backlog()?.bytes?.try_into().ok())
+}
+
+fn encode_members(page: &mut Page<'_, '_>) -> fmt::Result {
+    let help = "1 if the member is ready, otherwise 0";
+    page.member("member_ready", help, |member| Some(i64::from(member.ready)))?;
+
+    let help = "Size of the member's database file";
+    page.member("member_db_size_bytes", help, |member| member.db_size)?;
+
+    let help = "Size of the member's database that is in use, excluding free pages";
+    page.member("member_db_size_in_use_bytes", help, |member| member.db_size_in_use)
+}
+
+/// One series of a gauge.
+struct Sample {
+    /// A label in addition to the cluster's labels.
+    label: Option<(&'static str, String)>,
+    /// The series is omitted if the value is unknown.
+    value: Option<i64>,
+}
 
 /// The response to one scrape while it is being encoded.
 struct Page<'a, 'b> {
     encoder: &'a mut DescriptorEncoder<'b>,
-    known: Vec<(&'a ClusterName, &'a Facts)>,
+    clusters: Vec<(&'a ClusterName, &'a Facts)>,
 }
 
 impl Page<'_, '_> {
     fn gauge(&mut self, name: &str, help: &str, samples: impl Fn(&Facts) -> Vec<Sample>) -> fmt::Result {
         let mut family = self.encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-        for (cluster, facts) in &self.known {
-            for (label, value) in samples(facts) {
-                let labels: Vec<_> = labels(cluster).into_iter().chain(label).collect();
-                value.map_or(Ok(()), |value| family.encode_family(&labels)?.encode_gauge(&value))?;
+        for (cluster, facts) in &self.clusters {
+            for sample in samples(facts) {
+                if let Some(value) = sample.value {
+                    let labels: Vec<_> = labels(cluster).into_iter().chain(sample.label).collect();
+                    family.encode_family(&labels)?.encode_gauge(&value)?;
+                }
             }
         }
         Ok(())
     }
 
     fn cluster(&mut self, name: &str, help: &str, value: fn(&Facts) -> Option<i64>) -> fmt::Result {
-        self.gauge(name, help, |facts| vec![(None, value(facts))])
+        self.gauge(name, help, |facts| vec![Sample { label: None, value: value(facts) }])
     }
 
     fn certificate(
         &mut self,
         name: &str,
         help: &str,
-        end: fn(&SideStatus) -> &Option<String>,
+        expiry: fn(&SideStatus) -> &Option<String>,
     ) -> fmt::Result {
-        let of = |(side, known): (Side, &Option<SideStatus>)| -> Option<Sample> {
-            let end: Timestamp = end(known.as_ref()?).as_ref()?.parse().ok()?;
-            Some((Some(("side", side.name().to_owned())), Some(end.as_second())))
+        let sample = |side: Side, status: &Option<SideStatus>| {
+            let time = status.as_ref().and_then(|status| expiry(status).as_ref()?.parse().ok());
+            Sample { label: Some(("side", side.name().to_owned())), value: time.map(Timestamp::as_second) }
         };
+
         self.gauge(name, help, |facts| {
             let Some(CertificatesStatus { peer, client }) = &facts.status.certificates else {
                 return Vec::new();
             };
-            [(Side::Peer, peer), (Side::Client, client)]
-                .into_iter()
-                .filter_map(of)
-                .collect()
+            vec![sample(Side::Peer, peer), sample(Side::Client, client)]
         })
     }
 
     fn member(&mut self, name: &str, help: &str, value: fn(&MemberStatus) -> Option<i64>) -> fmt::Result {
-        let of = |member: &MemberStatus| (Some(("etcd_member", member.name.clone())), value(member));
         self.gauge(name, help, |facts| {
-            facts.observed().iter().flat_map(|status| &status.members).map(of).collect()
+            facts
+                .observed()
+                .iter()
+                .flat_map(|status| &status.members)
+                .map(|member| Sample {
+                    label: Some(("etcd_member", member.name.clone())),
+                    value: value(member),
+                })
+                .collect()
         })
     }
 
     fn counter(&mut self, name: &str, help: &str, value: fn(&Facts) -> u64) -> fmt::Result {
         let mut family = self.encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
-        for (cluster, facts) in &self.known {
+        for (cluster, facts) in &self.clusters {
             let labels = labels(cluster);
             let mut sample = family.encode_family(&labels)?;
             sample.encode_counter::<NoLabelSet, _, u64>(&value(facts), None)?;

@@ -113,6 +113,7 @@ impl Health {
         state.started += 1;
         let number = state.started;
         state.passes.insert(number, (object.into(), Instant::now()));
+
         PassGuard { health: Arc::clone(self), number }
     }
 
@@ -125,6 +126,7 @@ impl Health {
         if let Some(name) = state.stopped_tasks.first() {
             return Err(format!("task {name} has stopped"));
         }
+
         // Pass numbers increase over time, so the first entry is the oldest.
         match state.passes.values().next() {
             Some((object, since)) if since.elapsed() > PASS_TIMEOUT => {

@@ -56,7 +56,8 @@ impl Monitored for (Arc<Metrics>, Arc<Health>) {
 /// Returns the wildcard addresses for a port, to be tried in order. The IPv6 socket also accepts IPv4
 /// connections. The IPv4 address is the fallback for machines without IPv6.
 pub const fn wildcard_addresses(port: u16) -> [SocketAddr; 2] {
-    let [v6, v4] = [IpAddr::V6(Ipv6Addr::UNSPECIFIED), IpAddr::V4(Ipv4Addr::UNSPECIFIED)];
+    let v6 = IpAddr::V6(Ipv6Addr::UNSPECIFIED);
+    let v4 = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
     [SocketAddr::new(v6, port), SocketAddr::new(v4, port)]
 }
 
@@ -70,14 +71,15 @@ type ServerState = State<Arc<dyn Monitored>>;
 pub async fn serve(listener: TcpListener, source: impl Monitored) -> io::Result<()> {
     let source: Arc<dyn Monitored> = Arc::new(source);
     let app = Router::new()
-        .route("/metrics", get(async |State(source): ServerState| page(source.metrics())))
-        .route("/healthz", get(async |State(source): ServerState| verdict(source.healthy())))
-        .route("/readyz", get(async |State(source): ServerState| verdict(source.ready())))
+        .route("/metrics", get(async |State(source): ServerState| metrics_response(source.metrics())))
+        .route("/healthz", get(async |State(source): ServerState| probe_response(source.healthy())))
+        .route("/readyz", get(async |State(source): ServerState| probe_response(source.ready())))
         .with_state(source);
+
     axum::serve(listener, app).await
 }
 
-fn page(metrics: Result<String, fmt::Error>) -> Response {
+fn metrics_response(metrics: Result<String, fmt::Error>) -> Response {
     const TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
     match metrics {
         Ok(text) => ([(header::CONTENT_TYPE, TYPE)], text).into_response(),
@@ -85,7 +87,7 @@ fn page(metrics: Result<String, fmt::Error>) -> Response {
     }
 }
 
-fn verdict(result: Result<(), String>) -> (StatusCode, String) {
+fn probe_response(result: Result<(), String>) -> (StatusCode, String) {
     match result {
         Ok(()) => (StatusCode::OK, "ok\n".to_owned()),
         Err(error) => (StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")),

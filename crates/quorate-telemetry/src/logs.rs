@@ -41,7 +41,9 @@ impl<'a> MakeWriter<'a> for LogWriter {
 
     fn make_writer_for(&'a self, event: &Metadata<'_>) -> Line {
         let mut line = self.make_writer();
-        line.priority = IS_JOURNAL.then(|| priority(*event.level()));
+        if *IS_JOURNAL {
+            line.priority = Some(priority(*event.level()));
+        }
         line
     }
 }
@@ -92,6 +94,7 @@ impl Drop for Line {
             let lines = self.text.split_inclusive(|byte| *byte == b'\n');
             self.text = lines.flat_map(|line| [priority, line]).flatten().copied().collect();
         }
+
         let print = || io::stderr().write_all(&self.text);
         // A closed stderr must not stop the management of a cluster.
         let _ = match &self.progress {
@@ -117,11 +120,15 @@ impl<'w> FormatFields<'w> for EscapedFields {
     fn format_fields<R: RecordFields>(&self, mut writer: Writer<'w>, fields: R) -> std::fmt::Result {
         let mut text = String::new();
         DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
-        text.chars()
-            .try_for_each(|character| match character.is_control() && character != '\n' {
-                true => write!(writer, "{}", character.escape_default()),
-                false => writer.write_char(character),
-            })
+
+        for character in text.chars() {
+            if character.is_control() && character != '\n' {
+                write!(writer, "{}", character.escape_default())?;
+            } else {
+                writer.write_char(character)?;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -129,15 +136,20 @@ impl<'w> FormatFields<'w> for EscapedFields {
 const FILTER: &str = "info";
 
 /// Starts logging. `RUST_LOG` selects what is logged; the default is `info`.
-pub fn init(format: LogFormat, above: LogWriter) {
+pub fn init(format: LogFormat, writer: LogWriter) {
     let requested = std::env::var(EnvFilter::DEFAULT_ENV)
         .ok()
         .filter(|text| EnvFilter::try_new(text).is_ok());
     let filter = EnvFilter::new(directives(requested.as_deref().unwrap_or(FILTER)));
+
     let is_terminal = io::stderr().is_terminal();
-    let colors = is_terminal && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
-    let subscriber = tracing_subscriber::fmt().fmt_fields(EscapedFields);
-    let subscriber = subscriber.with_env_filter(filter).with_writer(above).with_ansi(colors);
+    let has_colors = is_terminal && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
+    let subscriber = tracing_subscriber::fmt()
+        .fmt_fields(EscapedFields)
+        .with_env_filter(filter)
+        .with_writer(writer)
+        .with_ansi(has_colors);
+
     // A second call, such as from another test in the same binary, keeps the first subscriber.
     let _ = match format {
         LogFormat::Text if is_terminal => subscriber.with_target(false).with_timer(TimeOfDay).try_init(),
@@ -149,15 +161,15 @@ pub fn init(format: LogFormat, above: LogWriter) {
 /// Returns the effective directives for a `RUST_LOG` value. bollard is always silenced, because it logs the
 /// environment variables of containers.
 fn directives(filter: &str) -> String {
-    let requested = filter
+    let mut directives: Vec<_> = filter
         .split(',')
         .map(str::trim)
-        .filter(|directive| !directive.starts_with("bollard"));
-    requested
+        .filter(|directive| !directive.starts_with("bollard"))
         .map(with_crate_name)
-        .chain(["bollard=off".to_owned()])
-        .collect::<Vec<_>>()
-        .join(",")
+        .collect();
+
+    directives.push("bollard=off".to_owned());
+    directives.join(",")
 }
 
 /// Translates a public module path such as `quorate::engine` to its log target, which starts with the crate

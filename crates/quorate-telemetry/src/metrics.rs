@@ -34,17 +34,17 @@ const CONDITION: (&str, &str) = ("condition", "1 if the condition is True, other
 /// A handle to the metrics of the process, optionally scoped to one cluster.
 pub struct Metrics {
     registry: Arc<Registry>,
-    counted: Counted,
+    totals: Totals,
     operator: OperatorMetrics,
     clusters: Clusters,
     /// The per-cluster metrics. `None` unless the handle was created by [`Self::of_cluster`].
     cluster: Option<Arc<Cluster>>,
-    seen: Mutex<PreviousValues>,
+    previous: Mutex<PreviousValues>,
 }
 
 /// The metrics that all clusters share.
 #[derive(Clone)]
-struct Counted {
+struct Totals {
     steps: Family<Labels<2>, Counter>,
     passes: Histogram,
     failed_passes: Counter,
@@ -77,30 +77,32 @@ impl Default for Metrics {
     }
 }
 
-impl Counted {
+impl Totals {
     /// Registers the shared metrics. The caller supplies the name and help text of the condition gauge.
-    fn registered(all: &mut Registry, (conditions, help): (&str, &str)) -> Self {
+    fn register(registry: &mut Registry, (conditions, help): (&str, &str)) -> Self {
         let durations: fn() -> Histogram = || Histogram::new(exponential_buckets(0.0005, 2.0, 14));
         let calls = Family::new_with_constructor(durations);
+
         Self {
-            steps: all.add("steps", "Number of reconcile steps, by step and result"),
-            passes: all.add_durations("pass_duration_seconds", "Duration of reconcile passes", 14),
-            failed_passes: all.add(
+            steps: registry.add("steps", "Number of reconcile steps, by step and result"),
+            passes: registry.add_durations("pass_duration_seconds", "Duration of reconcile passes", 14),
+            failed_passes: registry.add(
                 "failed_passes",
                 "Number of reconcile passes that failed to observe the cluster or publish its status",
             ),
-            members: all.add("members", "Number of members, by state"),
-            leader_changes: all.add("leader_changes", "Number of observed leader changes in all clusters"),
-            calls: all.add_metric(
+            members: registry.add("members", "Number of members, by state"),
+            leader_changes: registry
+                .add("leader_changes", "Number of observed leader changes in all clusters"),
+            calls: registry.add_metric(
                 "etcd_request_duration_seconds",
                 "Duration of requests to etcd members",
                 calls,
             ),
-            errors: all.add(
+            errors: registry.add(
                 "etcd_request_errors",
                 "Number of failed requests to etcd members, by call and error class",
             ),
-            conditions: all.add(conditions, help),
+            conditions: registry.add(conditions, help),
         }
     }
 }
@@ -117,27 +119,30 @@ impl Metrics {
         let mut registry = Registry::with_prefix(PREFIX);
         let help = "1 if this agent is the leading agent, otherwise 0";
         registry.add::<Gauge>("agent_leading", help).set(i64::from(leads));
-        Self::within(registry, CONDITION, false)
+        Self::with_registry(registry, CONDITION, false)
     }
 
     fn new(conditions: (&str, &str), is_operator: bool) -> Self {
-        Self::within(Registry::with_prefix(PREFIX), conditions, is_operator)
+        Self::with_registry(Registry::with_prefix(PREFIX), conditions, is_operator)
     }
 
-    fn within(mut registry: Registry, conditions: (&str, &str), is_operator: bool) -> Self {
-        let counted = Counted::registered(&mut registry, conditions);
+    fn with_registry(mut registry: Registry, conditions: (&str, &str), is_operator: bool) -> Self {
+        let totals = Totals::register(&mut registry, conditions);
         registry.register("build", "Version of Quorate", Info::new([("version", env!("CARGO_PKG_VERSION"))]));
+
         let mut hidden = Registry::default();
         let operator = OperatorMetrics::registered(if is_operator { &mut registry } else { &mut hidden });
+
         let clusters = Clusters::default();
         registry.register_collector(Box::new(clusters.clone()));
+
         Self {
             registry: Arc::new(registry),
-            counted,
+            totals,
             operator,
             clusters,
             cluster: None,
-            seen: Mutex::default(),
+            previous: Mutex::default(),
         }
     }
 
@@ -146,11 +151,11 @@ impl Metrics {
     pub fn of_cluster(&self, namespace: &str, name: &str) -> Arc<Self> {
         Arc::new(Self {
             registry: Arc::clone(&self.registry),
-            counted: self.counted.clone(),
+            totals: self.totals.clone(),
             operator: self.operator.clone(),
             clusters: self.clusters.clone(),
             cluster: Some(self.clusters.add(namespace, name)),
-            seen: Mutex::default(),
+            previous: Mutex::default(),
         })
     }
 
@@ -161,26 +166,31 @@ impl Metrics {
 
     /// Counts a step.
     pub fn step(&self, step: &'static str, result: &'static str) {
-        self.counted.steps.get_or_create(&[("step", step), ("result", result)]).inc();
+        self.totals.steps.get_or_create(&[("step", step), ("result", result)]).inc();
     }
 
     /// Records a successful reconcile pass with its duration, the desired state and the resulting status.
     pub fn record_pass(&self, elapsed: Duration, desired: &Desired, status: &ClusterStatus) {
-        self.counted.passes.observe(elapsed.as_secs_f64());
-        let mut seen = self.seen.lock();
+        self.totals.passes.observe(elapsed.as_secs_f64());
+
+        let mut previous = self.previous.lock();
         for role in [Role::Leader, Role::Voter, Role::Learner, Role::Unstarted] {
             let count = status.members.iter().filter(|member| member.role() == Some(role)).count();
-            self.set_members(&mut seen, role.name(), count);
+            self.set_members(&mut previous, role.name(), count);
         }
-        self.set_health(&mut seen, status);
-        let another = status.leader.is_some() && seen.leader != status.leader;
-        let changed = another && seen.leader.is_some();
-        if another {
-            seen.leader.clone_from(&status.leader);
+        self.set_health(&mut previous, status);
+
+        let has_new_leader = status.leader.is_some() && previous.leader != status.leader;
+        let leader_changed = has_new_leader && previous.leader.is_some();
+        if has_new_leader {
+            previous.leader.clone_from(&status.leader);
         }
-        self.counted.leader_changes.inc_by(u64::from(changed));
+        if leader_changed {
+            self.totals.leader_changes.inc();
+        }
+
         if let Some(cluster) = &self.cluster {
-            cluster.pass(desired, status, changed);
+            cluster.pass(desired, status, leader_changed);
         }
     }
 
@@ -194,49 +204,53 @@ impl Metrics {
     /// Records the status of a cluster that could not be observed, so that the metrics do not keep showing the
     /// conditions of the last successful pass.
     pub fn unobserved(&self, status: &ClusterStatus) {
-        self.set_health(&mut self.seen.lock(), status);
+        self.set_health(&mut self.previous.lock(), status);
         if let Some(cluster) = &self.cluster {
             cluster.unobserved(status);
         }
     }
 
     /// Updates the totals of ready members and of conditions. A condition that has disappeared counts as false.
-    fn set_health(&self, seen: &mut PreviousValues, status: &ClusterStatus) {
-        self.set_members(seen, "ready", status.members.iter().filter(|member| member.ready).count());
+    fn set_health(&self, previous: &mut PreviousValues, status: &ClusterStatus) {
+        let ready = status.members.iter().filter(|member| member.ready).count();
+        self.set_members(previous, "ready", ready);
+
         for condition in &status.conditions {
-            seen.conditions.entry(condition.kind.clone()).or_default();
+            previous.conditions.entry(condition.kind.clone()).or_default();
         }
-        for (kind, counted) in &mut seen.conditions {
+        for (kind, contribution) in &mut previous.conditions {
             let now = i64::from(status.is(kind));
-            self.condition(kind).inc_by(now - std::mem::replace(counted, now));
+            self.condition(kind).inc_by(now - *contribution);
+            *contribution = now;
         }
     }
 
-    fn set_members(&self, seen: &mut PreviousValues, state: &'static str, count: usize) {
+    fn set_members(&self, previous: &mut PreviousValues, state: &'static str, count: usize) {
         let now = i64::try_from(count).unwrap_or(i64::MAX);
-        let before = seen.members.insert(state, now).unwrap_or_default();
-        self.counted.members.get_or_create(&[("state", state)]).inc_by(now - before);
+        let before = previous.members.insert(state, now).unwrap_or_default();
+        self.totals.members.get_or_create(&[("state", state)]).inc_by(now - before);
     }
 
     fn condition(&self, kind: &str) -> Gauge {
-        self.counted.conditions.get_or_create(&[("condition", kind.to_owned())]).clone()
+        self.totals.conditions.get_or_create(&[("condition", kind.to_owned())]).clone()
     }
 
     /// Counts a failed reconcile pass.
     pub fn failed_pass(&self) {
-        self.counted.failed_passes.inc();
+        self.totals.failed_passes.inc();
     }
 
     /// Returns the callback that an etcd client invokes after each request.
     pub fn call_observer(self: Arc<Self>) -> Observer {
         Arc::new(move |call: Call, elapsed, class| {
             let call = call.name();
-            self.counted
+            self.totals
                 .calls
                 .get_or_create(&[("call", call)])
                 .observe(elapsed.as_secs_f64());
+
             if let Some(class) = class {
-                self.counted
+                self.totals
                     .errors
                     .get_or_create(&[("call", call), ("class", class.name())])
                     .inc();
@@ -258,22 +272,19 @@ impl Metrics {
 /// Reports the cluster as unobserved until its next reconcile pass ends.
 pub fn expire(metrics: &Metrics) {
     if let Some(status) = metrics.cluster.as_ref().and_then(|cluster| cluster.status()) {
-        metrics.unobserved(&unobserved(
-            Some(&status),
-            "the last observation is too old",
-            jiff::Timestamp::now(),
-        ));
+        let status = unobserved(Some(&status), "the last observation is too old", jiff::Timestamp::now());
+        metrics.unobserved(&status);
     }
 }
 
 impl Drop for Metrics {
     /// Subtracts this cluster's contribution from the gauges.
     fn drop(&mut self) {
-        let seen = std::mem::take(self.seen.get_mut());
-        for (state, count) in seen.members {
-            self.counted.members.get_or_create(&[("state", state)]).dec_by(count);
+        let previous = std::mem::take(self.previous.get_mut());
+        for (state, count) in previous.members {
+            self.totals.members.get_or_create(&[("state", state)]).dec_by(count);
         }
-        for (kind, count) in seen.conditions {
+        for (kind, count) in previous.conditions {
             self.condition(&kind).dec_by(count);
         }
     }

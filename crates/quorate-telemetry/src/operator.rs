@@ -32,23 +32,24 @@ pub struct OperatorMetrics {
 }
 
 impl OperatorMetrics {
-    pub(super) fn registered(all: &mut Registry) -> Self {
+    pub(super) fn registered(registry: &mut Registry) -> Self {
         let waits = "Time that objects waited in the work queue after they were due";
         let calls = "Number of requests to the API server, by verb, resource and HTTP status";
         let events =
             "Number of Kubernetes Events, by result: sent, failed, or dropped because the queue was full";
+
         Self {
-            leader: all.add("leader", "1 if this replica is the leader, otherwise 0"),
-            reconciles: all.add("reconciles", "Number of reconcile passes, by controller and result"),
-            queued: all.add("queued", "Number of objects waiting to be reconciled"),
-            waits: all.add_metric("queue_wait_seconds", waits, Family::new_with_constructor(durations)),
-            calls: all.add("kubernetes_calls", calls),
-            call_times: all.add_metric(
+            leader: registry.add("leader", "1 if this replica is the leader, otherwise 0"),
+            reconciles: registry.add("reconciles", "Number of reconcile passes, by controller and result"),
+            queued: registry.add("queued", "Number of objects waiting to be reconciled"),
+            waits: registry.add_metric("queue_wait_seconds", waits, Family::new_with_constructor(durations)),
+            calls: registry.add("kubernetes_calls", calls),
+            call_times: registry.add_metric(
                 "kubernetes_call_duration_seconds",
                 "Time until the API server's response headers arrive",
                 Family::new_with_constructor(durations),
             ),
-            events: all.add("events", events),
+            events: registry.add("events", events),
         }
     }
 

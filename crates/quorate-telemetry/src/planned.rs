@@ -18,19 +18,23 @@ pub(super) enum Disruption {
 
 impl Disruption {
     pub fn after(self, status: &ClusterStatus, now: Timestamp) -> Self {
-        let has_failed = status.holds(ConditionType::QuorumLost)
-            || matches!(
-                status.reason(ConditionType::Progressing),
-                Some(Reason::RolloutStopped | Reason::NotObserved)
-            );
+        if status.holds(ConditionType::Ready) || status.holds(ConditionType::Asleep) {
+            return Self::None;
+        }
+
+        let is_stalled = matches!(
+            status.reason(ConditionType::Progressing),
+            Some(Reason::RolloutStopped | Reason::NotObserved)
+        );
+        if is_stalled || status.holds(ConditionType::QuorumLost) {
+            return Self::Fault;
+        }
+
+        let is_healthy_operation = status.operation.is_some() && !status.holds(ConditionType::Degraded);
         match self {
-            _ if status.holds(ConditionType::Ready) || status.holds(ConditionType::Asleep) => Self::None,
-            _ if has_failed => Self::Fault,
-            Self::None if status.operation.is_some() && !status.holds(ConditionType::Degraded) => {
-                Self::Planned(now)
-            }
+            Self::None if is_healthy_operation => Self::Planned(now),
             Self::None => Self::Fault,
-            earlier => earlier,
+            Self::Planned(_) | Self::Fault => self,
         }
     }
 

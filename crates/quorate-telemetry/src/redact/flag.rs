@@ -53,9 +53,10 @@ pub fn flag(argument: &str) -> String {
 pub(super) fn flag_value(name: &str, value: &str) -> String {
     let has_suffix = |suffixes: &[&str]| suffixes.iter().any(|suffix| name.ends_with(suffix));
     let is_amount = value.chars().all(|c| c.is_ascii_digit() || ".hmsunµ".contains(c));
+
     let is_kept = NAMES.contains(&name)
         || has_suffix(LOCATIONS)
-        || has_suffix(AMOUNTS) && is_amount
+        || (has_suffix(AMOUNTS) && is_amount)
         || matches!(value, "true" | "false");
     if is_kept { message(value) } else { REDACTED.to_owned() }
 }

@@ -96,8 +96,9 @@ pub fn log(text: &str, limit: usize) -> String {
         lines.next();
         retained += "[earlier lines omitted]\n";
     }
-    let lines: Vec<_> = lines.filter(|text| !text.trim().is_empty()).map(line).collect();
-    for group in lines.chunk_by(|one, next| one.is_none() && next.is_none()) {
+
+    let lines: Vec<_> = lines.filter(|text| !text.trim().is_empty()).map(redact_line).collect();
+    for group in lines.chunk_by(|line, next| line.is_none() && next.is_none()) {
         match group {
             [Some(line)] => retained += line,
             [_] => retained += "[1 line redacted]",
@@ -105,44 +106,56 @@ pub fn log(text: &str, limit: usize) -> String {
         }
         retained.push('\n');
     }
+
     retained
 }
 
-fn line(text: &str) -> Option<String> {
+fn redact_line(text: &str) -> Option<String> {
     if let Ok(fields) = serde_json::from_str::<Map<String, Value>>(text) {
-        return json_line(&fields);
+        return redact_json_line(&fields);
     }
+
     let mut words = text.split_whitespace();
-    let (time, level) = (words.next()?.parse::<Timestamp>(), words.next().unwrap_or_default());
-    let is_known =
-        time.is_ok() && LEVELS.contains(&level) || FAILURES.iter().any(|start| text.starts_with(start));
-    if is_known {
+    let time = words.next()?.parse::<Timestamp>();
+    let level = words.next().unwrap_or_default();
+
+    let is_from_quorate = time.is_ok() && LEVELS.contains(&level);
+    let is_failure = FAILURES.iter().any(|start| text.starts_with(start));
+    if is_from_quorate || is_failure {
         Some(message(text))
     } else {
         stack_frame(text)
     }
 }
 
-fn json_line(fields: &Map<String, Value>) -> Option<String> {
+fn redact_json_line(fields: &Map<String, Value>) -> Option<String> {
     let level = fields.get("level")?.as_str()?;
-    let of_quorate = fields.contains_key("timestamp") && LEVELS.contains(&level);
-    if !of_quorate && !fields.contains_key("msg") {
+    let is_from_quorate = fields.contains_key("timestamp") && LEVELS.contains(&level);
+    if !is_from_quorate && !fields.contains_key("msg") {
         return None;
     }
+
     let mut fields = Vec::from_iter(fields);
     fields.sort_by_key(|(name, _)| FIRST.iter().position(|first| first == name).unwrap_or(FIRST.len()));
-    let field = |(name, value): (&String, &Value)| {
-        let value = match (name.as_str(), value) {
-            ("stacktrace" | "stack", Value::String(stack)) => {
-                Vec::from_iter(stack.lines().filter_map(stack_frame)).join("\n").into()
-            }
-            // The path of a request can contain a key.
-            ("path", Value::String(path)) => strings(value, path.contains("/data/member/")),
-            _ => strings(value, of_quorate || is_allowed(name)),
-        };
-        format!("{}:{value}", Value::from(name.as_str()))
-    };
-    Some(format!("{{{}}}", Vec::from_iter(fields.into_iter().map(field)).join(",")))
+
+    let mut entries = Vec::new();
+    for (name, value) in fields {
+        let value = redact_field(name, value, is_from_quorate);
+        entries.push(format!("{}:{value}", Value::from(name.as_str())));
+    }
+    Some(format!("{{{}}}", entries.join(",")))
+}
+
+fn redact_field(name: &str, value: &Value, is_from_quorate: bool) -> Value {
+    match (name, value) {
+        ("stacktrace" | "stack", Value::String(stack)) => {
+            let frames: Vec<_> = stack.lines().filter_map(stack_frame).collect();
+            frames.join("\n").into()
+        }
+        // The path of a request can contain a key.
+        ("path", Value::String(path)) => redact_value(value, path.contains("/data/member/")),
+        _ => redact_value(value, is_from_quorate || is_allowed(name)),
+    }
 }
 
 fn is_allowed(name: &str) -> bool {
@@ -150,31 +163,37 @@ fn is_allowed(name: &str) -> bool {
 }
 
 /// Redacts a value of a log line. Numbers are sizes, counts and indexes, but a structure can be a whole request.
-fn strings(value: &Value, allowed: bool) -> Value {
+fn redact_value(value: &Value, allowed: bool) -> Value {
     match value {
         Value::Null | Value::Bool(_) | Value::Number(_) => value.clone(),
         _ if !allowed => REDACTED.into(),
         Value::String(text) => message(text).into(),
-        Value::Array(items) => items.iter().map(|item| strings(item, allowed)).collect(),
+        Value::Array(items) => items.iter().map(|item| redact_value(item, allowed)).collect(),
         Value::Object(fields) => fields
             .iter()
-            .map(|(name, item)| (name.clone(), strings(item, allowed)))
+            .map(|(name, item)| (name.clone(), redact_value(item, allowed)))
             .collect(),
     }
 }
 
 /// Returns the source position or the function name in a line of a Go stack trace, without the arguments.
 fn stack_frame(text: &str) -> Option<String> {
-    let is_code = |text: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || "./_-@:*()[]%".contains(c));
     if let Some(position) = text.strip_prefix('\t') {
         let position = position.split(' ').next()?;
-        return (position.contains(".go:") && is_code(position)).then(|| format!("\t{position}"));
+        let is_source_position = position.contains(".go:") && is_code(position);
+        return is_source_position.then(|| format!("\t{position}"));
     }
+
     let call = text.strip_suffix(')').and_then(|call| call.rsplit_once('('));
     let function = call.map_or(text, |(function, _)| function);
+
     let packages = ["go.etcd.io/", "go.uber.org/", "google.golang.org/", "main.", "runtime.", "sync."];
-    (packages.iter().any(|package| function.starts_with(package)) && is_code(function))
-        .then(|| function.to_owned())
+    let is_known_function = packages.iter().any(|package| function.starts_with(package)) && is_code(function);
+    is_known_function.then(|| function.to_owned())
+}
+
+fn is_code(text: &str) -> bool {
+    text.chars().all(|c| c.is_ascii_alphanumeric() || "./_-@:*()[]%".contains(c))
 }
 
 #[cfg(test)]

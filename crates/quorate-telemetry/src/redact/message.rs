@@ -75,23 +75,33 @@ pub fn message(text: &str) -> String {
 fn without_quotations(mut rest: &str) -> String {
     let mut retained = String::new();
     while let Some(next) = rest.chars().next() {
-        let may_begin =
+        let may_begin_foreign_text =
             matches!(next, '{' | '-') || retained.is_empty() || retained.ends_with([' ', '(', '=']);
-        if may_begin && let Some(lead_in) = lead_in(rest) {
+        if may_begin_foreign_text && let Some(lead_in) = lead_in(rest) {
             return retained + lead_in + REDACTED;
         }
+
         rest = rest.get(next.len_utf8()..).unwrap_or_default();
-        // After a letter, a single quote is an apostrophe.
-        if next == '"' || next == '\'' && !retained.ends_with(|c: char| c.is_alphanumeric() || c == '`') {
-            let quoted;
-            (quoted, rest) = unquote(rest, next);
-            let shown = quotation(&retained, &quoted);
-            retained += &format!("{next}{shown}{next}");
+        if opens_quotation(&retained, next) {
+            let (quoted, after) = unquote(rest, next);
+            let remainder = redact_quotation(&retained, &quoted);
+            retained += &format!("{next}{remainder}{next}");
+            rest = after;
         } else {
             retained.push(next);
         }
     }
+
     retained
+}
+
+fn opens_quotation(before: &str, character: char) -> bool {
+    match character {
+        '"' => true,
+        // After a letter, a single quote is an apostrophe.
+        '\'' => !before.ends_with(|c: char| c.is_alphanumeric() || c == '`'),
+        _ => false,
+    }
 }
 
 /// Returns the words before the foreign text, if `text` begins with such text or with a phrase that introduces it.
@@ -99,32 +109,50 @@ fn lead_in(text: &str) -> Option<&str> {
     if text.starts_with(FLAG_ERROR) {
         return text.split_inclusive(": ").next();
     }
-    let phrase = LEAD_INS.iter().copied().find(|phrase| text.starts_with(phrase));
-    phrase.or(FOREIGN.iter().any(|start| text.starts_with(start)).then_some(""))
+    if let Some(phrase) = LEAD_INS.iter().copied().find(|phrase| text.starts_with(phrase)) {
+        return Some(phrase);
+    }
+    if FOREIGN.iter().any(|start| text.starts_with(start)) {
+        return Some("");
+    }
+
+    None
 }
 
 /// Splits text at the first unescaped `quote`, or else at its end, and unescapes the first part.
 fn unquote(text: &str, quote: char) -> (String, &str) {
-    let (mut quoted, mut rest) = (String::new(), text.chars());
-    while let Some(next) = rest.next().filter(|next| *next != quote) {
-        quoted.extend(match next {
-            '\\' => rest.next().map(|escaped| if escaped == 'n' { ' ' } else { escaped }),
-            _ => Some(next),
-        });
+    let mut quoted = String::new();
+    let mut rest = text.chars();
+    while let Some(next) = rest.next() {
+        if next == quote {
+            break;
+        }
+
+        if next != '\\' {
+            quoted.push(next);
+        } else if let Some(escaped) = rest.next() {
+            quoted.push(if escaped == 'n' { ' ' } else { escaped });
+        }
     }
+
     (quoted, rest.as_str())
 }
 
 /// Returns what remains of a quotation that follows the text `before`.
-fn quotation(before: &str, quoted: &str) -> String {
-    let follows = |words: &[&str], separator: char| {
-        let last = before.strip_suffix(separator).and_then(|text| text.rsplit([' ', '{']).next());
-        last.is_some_and(|last| words.iter().any(|word| word.eq_ignore_ascii_case(last)))
-    };
-    match follows(FIELDS, '=') || follows(NOUNS, ' ') && !quoted.contains(' ') {
-        true => without_quotations(quoted),
-        false => REDACTED.to_owned(),
+fn redact_quotation(before: &str, quoted: &str) -> String {
+    let is_allowed_field = ends_with_word(before, FIELDS, '=');
+    let is_object_name = ends_with_word(before, NOUNS, ' ') && !quoted.contains(' ');
+    if is_allowed_field || is_object_name {
+        without_quotations(quoted)
+    } else {
+        REDACTED.to_owned()
     }
+}
+
+/// Returns whether `text` ends with one of `words`, followed by `separator`.
+fn ends_with_word(text: &str, words: &[&str], separator: char) -> bool {
+    let last = text.strip_suffix(separator).and_then(|text| text.rsplit([' ', '{']).next());
+    last.is_some_and(|last| words.iter().any(|word| word.eq_ignore_ascii_case(last)))
 }
 
 /// Removes a password fingerprint, and the user information, query and fragment of each URL in a word.
@@ -138,40 +166,37 @@ fn without_credentials(word: &str) -> String {
     let Some((before, url)) = word.split_once("://") else {
         return word.to_owned();
     };
+
     // A password may contain any character, so the last `@` ends it. If a query begins before that, it is unknown
     // which of the two the rest belongs to.
-    let (address, query) = url
-        .split_once(['?', '#'])
-        .map_or((url, None), |(url, query)| (url, Some(query)));
-    if query.is_some_and(|query| query.contains('@')) {
-        return format!("{before}://{REDACTED}");
-    }
-    let address = address
-        .rsplit_once('@')
-        .map_or(address.to_owned(), |(_, host)| format!("{REDACTED}@{host}"));
-    let query = query.map(|_| format!("?{REDACTED}")).unwrap_or_default();
+    let (address, query) = match url.split_once(['?', '#']) {
+        Some((_, query)) if query.contains('@') => return format!("{before}://{REDACTED}"),
+        Some((address, _)) => (address, format!("?{REDACTED}")),
+        None => (url, String::new()),
+    };
+
+    let address = match address.rsplit_once('@') {
+        Some((_, host)) => format!("{REDACTED}@{host}"),
+        None => address.to_owned(),
+    };
     format!("{before}://{address}{query}")
 }
 
 fn without_uids(mut rest: &str) -> String {
-    let fits = |(byte, form): (&u8, &u8)| {
-        if *form == b'-' {
-            *byte == b'-'
-        } else {
-            byte.is_ascii_hexdigit()
-        }
-    };
     let mut retained = String::new();
-    while let Some(at) = rest
-        .as_bytes()
-        .windows(UID.len())
-        .position(|bytes| bytes.iter().zip(UID).all(fits))
-    {
+    while let Some(at) = rest.as_bytes().windows(UID.len()).position(is_uid) {
         retained += rest.get(..at).unwrap_or_default();
         retained += REDACTED;
         rest = rest.get(at + UID.len()..).unwrap_or_default();
     }
     retained + rest
+}
+
+fn is_uid(bytes: &[u8]) -> bool {
+    bytes.iter().zip(UID).all(|(byte, pattern)| match pattern {
+        b'-' => *byte == b'-',
+        _ => byte.is_ascii_hexdigit(),
+    })
 }
 
 #[cfg(test)]

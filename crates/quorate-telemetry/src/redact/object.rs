@@ -148,41 +148,41 @@ const TERMINATION_MESSAGE: usize = 2048;
 
 /// Redacts an object or a list of objects.
 pub fn object(value: &Value) -> Value {
-    field("", "", value)
+    redact_field("", "", value)
 }
 
 /// Redacts the value of the field `name` in the field `parent`.
-fn field(parent: &str, name: &str, value: &Value) -> Value {
+fn redact_field(parent: &str, name: &str, value: &Value) -> Value {
     match (parent, name, value) {
         ("extraArgs", _, Value::String(text)) => flag_value(name, text).into(),
         ("extraArgs", ..) => REDACTED.into(),
         // A container's termination message is the end of its log.
         ("terminated", "message", Value::String(text)) => log(text, TERMINATION_MESSAGE).into(),
-        _ if FREE_FORM.contains(&name) => free_form(name, value),
+        _ if FREE_FORM.contains(&name) => redact_free_form(name, value),
         (.., Value::String(text)) if FIELDS.contains(&name) => message(text).into(),
         (.., Value::String(text)) if text.parse::<Timestamp>().is_err() => REDACTED.into(),
         // Bytes are serialized as a list of numbers.
         (.., Value::Array(items)) if items.iter().any(Value::is_number) => REDACTED.into(),
-        (.., Value::Array(items)) => items.iter().map(|item| field(parent, name, item)).collect(),
+        (.., Value::Array(items)) => items.iter().map(|item| redact_field(parent, name, item)).collect(),
         (.., Value::Object(fields)) => {
             let fields = fields.iter().filter(|(inner, _)| *inner != "managedFields");
             fields
-                .map(|(inner, value)| (inner.clone(), field(name, inner, value)))
+                .map(|(inner, value)| (inner.clone(), redact_field(name, inner, value)))
                 .collect()
         }
         _ => value.clone(),
     }
 }
 
-fn free_form(name: &str, value: &Value) -> Value {
+fn redact_free_form(name: &str, value: &Value) -> Value {
     match value {
         Value::Null | Value::Bool(_) => value.clone(),
         Value::String(text) if FREE_FORM_FIELDS.contains(&name) => message(text).into(),
         Value::String(_) | Value::Number(_) => REDACTED.into(),
-        Value::Array(items) => items.iter().map(|item| free_form(name, item)).collect(),
+        Value::Array(items) => items.iter().map(|item| redact_free_form(name, item)).collect(),
         Value::Object(fields) => fields
             .iter()
-            .map(|(name, value)| (name.clone(), free_form(name, value)))
+            .map(|(name, value)| (name.clone(), redact_free_form(name, value)))
             .collect(),
     }
 }
