@@ -27,46 +27,49 @@ pub struct Connection<'a> {
 impl Server {
     /// Loads the kubeconfig, or the service account when running in a Pod. Makes no API call.
     pub async fn connect(connection: Connection<'_>) -> Result<Self, AdminError> {
-        let config = config(connection).await?;
+        let config = load_config(connection).await.map_err(AdminError::Failed)?;
+
         let mut url = config.cluster_url.to_string().trim_end_matches('/').to_owned();
         if let Some(proxy) = config.proxy_url.as_ref().and_then(Uri::authority) {
             // Strip the proxy credentials.
             let address = proxy.as_str().rsplit('@').next().unwrap_or_default();
             url = format!("{url} through the proxy {address}");
         }
+
         let namespace = connection.namespace.unwrap_or(&config.default_namespace).to_owned();
         let client = client::client(config, Arc::new(Metrics::of_operator()))?;
         Ok(Self { client, url, namespace })
     }
 }
 
-async fn config(Connection { kubeconfig, context, .. }: Connection<'_>) -> Result<Config, AdminError> {
+async fn load_config(Connection { kubeconfig, context, .. }: Connection<'_>) -> Result<Config, String> {
     let options = KubeConfigOptions { context: context.map(str::to_owned), ..KubeConfigOptions::default() };
-    let set = |name: &str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
-    let config = match kubeconfig {
-        Some(file) => {
-            let read = async { client::config(Kubeconfig::read_from(file)?, &options).await };
-            let describe = |reason| format!("cannot load --kubeconfig {}: {reason}", file.display());
-            read.await.map_err(|error| describe(chain(&error)))
-        }
-        None if context.is_none() && !set("KUBECONFIG") && set("KUBERNETES_SERVICE_HOST") => {
-            let describe = |reason| {
-                format!(
-                    "cannot use this Pod's service account: {reason}; specify a kubeconfig with --kubeconfig"
-                )
-            };
-            Config::incluster().map_err(|error| describe(chain(&error)))
-        }
-        None => {
-            let describe = |reason| {
-                format!(
-                    "cannot load a kubeconfig: {reason}; specify a file with --kubeconfig or KUBECONFIG, and a context \
-                     with --context"
-                )
-            };
-            let read = async { client::config(Kubeconfig::read()?, &options).await };
-            read.await.map_err(|error| describe(chain(&error)))
-        }
-    };
-    config.map_err(AdminError::Failed)
+
+    if let Some(file) = kubeconfig {
+        let load = async { client::config(Kubeconfig::read_from(file)?, &options).await };
+        return load.await.map_err(|error| {
+            let reason = chain(&error);
+            format!("cannot load --kubeconfig {}: {reason}", file.display())
+        });
+    }
+
+    if context.is_none() && !is_env_set("KUBECONFIG") && is_env_set("KUBERNETES_SERVICE_HOST") {
+        return Config::incluster().map_err(|error| {
+            let reason = chain(&error);
+            format!("cannot use this Pod's service account: {reason}; specify a kubeconfig with --kubeconfig")
+        });
+    }
+
+    let load = async { client::config(Kubeconfig::read()?, &options).await };
+    load.await.map_err(|error| {
+        let reason = chain(&error);
+        format!(
+            "cannot load a kubeconfig: {reason}; specify a file with --kubeconfig or KUBECONFIG, and a context \
+             with --context"
+        )
+    })
+}
+
+fn is_env_set(name: &str) -> bool {
+    std::env::var_os(name).is_some_and(|value| !value.is_empty())
 }

@@ -85,6 +85,7 @@ pub(super) fn of_call(server: &str, description: &str, error: &kube::Error) -> A
             ),
         ),
     };
+
     kind(format!("{description}: {reason}"))
 }
 

@@ -18,28 +18,42 @@ use crate::{cache::cached::MemberView, platform::incarnation, render};
 /// Returns the flags that a member's guard would pass to etcd at the next start, or `None` if the member is not
 /// admitted.
 pub fn of_member(object: &EtcdMember, status: &ClusterStatus, pod: Option<&Pod>) -> Option<Vec<String>> {
-    let admitted = object.spec.admission.as_ref().filter(|_| !object.spec.discarded);
-    domain(object, status).zip(admitted).map(|(domain, admission)| {
-        let started =
-            incarnation::started(&MemberView::of(object.clone()), status.cluster_id.is_some(), None);
-        let assignment = render::assignment(object, started, domain);
-        let pod_ip = pod.and_then(|pod| pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok());
-        let usual = guard::addresses(&assignment, pod_ip);
-        let known = render::existing_client_listen(object, pod);
-        let addresses = Addresses { listen_client_url: known.unwrap_or(usual.listen_client_url), ..usual };
-        // The guard skips the initial corruption check if it cannot reach a quorum of its peers.
-        let check = !started || status.holds(ConditionType::Available);
-        let data = Path::new(VOLUME).join("data");
-        let certificates = Path::new(CERTIFICATES);
-        guard::flags(&assignment, Some(admission.clone()), &addresses, &data, certificates, !started, check)
-    })
+    if object.spec.discarded {
+        return None;
+    }
+    let admission = object.spec.admission.as_ref()?;
+    let domain = domain(object, status)?;
+
+    let has_started =
+        incarnation::started(&MemberView::of(object.clone()), status.cluster_id.is_some(), None);
+    let assignment = render::assignment(object, has_started, domain);
+
+    let pod_ip = pod.and_then(|pod| pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok());
+    let defaults = guard::addresses(&assignment, pod_ip);
+    let listen_client_url = render::existing_client_listen(object, pod).unwrap_or(defaults.listen_client_url);
+    let addresses = Addresses { listen_client_url, ..defaults };
+
+    // The guard skips the initial corruption check if it cannot reach a quorum of its peers.
+    let checks_corruption = !has_started || status.holds(ConditionType::Available);
+    let data_dir = Path::new(VOLUME).join("data");
+    let certificates = Path::new(CERTIFICATES);
+    Some(guard::flags(
+        &assignment,
+        Some(admission.clone()),
+        &addresses,
+        &data_dir,
+        certificates,
+        !has_started,
+        checks_corruption,
+    ))
 }
 
 /// Extracts the members' DNS domain from their peer URLs, since only the operator knows the cluster domain.
 fn domain(object: &EtcdMember, status: &ClusterStatus) -> Option<String> {
     let listed = status.members.iter().map(|member| (&member.name, &member.peer_url));
-    let known = object.spec.admission.iter().flat_map(|known| &known.initial_cluster);
-    let mut urls = listed.chain(known.map(|peer| (&peer.name, &peer.url)));
+    let initial_peers = object.spec.admission.iter().flat_map(|admission| &admission.initial_cluster);
+    let mut urls = listed.chain(initial_peers.map(|peer| (&peer.name, &peer.url)));
+
     urls.find_map(|(name, url)| {
         let (_, host) = url.split_once("://")?;
         let host = host.strip_prefix(name.as_str())?.strip_prefix('.')?;

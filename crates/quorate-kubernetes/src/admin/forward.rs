@@ -34,6 +34,7 @@ impl Forwarder {
     pub async fn connect(&self, pod: &str, port: u16) -> Result<DuplexStream, AdminError> {
         let failed =
             |reason: &str| AdminError::Failed(format!("cannot forward a port of Pod {pod}: {reason}"));
+
         // The task that relays the data ends when the stream is dropped.
         let mut forwarder = self.0.portforward(pod, &[port]).await.map_err(|error| match error {
             kube::Error::UpgradeConnection(ProtocolSwitch(StatusCode::FORBIDDEN)) => failed(
@@ -42,6 +43,7 @@ impl Forwarder {
             ),
             error => failed(&chain(&error)),
         })?;
+
         forwarder
             .take_stream(port)
             .ok_or_else(|| failed("the API server opened no stream"))
@@ -50,11 +52,16 @@ impl Forwarder {
     /// Forwards the connections to a new local port until `tasks` is dropped. Returns the local address.
     async fn listen(&self, pod: &str, port: u16, tasks: &mut JoinSet<()>) -> Result<SocketAddr, AdminError> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
-        let (address, forwarder, pod) = (listener.local_addr()?, self.clone(), pod.to_owned());
+        let address = listener.local_addr()?;
+
+        let forwarder = self.clone();
+        let pod = pod.to_owned();
         tasks.spawn(async move {
             let mut connections = JoinSet::new();
             while let Ok((mut local, _)) = listener.accept().await {
-                let (forwarder, pod) = (forwarder.clone(), pod.clone());
+                let forwarder = forwarder.clone();
+                let pod = pod.clone();
+
                 // The etcd client sees a failure as a lost connection, and moves on to the next member.
                 connections.spawn(async move {
                     let mut remote = forwarder.connect(&pod, port).await.ok()?;
@@ -63,6 +70,7 @@ impl Forwarder {
                 });
             }
         });
+
         Ok(address)
     }
 }
@@ -73,9 +81,11 @@ impl Server {
         let name = cluster.name_any();
         let tls = self.secret(&labels::client_secret(&name)).await?;
         let login = self.secret(&labels::login_secret(&name)).await?;
+
         let key_pair = tls.get("tls.crt").zip(tls.get("tls.key").map(SecretKey::new));
-        let own = key_pair.as_ref().map(|(certificate, key)| (certificate.as_str(), key));
-        let client = tls.get("ca.crt").map(|authorities| tls_config(authorities, own)).transpose()?;
+        let identity = key_pair.as_ref().map(|(certificate, key)| (certificate.as_str(), key));
+        let client = tls.get("ca.crt").map(|ca_bundle| tls_config(ca_bundle, identity)).transpose()?;
+
         let password = Password::of_login(login.get("username"), login.get("password"));
         Ok(Credentials { client: client.map(Arc::new), ..Credentials::default() }.with_password(password))
     }
@@ -95,23 +105,33 @@ impl Server {
             .collect();
         // The status can be out of date, so a member that is not ready is only tried last.
         voters.sort_by_key(|member| (!member.ready, status.leader.as_ref() != Some(&member.name)));
-        let (http, forwarder) = (Http::with(self.credentials(cluster).await?), Forwarder::new(self));
-        let (mut clients, mut problem) = (Vec::new(), None);
+
+        let http = Http::with(self.credentials(cluster).await?);
+        let forwarder = Forwarder::new(self);
+
+        let mut clients = Vec::new();
+        let mut last_error = None;
         for member in voters {
             let Some(port) = member.client_url.rsplit(':').next().and_then(|port| port.parse().ok()) else {
                 continue;
             };
+
             // The etcd client could not tell why forwarding fails, so it is tried until it has worked once.
             if clients.is_empty()
                 && let Err(error) = forwarder.connect(&member.name, port).await
             {
-                problem = Some(error);
+                last_error = Some(error);
                 continue;
             }
+
             let address = forwarder.listen(&member.name, port, listeners).await?;
             let url = format!("{}://{address}", Scheme::of(&member.client_url).name());
             clients.push(patient(MemberClient::new(Endpoint::at(&url), http.clone(), None)));
         }
-        problem.filter(|_| clients.is_empty()).map_or(Ok(clients), Err)
+
+        match last_error {
+            Some(error) if clients.is_empty() => Err(error),
+            _ => Ok(clients),
+        }
     }
 }

@@ -53,10 +53,13 @@ impl OperatorState {
 
     /// Like [`Self::outage`], but also reports an operator that does not seem to be installed.
     pub fn warning(&self) -> Option<String> {
-        let missing = "no operator seems to be running, because no Deployment has the label \
+        if *self != Self::NotInstalled {
+            return self.outage();
+        }
+
+        let message = "no operator seems to be running, because no Deployment has the label \
                        app.kubernetes.io/name=quorate; install it with the Helm chart or deploy/quorate.yaml";
-        self.outage()
-            .or_else(|| (*self == Self::NotInstalled).then(|| missing.to_owned()))
+        Some(message.to_owned())
     }
 }
 
@@ -85,41 +88,57 @@ impl OperatorHealth {
     /// clusters name in their status.
     pub async fn of(server: &Server) -> Self {
         let deployments = server.deployments().await;
-        let key = |one: &Deployment| Some(format!("{}/{}", one.namespace()?, lease_name(one)?));
         let keys: BTreeSet<Option<String>> = match &deployments {
-            Some(deployments) => deployments.iter().map(key).collect(),
+            Some(deployments) => deployments.iter().map(lease_key).collect(),
             None => server.published_leases().await.into_iter().map(Some).collect(),
         };
         let leases = join_all(keys.iter().map(|key| server.lease(key.as_deref()))).await;
+
         // `None` sorts first: an operator whose Lease is unknown may be the one that works.
         let lease_age = leases.iter().map(|lease| lease.as_ref().map(|(_, age)| *age)).min().flatten();
-        let held = leases.iter().flatten().filter(|(_, age)| *age <= MAX_AGE);
-        let outdated = held.filter_map(|(lease, _)| {
-            serde_json::from_str::<BTreeMap<_, _>>(lease.annotations().get(labels::OUTDATED)?).ok()
-        });
-        Self { state: state(deployments.as_deref()), lease_age, outdated: outdated.flatten().collect() }
+
+        let outdated = leases
+            .iter()
+            .flatten()
+            .filter(|(_, age)| *age <= MAX_AGE)
+            .filter_map(|(lease, _)| outdated_clusters(lease))
+            .flatten()
+            .collect();
+
+        Self { state: state(deployments.as_deref()), lease_age, outdated }
     }
 
     /// Returns why the stored status of a cluster is outdated, if it is.
     pub fn why_outdated(&self, cluster: &ObjectMeta) -> Option<String> {
-        let blocked = "the operator cannot write the status; a webhook or the API server may reject or delay its writes, \
+        if let Some(outage) = self.outage() {
+            return Some(outage);
+        }
+
+        let age = self.outdated.get(&Identity::of(cluster).key().to_string())?;
+        let message = "the operator cannot write the status; a webhook or the API server may reject or delay its writes, \
                        so check the operator's log";
-        let age = self.outdated.get(&Identity::of(cluster).key().to_string());
-        self.outage().or_else(|| Some(with_age(blocked, Duration::from_secs(*age?))))
+        Some(with_age(message, Duration::from_secs(*age)))
     }
 
     /// Returns the problem and what to do about it, if no operator is running or leading.
     pub fn outage(&self) -> Option<String> {
+        let cause = self.state.outage().or_else(|| self.lease_outage())?;
+        match self.lease_age {
+            Some(age) => Some(with_age(&cause, age)),
+            None => Some(cause),
+        }
+    }
+
+    fn lease_outage(&self) -> Option<String> {
+        if self.lease_age? <= MAX_AGE {
+            return None;
+        }
+
         let advice = match self.state {
             OperatorState::Unknown => "ask an administrator whether the operator is running",
             _ => "the API server or a webhook may be too slow, so check the operator's log",
         };
-        let is_expired = self.lease_age.is_some_and(|age| age > MAX_AGE);
-        let cause = self
-            .state
-            .outage()
-            .or_else(|| is_expired.then(|| format!("no operator has renewed its Lease; {advice}")))?;
-        Some(self.lease_age.map_or(cause.clone(), |age| with_age(&cause, age)))
+        Some(format!("no operator has renewed its Lease; {advice}"))
     }
 
     /// Like [`Self::outage`], but also reports an operator that does not seem to be installed.
@@ -129,10 +148,14 @@ impl OperatorHealth {
 
     /// Like [`Self::warning`], for a command that shows a status. Also reports that nothing is known about the operator.
     pub fn caveat(&self) -> Option<String> {
-        let unknown = "the age of the status is unknown, because neither the operator's Deployment nor its Lease can be \
+        if let Some(warning) = self.warning() {
+            return Some(warning);
+        }
+
+        let message = "the age of the status is unknown, because neither the operator's Deployment nor its Lease can be \
                        read (see docs/reference/permissions.md)";
         let is_unknown = self.state == OperatorState::Unknown && self.lease_age.is_none();
-        self.warning().or_else(|| is_unknown.then(|| unknown.to_owned()))
+        is_unknown.then(|| message.to_owned())
     }
 }
 
@@ -155,6 +178,7 @@ impl Server {
             Ok(clusters) if !clusters.is_empty() => clusters,
             _ => self.list::<EtcdCluster>(None, "").await.unwrap_or_default(),
         };
+
         clusters
             .iter()
             .filter_map(|cluster| cluster.pointer("/status/operatorLease")?.as_str())
@@ -164,52 +188,80 @@ impl Server {
 
     /// Returns a Lease and its age by the API server's clock, so the clocks of this machine and of the operator do not matter.
     async fn lease(&self, key: Option<&str>) -> Option<(Lease, Duration)> {
-        let (namespace, name) = key?
-            .split_once('/')
-            .filter(|(namespace, name)| is_name(namespace) && is_name(name))?;
+        let (namespace, name) = key?.split_once('/')?;
+        if !is_name(namespace) || !is_name(name) {
+            return None;
+        }
+
         let path = format!("/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases/{name}");
-        let response = self
-            .client
-            .send(hyper::Request::get(path).body(Body::empty()).ok()?)
-            .await
-            .ok()?;
-        let now = rfc2822::parse(response.headers().get("date")?.to_str().ok()?).ok()?.timestamp();
-        let lease: Lease = serde_json::from_slice(&response.into_body().collect_bytes().await.ok()?).ok()?;
-        let written = lease
+        let request = hyper::Request::get(path).body(Body::empty()).ok()?;
+        let response = self.client.send(request).await.ok()?;
+
+        let date = response.headers().get("date")?.to_str().ok()?;
+        let now = rfc2822::parse(date).ok()?.timestamp();
+        let body = response.into_body().collect_bytes().await.ok()?;
+        let lease: Lease = serde_json::from_slice(&body).ok()?;
+
+        let last_write = lease
             .managed_fields()
             .iter()
             .filter_map(|entry| Some(entry.time.as_ref()?.0))
             .max()?;
-        Some((lease, now.duration_since(written).try_into().unwrap_or_default()))
+        let age = now.duration_since(last_write).try_into().unwrap_or_default();
+        Some((lease, age))
     }
+}
+
+fn outdated_clusters(lease: &Lease) -> Option<BTreeMap<String, u64>> {
+    serde_json::from_str(lease.annotations().get(labels::OUTDATED)?).ok()
+}
+
+fn lease_key(deployment: &Deployment) -> Option<String> {
+    Some(format!("{}/{}", deployment.namespace()?, lease_name(deployment)?))
 }
 
 /// Returns the name of the Lease, unless arguments may override the environment or disable the election.
 fn lease_name(deployment: &Deployment) -> Option<&str> {
     let container = deployment.spec.pointer("/template/spec/containers/0")?;
     let list = |field| container.get(field).and_then(Value::as_array).into_iter().flatten();
-    let overrides = |argument: &str| argument.starts_with("--lease-") || argument == "--no-leader-election";
-    if list("args").filter_map(Value::as_str).any(overrides) {
+
+    if list("args").filter_map(Value::as_str).any(overrides_lease) {
         return None;
     }
-    let is_name = |variable: &&Value| variable.get("name").is_some_and(|name| name == "QUORATE_LEASE_NAME");
-    list("env").find(is_name)?.get("value")?.as_str()
+
+    let variable =
+        list("env").find(|variable| variable.get("name").is_some_and(|name| name == "QUORATE_LEASE_NAME"))?;
+    variable.get("value")?.as_str()
+}
+
+fn overrides_lease(argument: &str) -> bool {
+    argument.starts_with("--lease-") || argument == "--no-leader-election"
 }
 
 fn state(deployments: Option<&[Deployment]>) -> OperatorState {
-    let Some(found) = deployments else {
+    let Some(deployments) = deployments else {
         return OperatorState::Unknown;
     };
-    let ready = |one: &Deployment| one.status.as_ref()?.get("readyReplicas")?.as_i64();
-    if found.iter().any(|item| ready(item).is_some_and(|ready| ready > 0)) {
-        return OperatorState::Running;
+
+    if deployments.iter().any(has_ready_replica) {
+        OperatorState::Running
+    } else if let Some(deployment) = deployments.iter().find(|deployment| !is_scaled_to_zero(deployment)) {
+        OperatorState::NotReady(deployment.namespace().unwrap_or_default())
+    } else if let Some(deployment) = deployments.first() {
+        OperatorState::ScaledToZero(deployment.namespace().unwrap_or_default())
+    } else {
+        OperatorState::NotInstalled
     }
-    let desired = found
-        .iter()
-        .find(|item| item.spec.get("replicas").and_then(Value::as_i64) != Some(0));
-    match (desired, found.first()) {
-        (Some(one), _) => OperatorState::NotReady(one.namespace().unwrap_or_default()),
-        (None, Some(one)) => OperatorState::ScaledToZero(one.namespace().unwrap_or_default()),
-        (None, None) => OperatorState::NotInstalled,
-    }
+}
+
+fn has_ready_replica(deployment: &Deployment) -> bool {
+    deployment
+        .status
+        .as_ref()
+        .and_then(|status| status.get("readyReplicas")?.as_i64())
+        .is_some_and(|replicas| replicas > 0)
+}
+
+fn is_scaled_to_zero(deployment: &Deployment) -> bool {
+    deployment.spec.get("replicas").and_then(Value::as_i64) == Some(0)
 }

@@ -26,40 +26,60 @@ use super::{
 pub fn survivors(cluster: &Cluster, named: Option<&str>) -> Result<Survivors<BackupSource>, AdminError> {
     let status = cluster.status.clone().unwrap_or_default().released;
     let LossesStatus { survivors, lost } = check_recovery(cluster, &status, named)?;
+
     let revisions: BTreeMap<_, _> =
         survivors.into_iter().map(|member| (member.name, member.revision)).collect();
     let Losses { survivors, lost } =
         narrow(Losses { survivors: revisions.keys().cloned().collect(), lost }, named)?;
-    let candidate = |name: MemberName| {
-        let store = BackupStore { claim_name: Some(name.0.clone()), ..BackupStore::default() };
-        Candidate {
-            revision: revisions.get(&name).copied().flatten(),
-            raft_index: status
-                .members
-                .iter()
-                .find(|member| member.name == name.0)
-                .and_then(|member| member.raft_index),
-            data: BackupSource { store, ..BackupSource::default() },
-            name,
-        }
-    };
-    let candidates: Vec<_> = survivors.into_iter().map(candidate).collect();
-    if candidates.len() != 1 && candidates.iter().all(|item| item.revision.or(item.raft_index).is_none()) {
-        let is_offered =
-            |name: &&str| revisions.is_empty() || revisions.keys().any(|survivor| survivor.0 == *name);
+
+    let candidates: Vec<_> = survivors
+        .into_iter()
+        .map(|name| {
+            let revision = revisions.get(&name).copied().flatten();
+            candidate(name, revision, &status)
+        })
+        .collect();
+    check_comparable(&candidates, &revisions, &status)?;
+
+    Ok(Survivors { candidates, lost, revision: status.revision, backup: status.backup })
+}
+
+fn candidate(name: MemberName, revision: Option<i64>, status: &ClusterStatus) -> Candidate<BackupSource> {
+    let member = status.members.iter().find(|member| member.name == name.0);
+    let store = BackupStore { claim_name: Some(name.0.clone()), ..BackupStore::default() };
+
+    Candidate {
+        revision,
+        raft_index: member.and_then(|member| member.raft_index),
+        data: BackupSource { store, ..BackupSource::default() },
+        name,
+    }
+}
+
+/// Fails if it is unknown which candidate has the most recent writes.
+fn check_comparable(
+    candidates: &[Candidate<BackupSource>],
+    revisions: &BTreeMap<MemberName, Option<i64>>,
+    status: &ClusterStatus,
+) -> Result<(), AdminError> {
+    if candidates.len() == 1 {
+        return Ok(());
+    }
+
+    if !candidates.iter().any(reports_progress) {
         let names: Vec<_> = status
             .members
             .iter()
             .map(|member| member.name.as_str())
-            .filter(is_offered)
+            .filter(|name| revisions.is_empty() || revisions.keys().any(|survivor| survivor.0 == *name))
             .collect();
         return Err(AdminError::NotFound(format!(
             "cannot choose a member to recover from: no member reports its revision; use --member with one of {}",
             names.join(", ")
         )));
     }
-    let unknown = candidates.iter().find(|item| item.revision.or(item.raft_index).is_none());
-    if let Some(Candidate { name, .. }) = unknown.filter(|_| candidates.len() > 1) {
+
+    if let Some(Candidate { name, .. }) = candidates.iter().find(|candidate| !reports_progress(candidate)) {
         let all: Vec<_> = candidates.iter().map(ToString::to_string).collect();
         return Err(AdminError::Refused(format!(
             "cannot choose a member to recover from: {name} has its data but does not report its revision, so it may \
@@ -67,7 +87,12 @@ pub fn survivors(cluster: &Cluster, named: Option<&str>) -> Result<Survivors<Bac
             all.join(", ")
         )));
     }
-    Ok(Survivors { candidates, lost, revision: status.revision, backup: status.backup })
+
+    Ok(())
+}
+
+fn reports_progress(candidate: &Candidate<BackupSource>) -> bool {
+    candidate.revision.is_some() || candidate.raft_index.is_some()
 }
 
 /// Returns the losses, unless the status already shows a recovery to be wrong. The status can be out of date, so the
@@ -78,30 +103,37 @@ fn check_recovery(
     named: Option<&str>,
 ) -> Result<LossesStatus, AdminError> {
     let name = cluster.name_any();
-    let reason = if status.holds(ConditionType::Available) {
+    let refusal = |reason: &str| AdminError::Refused(format!("cannot recover EtcdCluster {name}: {reason}"));
+
+    if status.holds(ConditionType::Available) {
         return Err(Refusal::Serving(name).into());
-    } else if status.joining().is_some() {
+    }
+    if status.joining().is_some() {
         return Err(Refusal::Migrating.into());
-    } else if status.holds(ConditionType::Asleep) {
-        "it is asleep, so it is unknown whether a quorum has its data; remove spec.asleep first".to_owned()
-    } else if has_empty_dirs(cluster) {
-        "its data is in emptyDir volumes, which other Pods cannot read; run `etcdctl snapshot save` against a \
-         running member, or restore a backup"
-            .to_owned()
-    } else if let Some(losses) =
-        compat::added_status(cluster).losses.or_else(|| compat::losses(status, named))
-    {
+    }
+    if status.holds(ConditionType::Asleep) {
+        return Err(refusal(
+            "it is asleep, so it is unknown whether a quorum has its data; remove spec.asleep first",
+        ));
+    }
+    if has_empty_dirs(cluster) {
+        return Err(refusal(
+            "its data is in emptyDir volumes, which other Pods cannot read; run `etcdctl snapshot save` against a \
+             running member, or restore a backup",
+        ));
+    }
+
+    if let Some(losses) = compat::added_status(cluster).losses.or_else(|| compat::losses(status, named)) {
         return Ok(losses);
-    } else {
-        let shown = status
-            .get(ConditionType::QuorumLost)
-            .map_or("no status yet", |lost| &lost.message);
-        format!(
-            "a quorum may still have its data ({shown}); if nodes or volumes are permanently lost, delete those Nodes \
-             or PVCs first"
-        )
-    };
-    Err(AdminError::Refused(format!("cannot recover EtcdCluster {name}: {reason}")))
+    }
+
+    let message = status
+        .get(ConditionType::QuorumLost)
+        .map_or("no status yet", |condition| &condition.message);
+    Err(refusal(&format!(
+        "a quorum may still have its data ({message}); if nodes or volumes are permanently lost, delete those Nodes \
+         or PVCs first"
+    )))
 }
 
 /// The progress of a request to replace the data.
@@ -121,11 +153,13 @@ pub enum Stage {
 /// # Errors
 /// Returns an error if the request was withdrawn or canceled.
 pub fn stage(asked: &str, before: &Cluster, now: &Cluster) -> Result<Stage, AdminError> {
-    let (name, restore) = (now.name_any(), compat::restore_status(asked, before, now));
+    let name = now.name_any();
+    let restore = compat::restore_status(asked, before, now);
     let is_settled = now.status.as_ref().is_some_and(|status| {
-        status.cluster_id != restore.replaces
-            && (status.members_are_ready() || status.holds(ConditionType::Asleep))
+        let has_new_data = status.cluster_id != restore.replaces;
+        has_new_data && (status.members_are_ready() || status.holds(ConditionType::Asleep))
     });
+
     let reason = restore.message.clone().unwrap_or_default();
     match restore.phase() {
         RestorePhase::Completed if is_settled => Ok(Stage::Done),

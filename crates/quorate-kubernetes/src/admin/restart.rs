@@ -18,7 +18,8 @@ impl Restarts {
     pub async fn watch(server: &Server, members: &[MemberName]) -> Result<Self, AdminError> {
         let mut runs = BTreeMap::new();
         for name in members {
-            runs.insert(name.clone(), server.pod(&name.0).await?.as_ref().map(ContainerRun::of));
+            let pod = server.pod(&name.0).await?;
+            runs.insert(name.clone(), pod.as_ref().map(ContainerRun::from_pod));
         }
         Ok(Self(runs))
     }
@@ -28,7 +29,10 @@ impl Restarts {
         let mut pending = false;
         for (name, before) in &self.0 {
             pending |= match server.pod(&name.0).await? {
-                Some(pod) => before.as_ref() == Some(&ContainerRun::of(&pod)) || !serves(&pod),
+                Some(pod) => {
+                    let is_same_run = before.as_ref() == Some(&ContainerRun::from_pod(&pod));
+                    is_same_run || !serves(&pod)
+                }
                 None => server.member_opt(&name.0).await?.is_some(),
             };
         }
@@ -44,15 +48,15 @@ struct ContainerRun {
 }
 
 impl ContainerRun {
-    fn of(pod: &Pod) -> Self {
+    fn from_pod(pod: &Pod) -> Self {
         Self {
             pod: pod.uid(),
-            restarts: etcd(pod).map(|container| container.restart_count).unwrap_or_default(),
+            restarts: etcd_status(pod).map(|container| container.restart_count).unwrap_or_default(),
         }
     }
 }
 
-fn etcd(pod: &Pod) -> Option<&ContainerStatus> {
+fn etcd_status(pod: &Pod) -> Option<&ContainerStatus> {
     let statuses = pod.status.as_ref()?.container_statuses.as_ref()?;
     statuses.iter().find(|container| container.name == labels::CONTAINER)
 }
@@ -60,11 +64,9 @@ fn etcd(pod: &Pod) -> Option<&ContainerStatus> {
 /// Returns whether the Pod receives client traffic. The cluster status may still describe the member before
 /// its restart, so the Pod's own readiness is checked.
 fn serves(pod: &Pod) -> bool {
-    let conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
-    pod.metadata.deletion_timestamp.is_none()
-        && conditions
-            .filter(|condition| condition.type_ == "Ready")
-            .any(|condition| condition.status == "True")
+    let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    let is_ready = conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True");
+    is_ready && pod.metadata.deletion_timestamp.is_none()
 }
 
 #[cfg(test)]
@@ -89,10 +91,10 @@ mod tests {
 
     #[test]
     fn a_new_pod_or_container_counts_as_a_restart() {
-        let before = ContainerRun::of(&pod("a", 1, "True"));
-        assert_eq!(before, ContainerRun::of(&pod("a", 1, "False")));
-        assert_ne!(before, ContainerRun::of(&pod("a", 2, "True")));
-        assert_ne!(before, ContainerRun::of(&pod("b", 1, "True")));
+        let before = ContainerRun::from_pod(&pod("a", 1, "True"));
+        assert_eq!(before, ContainerRun::from_pod(&pod("a", 1, "False")));
+        assert_ne!(before, ContainerRun::from_pod(&pod("a", 2, "True")));
+        assert_ne!(before, ContainerRun::from_pod(&pod("b", 1, "True")));
         assert!(serves(&pod("b", 0, "True")) && !serves(&pod("b", 0, "False")));
         let mut terminating = pod("b", 0, "True");
         terminating.metadata.deletion_timestamp =

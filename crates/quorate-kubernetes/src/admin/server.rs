@@ -75,6 +75,7 @@ impl Server {
                 return Ok(found);
             }
         }
+
         let description = format!("cannot list EtcdClusters in namespace {namespace}");
         let mut found = self
             .clusters()
@@ -82,18 +83,20 @@ impl Server {
             .await
             .map_err(self.failed(&description))?
             .items;
+
         match (name, found.len()) {
             (None, 1) => found.pop().ok_or(AdminError::Failed(description)),
             (_, 0) => Err(self.no_cluster_error(name).await),
-            (name, _) => Err(AdminError::NotFound(choice(namespace, name, &found))),
+            (name, _) => Err(AdminError::NotFound(describe_choices(namespace, name, &found))),
         }
     }
 
     /// Returns the error for a namespace that has no clusters or does not exist.
     async fn no_cluster_error(&self, name: Option<&str>) -> AdminError {
         let namespace = &self.namespace;
-        let known = Api::<Namespace>::all(self.client.clone()).get_metadata_opt(namespace).await;
-        let message = match (known, name) {
+        let lookup = Api::<Namespace>::all(self.client.clone()).get_metadata_opt(namespace).await;
+
+        let message = match (lookup, name) {
             // A user who cannot read namespaces is only told that the namespace has no clusters.
             (Ok(None), _) => {
                 format!(
@@ -111,16 +114,24 @@ impl Server {
                 )
             }
         };
+
         AdminError::NotFound(message)
     }
 
     /// Lists the members of a cluster, sorted by name.
     pub async fn members(&self, cluster: &Cluster) -> Result<Vec<EtcdMember>, AdminError> {
-        let (name, uid) = (cluster.name_any(), cluster.uid());
+        let name = cluster.name_any();
+        let uid = cluster.uid();
+
         let description =
             format!("cannot list the EtcdMembers of cluster {name} in namespace {}", self.namespace);
-        let only = ListParams::default().labels(&format!("{}={name}", labels::CLUSTER));
-        let list = self.api::<EtcdMember>().list(&only).await.map_err(self.failed(&description))?;
+        let selector = ListParams::default().labels(&format!("{}={name}", labels::CLUSTER));
+        let list = self
+            .api::<EtcdMember>()
+            .list(&selector)
+            .await
+            .map_err(self.failed(&description))?;
+
         let mut members = list.items;
         members.retain(|member| Some(&member.spec.cluster_uid) == uid.as_ref());
         members.sort_by_key(ResourceExt::name_any);
@@ -133,6 +144,7 @@ impl Server {
         if let Some(found) = self.member_opt(name).await? {
             return Ok(found);
         }
+
         let description = format!("cannot list EtcdMembers in namespace {namespace}");
         let list = self.api::<EtcdMember>().list_metadata(&ListParams::default()).await;
         let names: Vec<_> = list
@@ -141,9 +153,11 @@ impl Server {
             .iter()
             .map(ResourceExt::name_any)
             .collect();
-        let others = match names.is_empty() {
-            true => "the namespace has no members, so select another with -n".to_owned(),
-            false => format!("the members are {}", names.join(", ")),
+
+        let others = if names.is_empty() {
+            "the namespace has no members, so select another with -n".to_owned()
+        } else {
+            format!("the members are {}", names.join(", "))
         };
         Err(AdminError::NotFound(format!("member {name} not found in namespace {namespace}; {others}")))
     }
@@ -153,6 +167,7 @@ impl Server {
         if !is_name(name) {
             return Ok(None);
         }
+
         let description = format!("cannot read EtcdMember {name} in namespace {}", self.namespace);
         self.api::<EtcdMember>().get_opt(name).await.map_err(self.failed(&description))
     }
@@ -165,16 +180,17 @@ impl Server {
 
     /// Returns a container's last log line, or `None` if it has not started or the user cannot read logs.
     pub async fn last_line(&self, pod: &str, container: &str) -> Option<String> {
-        let last =
+        let params =
             LogParams { container: Some(container.to_owned()), tail_lines: Some(1), ..LogParams::default() };
-        self.api::<Pod>().logs(pod, &last).await.ok()?.lines().next().map(str::to_owned)
+        let log = self.api::<Pod>().logs(pod, &params).await.ok()?;
+        log.lines().next().map(str::to_owned)
     }
 
     /// Returns a container's whole log.
     pub async fn log(&self, pod: &str, container: &str) -> Result<String, AdminError> {
         let description = format!("cannot read the log of Pod {pod} in namespace {}", self.namespace);
-        let all = LogParams { container: Some(container.to_owned()), ..LogParams::default() };
-        self.api::<Pod>().logs(pod, &all).await.map_err(self.failed(&description))
+        let params = LogParams { container: Some(container.to_owned()), ..LogParams::default() };
+        self.api::<Pod>().logs(pod, &params).await.map_err(self.failed(&description))
     }
 
     /// Returns the end of the log of a container's current or `previous` run: all of it, or at least `limit` bytes.
@@ -186,15 +202,30 @@ impl Server {
         limit: usize,
     ) -> Result<String, AdminError> {
         let description = format!("cannot read the log of Pod {pod} in namespace {namespace}");
+
         // `limit_bytes` would drop the newest lines.
-        let (container, tail_lines) = (Some(container.to_owned()), Some(TAIL_LINES));
-        let end = LogParams { container, previous, tail_lines, ..LogParams::default() };
+        let params = LogParams {
+            container: Some(container.to_owned()),
+            previous,
+            tail_lines: Some(TAIL_LINES),
+            ..LogParams::default()
+        };
         let api = Api::<Pod>::namespaced(self.client.clone(), namespace);
-        let mut stream = Box::pin(api.log_stream(pod, &end).await.map_err(self.failed(&description))?);
-        let (mut bytes, broken) = (Vec::new(), |error| AdminError::Failed(format!("{description}: {error}")));
-        while (&mut stream).take(limit as u64).read_to_end(&mut bytes).await.map_err(broken)? > 0 {
+        let mut stream = Box::pin(api.log_stream(pod, &params).await.map_err(self.failed(&description))?);
+
+        let mut bytes = Vec::new();
+        loop {
+            let count = (&mut stream)
+                .take(limit as u64)
+                .read_to_end(&mut bytes)
+                .await
+                .map_err(|error| AdminError::Failed(format!("{description}: {error}")))?;
+            if count == 0 {
+                break;
+            }
             bytes.drain(..bytes.len().saturating_sub(limit));
         }
+
         Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
 
@@ -203,6 +234,7 @@ impl Server {
         let namespace = &self.namespace;
         let description = format!("cannot read the metrics of Pod {pod} in namespace {namespace}");
         let path = format!("/api/v1/namespaces/{namespace}/pods/{pod}:{port}/proxy/metrics");
+
         self.client
             .request_text(hyper::Request::get(path).body(Vec::new())?)
             .await
@@ -216,11 +248,13 @@ impl Server {
         namespace: Option<&str>,
         selector: &str,
     ) -> Result<Vec<Value>, AdminError> {
-        let (client, kind) = (self.client.clone(), ApiResource::erase::<K>(&()));
+        let client = self.client.clone();
+        let kind = ApiResource::erase::<K>(&());
         let (api, location): (Api<DynamicObject>, _) = match namespace {
             Some(name) => (Api::namespaced_with(client, name, &kind), format!("namespace {name}")),
             None => (Api::all_with(client, &kind), "all namespaces".to_owned()),
         };
+
         let description = format!("cannot list {}s in {location}", kind.kind);
         let found = api
             .list(&ListParams::default().labels(selector))
@@ -239,8 +273,11 @@ impl Server {
         if !store.secret_name.as_deref().is_some_and(is_name) {
             return Ok(());
         }
-        let missing = self.writer().missing_secret(&self.namespace, store, template).await;
-        missing.map_or(Ok(()), |message| Err(AdminError::Refused(message)))
+
+        match self.writer().missing_secret(&self.namespace, store, template).await {
+            Some(message) => Err(AdminError::Refused(message)),
+            None => Ok(()),
+        }
     }
 
     /// Creates an EtcdBackup.
@@ -265,6 +302,7 @@ impl Server {
         let name = cluster.name_any();
         let description =
             format!("cannot update spec.size of EtcdCluster {name} in namespace {}", self.namespace);
+
         // The UID is a precondition, so that a cluster that was recreated in the meantime is not changed.
         let change = json!({ "metadata": { "uid": cluster.uid() }, "spec": { "size": size } });
         let patched = self
@@ -290,7 +328,10 @@ impl Server {
 
     /// Annotates a cluster with a request to replace its data.
     pub async fn request_data(&self, cluster: &Cluster, request: &RestoreRequest) -> Result<(), AdminError> {
-        let annotations = json!({ labels::REPLACE_DATA: serde_json::to_string(request)?, labels::REPLACE_DATA_REFUSED: null });
+        let annotations = json!({
+            labels::REPLACE_DATA: serde_json::to_string(request)?,
+            labels::REPLACE_DATA_REFUSED: null,
+        });
         self.annotate::<EtcdCluster>(cluster, annotations).await
     }
 
@@ -319,8 +360,10 @@ impl Server {
         object: &impl ResourceExt,
         annotations: Value,
     ) -> Result<(), AdminError> {
-        let (name, kind) = (object.name_any(), ApiResource::erase::<K>(&()));
+        let name = object.name_any();
+        let kind = ApiResource::erase::<K>(&());
         let description = format!("cannot annotate {} {name} in namespace {}", kind.kind, self.namespace);
+
         let change = json!({ "metadata": { "uid": object.uid(), "annotations": annotations } });
         let api = Api::<DynamicObject>::namespaced_with(self.client.clone(), &self.namespace, &kind);
         let patched = api.patch_metadata(&name, &PatchParams::default(), &Patch::Merge(&change)).await;
@@ -331,13 +374,14 @@ impl Server {
 /// Returns whether `text` can be an object name. Other input must not reach the request URL, where it could
 /// address a different resource.
 pub fn is_name(text: &str) -> bool {
-    let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-' || c == '.';
-    text.starts_with(|c: char| c.is_ascii_alphanumeric()) && text.chars().all(allowed)
+    text.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && text.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-' | '.'))
 }
 
-fn choice(namespace: &str, name: Option<&str>, found: &[Cluster]) -> String {
+fn describe_choices(namespace: &str, name: Option<&str>, found: &[Cluster]) -> String {
     let names: Vec<_> = found.iter().map(ResourceExt::name_any).collect();
     let names = names.join(", ");
+
     match name {
         Some(name) => {
             format!("EtcdCluster {name} not found in namespace {namespace}; the clusters are {names}")
@@ -372,11 +416,11 @@ mod tests {
         let cluster = |name: &str| Cluster::new(name, &ApiResource::erase::<EtcdCluster>(&()), json!({}));
         let found = [cluster("a"), cluster("b")];
         assert_eq!(
-            choice("ns", None, &found),
+            describe_choices("ns", None, &found),
             "namespace ns has several EtcdClusters: a, b; specify one by name"
         );
         assert_eq!(
-            choice("ns", Some("c"), &found),
+            describe_choices("ns", Some("c"), &found),
             "EtcdCluster c not found in namespace ns; the clusters are a, b"
         );
     }

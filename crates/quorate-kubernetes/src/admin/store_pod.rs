@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use quorate_api::{BackupStore, EtcdMember};
-use quorate_backup::timeline::{Provenance, TimelineId};
+use quorate_backup::timeline::TimelineId;
 use quorate_plan::backups::{Backups, StoreCheck, VerifiedBackup};
 use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout};
@@ -40,24 +41,31 @@ pub async fn newest_backup(
     warn: &dyn Fn(&str),
 ) -> Option<VerifiedBackup> {
     let status = cluster.status.as_ref()?;
-    let shown = status.backup.clone();
-    let id = status.cluster_id.as_ref().and_then(|id| id.parse::<TimelineId>().ok());
-    let (Some(policy), Some(TimelineId { cluster_id, .. })) = (backup_policy(cluster), id) else {
-        return shown;
+    let in_status = status.backup.clone();
+    let Some(policy) = backup_policy(cluster) else {
+        return in_status;
     };
-    let task = StoreTask::Check { cluster_id, expected: shown.as_ref().map(|backup| backup.place.as_str()) };
-    let check =
-        check(StorePod::new(server), cluster, task, &policy.store, CHECK_TIMEOUT, on_progress, warn).await;
-    match check {
+    let id = status.cluster_id.as_ref().and_then(|id| id.parse::<TimelineId>().ok());
+    let Some(TimelineId { cluster_id, .. }) = id else {
+        return in_status;
+    };
+
+    let expected = in_status.as_ref().map(|backup| backup.place.as_str());
+    let task = StoreTask::Check { cluster_id, expected };
+    let pod = StorePod::new(server);
+
+    match check_store(pod, cluster, task, &policy.store, CHECK_TIMEOUT, on_progress, warn).await {
         Ok(check) => {
-            let checked =
-                Backups { newest: shown, ..Backups::default() }.checked(Some(cluster_id), Some(&check));
-            checked.failure.iter().for_each(|problem| warn(problem));
-            checked.newest
+            let backups =
+                Backups { newest: in_status, ..Backups::default() }.checked(Some(cluster_id), Some(&check));
+            if let Some(problem) = &backups.failure {
+                warn(problem);
+            }
+            backups.newest
         }
         Err(error) => {
             warn(&format!("cannot check the backup store, which may have more than is shown: {error}"));
-            shown
+            in_status
         }
     }
 }
@@ -65,28 +73,26 @@ pub async fn newest_backup(
 /// Tells the store that a cluster was just restored from about that restore. The operator does so only for the store
 /// in `spec.backup`.
 pub async fn announce_restore(server: &Server, cluster: &Cluster, store: &BackupStore, warn: &dyn Fn(&str)) {
-    let is_due =
-        |(_, provenance): &(_, Provenance)| provenance.is_successor() && provenance.lineage.parent.is_some();
-    let Some((cluster_id, provenance)) = render::last_restore(cluster).filter(is_due) else {
+    let Some((cluster_id, provenance)) = render::last_restore(cluster) else {
         return;
     };
+    if !provenance.is_successor() || provenance.lineage.parent.is_none() {
+        return;
+    }
+
     let pod = StorePod { options: TaskOptions::announcing(provenance), ..StorePod::new(server) };
-    let checked = check(
-        pod,
-        cluster,
-        StoreTask::Check { cluster_id, expected: None },
-        store,
-        ANNOUNCE_TIMEOUT,
-        &drop,
-        warn,
-    )
-    .await;
-    if let Some(reason) = checked.map_or_else(Some, |check| check.problem) {
+    let task = StoreTask::Check { cluster_id, expected: None };
+    let problem = match check_store(pod, cluster, task, store, ANNOUNCE_TIMEOUT, &drop, warn).await {
+        Ok(check) => check.problem,
+        Err(error) => Some(error),
+    };
+
+    if let Some(reason) = problem {
         warn(&quorate_backup::unannounced(&reason));
     }
 }
 
-async fn check(
+async fn check_store(
     mut pod: StorePod<'_>,
     cluster: &Cluster,
     task: StoreTask<'_>,
@@ -97,13 +103,14 @@ async fn check(
 ) -> Result<StoreCheck, String> {
     // Ctrl-C is not intercepted, because it must still work at the prompt. The operator deletes an abandoned Pod.
     let template = backup_policy(cluster).and_then(|policy| policy.pod_template);
-    let finished = timeout(limit, async {
+    let run = async {
         pod.start(cluster, task, store, template.as_ref(), on_progress).await?;
         pod.wait_for_exit(on_progress).await
-    });
-    let finished = finished.await;
+    };
+    let result = timeout(limit, run).await;
     pod.delete(warn).await;
-    match finished {
+
+    match result {
         Ok(Ok((_, message))) => serde_json::from_str::<StoreCheck>(&message).map_err(|_| message),
         Ok(Err(error)) => Err(error.to_string()),
         Err(_) => Err(format!("no result within {} s", limit.as_secs())),
@@ -137,29 +144,51 @@ impl<'s> StorePod<'s> {
     ) -> Result<String, AdminError> {
         self.server.check_store(store, template).await?;
         self.logs_progress = matches!(task, StoreTask::Run { .. });
-        let (namespace, writer) = (&self.server.namespace, self.server.writer());
-        let members = self.server.members(cluster).await?;
-        let unknown = || {
+
+        let pod = self.render(cluster, task, store, template).await?;
+        let name = self.server.writer().create_backup_pod(&pod, template).await?.name_any();
+        self.name = Some(name.clone());
+
+        self.wait_for_start(&name, on_progress).await?;
+        Ok(name)
+    }
+
+    async fn render(
+        &self,
+        cluster: &Cluster,
+        task: StoreTask<'_>,
+        store: &BackupStore,
+        template: Option<&Value>,
+    ) -> Result<Pod, AdminError> {
+        let no_member = || {
             AdminError::Failed(format!(
                 "cannot create a Pod that reads the backup store: EtcdCluster {} has no member from which to take \
                  the images; run the command without the Kubernetes options to read the store directly",
                 cluster.name_any()
             ))
         };
-        let member_image = self.operator_image(cluster, &members).await?.ok_or_else(unknown)?;
+
+        let members = self.server.members(cluster).await?;
+        let member_image = self.operator_image(cluster, &members).await?.ok_or_else(no_member)?;
+
         // The Pod connects to no member, so it needs no DNS domain.
-        let context =
-            RenderContext { namespace: namespace.clone(), cluster_domain: String::new(), member_image };
+        let context = RenderContext {
+            namespace: self.server.namespace.clone(),
+            cluster_domain: String::new(),
+            member_image,
+        };
         let members: Vec<_> = members.iter().collect();
-        let pod = render::store_pod(task, store, template, &members, &context).ok_or_else(unknown)?;
+        let pod = render::store_pod(task, store, template, &members, &context).ok_or_else(no_member)?;
         let mut pod = pod.map_err(|error| AdminError::Refused(error.to_string()))?;
+
         self.options.apply(&mut pod);
-        let name = self
-            .name
-            .insert(writer.create_backup_pod(&pod, template).await?.name_any())
-            .clone();
+        Ok(pod)
+    }
+
+    async fn wait_for_start(&self, name: &str, on_progress: &dyn Fn(String)) -> Result<(), AdminError> {
         let start = Instant::now();
         on_progress(format!("reading the backup store in Pod {name}"));
+
         while let PodProgress::Starts(reason) = self.progress().await? {
             if start.elapsed() > START_TIMEOUT {
                 return Err(AdminError::TimedOut(self.describe_failure(&reason)));
@@ -169,7 +198,8 @@ impl<'s> StorePod<'s> {
             }
             sleep(POLL_INTERVAL).await;
         }
-        Ok(name)
+
+        Ok(())
     }
 
     /// Reports the Pod's progress until it exits. Returns its exit code and termination message.
@@ -178,24 +208,25 @@ impl<'s> StorePod<'s> {
             if let PodProgress::Exited { code, message } = self.progress().await? {
                 return Ok((code, message));
             }
-            if let Some(name) = self.name.as_ref().filter(|_| self.logs_progress)
+
+            if self.logs_progress
+                && let Some(name) = &self.name
                 && let Some(line) = self.server.last_line(name, labels::BACKUP_CONTAINER).await
                 && let Some(note) = line.strip_prefix(NOTE)
             {
                 on_progress(note.to_owned());
             }
+
             sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Returns the progress of the Pod. Fails if it was deleted or has ended without a result.
     pub async fn progress(&self) -> Result<PodProgress, AdminError> {
-        let pod = self
-            .server
-            .writer()
-            .pod(&self.server.namespace, self.name.as_deref().unwrap_or_default())
-            .await?;
+        let name = self.name.as_deref().unwrap_or_default();
+        let pod = self.server.writer().pod(&self.server.namespace, name).await?;
         let pod = pod.ok_or_else(|| AdminError::Failed(self.describe_failure("it was deleted")))?;
+
         match self.server.writer().explained_progress(&pod).await {
             PodProgress::Lost(reason) => Err(AdminError::Failed(self.describe_failure(&reason))),
             progress => Ok(progress),
@@ -216,10 +247,12 @@ impl<'s> StorePod<'s> {
         if let Some(image) = cluster.annotations().get(labels::OPERATOR_IMAGE) {
             return Ok(Some(image.clone()));
         }
+
         let mut pods = Vec::new();
         for member in members {
             pods.extend(self.server.pod(&member.name_any()).await?);
         }
+
         let newest = pods.into_iter().max_by_key(|pod| pod.creation_timestamp().map(|time| time.0));
         let containers = newest.and_then(|pod| pod.spec?.init_containers).unwrap_or_default();
         Ok(containers
@@ -233,8 +266,11 @@ impl<'s> StorePod<'s> {
         let Some(name) = self.name else {
             return;
         };
-        let mut pod = k8s_openapi::api::core::v1::Pod::default();
-        (pod.metadata.name, pod.metadata.namespace) = (Some(name), Some(self.server.namespace.clone()));
+
+        let mut pod = Pod::default();
+        pod.metadata.name = Some(name);
+        pod.metadata.namespace = Some(self.server.namespace.clone());
+
         if let Err(error) = self.server.writer().delete_of_backups(&pod).await {
             warn(&error.to_string());
         }
