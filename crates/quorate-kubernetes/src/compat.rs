@@ -51,8 +51,8 @@ impl ApiWriter {
         status: &ClusterStatus,
         old: Option<&ClusterStatus>,
     ) -> Result<(), CallError> {
-        self.write_status(cluster, &status.clone().into(), old.cloned().map(Into::into).as_ref())
-            .await
+        let old = old.cloned().map(Into::into);
+        self.write_status(cluster, &status.clone().into(), old.as_ref()).await
     }
 }
 
@@ -80,31 +80,44 @@ pub fn rotation_window(platform: &KubernetesPlatform) -> Option<Duration> {
 /// Fails if one of the cluster's objects cannot be written.
 pub async fn ensure(platform: &KubernetesPlatform) -> Result<Vec<String>, KubernetesError> {
     let cluster = platform.objects.cluster()?;
-    let mut reasons = cluster.status.iter().flat_map(|status| {
-        [ConditionType::Degraded, ConditionType::AuthReady].map(|kind| status.reason(kind))
-    });
-    let lacks_role = reasons.any(|reason| reason == Some(Reason::RoleMissing));
+    let lacks_role = cluster.status.as_ref().is_some_and(reports_missing_role);
     platform.set_missing_role(lacks_role.then_some(MissingRole { user: None }));
+
+    if !cluster.spec.paused && RestoreRequest::of(&*cluster).is_some() {
+        withdraw_refused_restore(platform).await?;
+    }
+
+    let mut unapplied = platform.ensure().await?;
+    if cluster.spec.paused {
+        return Ok(unapplied);
+    }
+
+    if let Err(error) = Box::pin(platform.update_all_in_place()).await {
+        unapplied.push(error.to_string());
+    }
+    Ok(unapplied)
+}
+
+fn reports_missing_role(status: &ClusterStatus) -> bool {
+    [ConditionType::Degraded, ConditionType::AuthReady]
+        .into_iter()
+        .any(|kind| status.reason(kind) == Some(Reason::RoleMissing))
+}
+
+async fn withdraw_refused_restore(platform: &KubernetesPlatform) -> Result<(), KubernetesError> {
     // The observation that follows this stage reports the error of this one.
-    if !cluster.spec.paused
-        && RestoreRequest::of(&*cluster).is_some()
-        && let Ok(observed) = Box::pin(platform.observe()).await
-        && !observed.incarnations.is_empty()
-        && let Some((member, reason)) = observed.successor.as_ref().and_then(refusal)
-    {
+    let Ok(observed) = Box::pin(platform.observe()).await else {
+        return Ok(());
+    };
+    if observed.incarnations.is_empty() {
+        return Ok(());
+    }
+
+    if let Some((member, reason)) = observed.successor.as_ref().and_then(refusal) {
         platform.discard(&member).await?;
         platform.withdraw_restore(&Withdrawal::Source(reason)).await?;
     }
-    let mut unapplied = platform.ensure().await?;
-    if !cluster.spec.paused {
-        unapplied.extend(
-            Box::pin(platform.update_all_in_place())
-                .await
-                .err()
-                .map(|error| error.to_string()),
-        );
-    }
-    Ok(unapplied)
+    Ok(())
 }
 
 /// Parses the request to replace a cluster's data, if there is one.
@@ -126,6 +139,7 @@ pub fn restore_notes(description: &str) -> Vec<(Option<&str>, String)> {
             (None, None) => notes.push((None, sentence.to_owned())),
         }
     }
+
     notes
 }
 
@@ -139,6 +153,6 @@ pub async fn adopt(
     is_sole_volume: bool,
     transport: &quorate_plan::Transport,
 ) -> Result<(), KubernetesError> {
-    quorate_engine::Platform::adopt(platform, name, is_sole_volume, &platform.released_adoption(transport)?)
-        .await
+    let adoption = platform.released_adoption(transport)?;
+    Platform::adopt(platform, name, is_sole_volume, &adoption).await
 }

@@ -106,26 +106,32 @@ pub(crate) struct QuotaUsage {
 impl ExceededQuota {
     /// Parses the API server's `exceeded quota: NAME, requested: pods=1, used: pods=3, limited: pods=3`.
     pub fn parse(message: &str) -> Option<Self> {
-        let (_, rest) = message.split_once("exceeded quota: ")?.1.split_once(", requested: ")?;
+        let (_, rest) = message.split_once("exceeded quota: ")?;
+        let (_, rest) = rest.split_once(", requested: ")?;
         let (requested, rest) = rest.split_once(", used: ")?;
         let (used, limits) = rest.split_once(", limited: ")?;
-        let amount = |list: &str, resource: &str| {
-            let text = list
-                .split(',')
-                .find_map(|entry| entry.strip_prefix(resource)?.strip_prefix('='))?;
-            Quantity(text.to_owned()).parse()
-        };
-        let usage = |entry: &str| {
+
+        let mut usages = Vec::new();
+        for entry in requested.split(',') {
             let (resource, _) = entry.split_once('=')?;
-            Some(QuotaUsage {
+            usages.push(QuotaUsage {
                 resource: resource.to_owned(),
-                requested: amount(requested, resource)?,
-                used: amount(used, resource)?,
-                limit: amount(limits, resource)?,
-            })
-        };
-        requested.split(',').map(usage).collect::<Option<_>>().map(Self)
+                requested: find_amount(requested, resource)?,
+                used: find_amount(used, resource)?,
+                limit: find_amount(limits, resource)?,
+            });
+        }
+
+        Some(Self(usages))
     }
+}
+
+/// Looks up a resource in a list such as `pods=3,cpu=500m`.
+fn find_amount(list: &str, resource: &str) -> Option<Amount> {
+    let text = list
+        .split(',')
+        .find_map(|entry| entry.strip_prefix(resource)?.strip_prefix('='))?;
+    Quantity(text.to_owned()).parse()
 }
 
 /// A failed request to the API server.
@@ -198,11 +204,14 @@ impl CallError {
     /// Returns whether a container's requests or limits were rejected. A request above a LimitRange's default limit
     /// fails validation. The LimitRange's own checks have no status cause.
     pub(crate) fn breaks_limit_range(&self) -> bool {
-        self.status().is_some_and(|status| {
-            let mut causes = status.details.iter().flat_map(|details| &details.causes);
-            causes.any(|cause| cause.field.contains(".resources.requests"))
-                || (status.code == 403 && status.message.contains(" per Container is "))
-        })
+        let Some(status) = self.status() else {
+            return false;
+        };
+
+        let mut causes = status.details.iter().flat_map(|details| &details.causes);
+        let has_invalid_request = causes.any(|cause| cause.field.contains(".resources.requests"));
+        let is_out_of_range = status.code == 403 && status.message.contains(" per Container is ");
+        has_invalid_request || is_out_of_range
     }
 
     /// Returns whether the API server rejected the request itself (a 4xx status other than 409 and 429).

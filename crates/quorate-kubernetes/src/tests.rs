@@ -76,16 +76,14 @@ async fn serve(
             .members
             .learn(MemberEntry::of(Ok(serde_json::from_value(member(2, true)).unwrap())));
     }
-    match uri.path().contains("/pods/") {
-        true => failure(StatusCode::INTERNAL_SERVER_ERROR, "InternalError", "failed calling webhook"),
-        false => {
-            let status = server
-                .objects
-                .iter()
-                .find(|(path, _)| path.ends_with("/status") && uri.path().ends_with(*path));
-            (StatusCode::OK, status.map_or(body, |(_, object)| object.to_string()))
-        }
+    if uri.path().contains("/pods/") {
+        return failure(StatusCode::INTERNAL_SERVER_ERROR, "InternalError", "failed calling webhook");
     }
+    let status = server
+        .objects
+        .iter()
+        .find(|(path, _)| path.ends_with("/status") && uri.path().ends_with(*path));
+    (StatusCode::OK, status.map_or(body, |(_, object)| object.to_string()))
 }
 
 /// Returns an operator whose caches hold the plaintext cluster `demo`, its member `demo-a` and the member's

@@ -76,18 +76,21 @@ impl ClusterObjects {
         if view.identity.deleting {
             return Err(KubernetesError::Gone(self.name.clone()));
         }
+
         let malformed = |kind, name: &str, reason: &String| KubernetesError::Malformed {
             kind,
             name: name.to_owned(),
             why: reason.clone(),
         };
         let object = view.object.as_ref().map_err(|error| malformed(KIND, &self.name, error))?;
+
         // Skipping an EtcdMember that cannot be parsed would make that member appear lost.
         for member in self.writer.stores.members.of_cluster(&self.namespace, &self.name) {
             if let Err(error) = &member.view {
                 return Err(malformed("EtcdMember", &member.identity.name, error));
             }
         }
+
         Ok(Arc::clone(object))
     }
 
@@ -130,8 +133,8 @@ impl ClusterObjects {
         let mut members = self.writer.stores.members_of(&self.namespace, &self.name);
         members.retain(|member| {
             let spec = &member.object.spec;
-            let free = member.object.owner_references().is_empty() && !member.identity.deleting;
-            free && !spec.discarded && spec.cluster_uid != self.uid
+            let is_orphaned = member.object.owner_references().is_empty() && !member.identity.deleting;
+            is_orphaned && !spec.discarded && spec.cluster_uid != self.uid
         });
         members
     }

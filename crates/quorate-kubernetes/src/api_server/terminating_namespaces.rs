@@ -18,16 +18,16 @@ pub struct TerminatingNamespaces(Mutex<BTreeMap<String, Instant>>);
 impl TerminatingNamespaces {
     /// Records that a create was rejected because the namespace is terminating.
     pub fn refused(&self, namespace: &str) {
-        let mut all = self.0.lock();
-        all.retain(|_, at| at.elapsed() < SKIP_DURATION);
-        all.insert(namespace.to_owned(), Instant::now());
+        let mut rejections = self.0.lock();
+        rejections.retain(|_, at| at.elapsed() < SKIP_DURATION);
+        rejections.insert(namespace.to_owned(), Instant::now());
     }
 
     /// Returns the remaining backoff for a namespace, if any.
     pub fn backoff(&self, namespace: &str) -> Option<Duration> {
-        let all = self.0.lock();
-        let rest = SKIP_DURATION.saturating_sub(all.get(namespace)?.elapsed());
-        (!rest.is_zero()).then_some(rest)
+        let rejections = self.0.lock();
+        let remaining = SKIP_DURATION.saturating_sub(rejections.get(namespace)?.elapsed());
+        if remaining.is_zero() { None } else { Some(remaining) }
     }
 }
 

@@ -110,16 +110,19 @@ impl PodView {
     pub(crate) fn of(pod: Pod) -> Self {
         let annotation = |name: &str| pod.annotations().get(name).cloned();
         let condition = |kind: &str| pod.status.conditions.iter().find(|condition| condition.kind == kind);
+
         let unschedulable = condition("PodScheduled").filter(|condition| condition.status == "False");
         let unresized = condition("PodResizePending").filter(|condition| condition.status == "True");
+        let in_service = condition(labels::IN_SERVICE);
         let ready = condition("Ready").map(|condition| Readiness {
             is: condition.status == "True",
             since: condition.last_transition_time,
             why: condition.message.clone(),
         });
+
         Self {
             identity: Identity::of(&pod.metadata),
-            owner: controller(&pod.metadata),
+            owner: controller_uid(&pod.metadata),
             released: pod.metadata.deletion_grace_period_seconds == Some(0),
             created: pod.metadata.creation_timestamp.as_ref().map(|time| time.0),
             fingerprint: annotation(labels::FINGERPRINT),
@@ -127,9 +130,8 @@ impl PodView {
             unschedulable: unschedulable.map(|condition| condition.message.clone()),
             unresized: unresized.map(|condition| (condition.reason.clone(), condition.message.clone())),
             ready: ready.unwrap_or_default(),
-            in_service_since: condition(labels::IN_SERVICE)
-                .and_then(|candidate| candidate.last_transition_time),
-            in_service: condition(labels::IN_SERVICE).map(|condition| condition.status == "True"),
+            in_service_since: in_service.and_then(|condition| condition.last_transition_time),
+            in_service: in_service.map(|condition| condition.status == "True"),
             container: container(&pod.status),
             node: pod.spec.node_name,
             address: Some(pod.status.pod_ip).filter(|address| !address.is_empty()),
@@ -142,28 +144,32 @@ impl PodView {
 /// Returns the state of a stuck init container, such as the one that installs the guard, or else the state of
 /// the etcd container.
 fn container(status: &PodStatus) -> ContainerView {
-    let stuck = status
+    let init = status
         .init_container_statuses
         .iter()
-        .find(|container| !container.ready && container.state.running.is_none())
-        .map(view)
-        .filter(|view| view.waiting.as_ref().is_some_and(|(reason, _)| reason != "PodInitializing"));
-    let etcd = status
+        .find(|container| !container.ready && container.state.running.is_none());
+    if let Some(init) = init
+        && let Some(waiting) = &init.state.waiting
+        && waiting.reason != "PodInitializing"
+    {
+        return container_view(init);
+    }
+
+    status
         .container_statuses
         .iter()
-        .find(|container| container.name == labels::CONTAINER);
-    stuck.or_else(|| etcd.map(view)).unwrap_or_default()
+        .find(|container| container.name == labels::CONTAINER)
+        .map(container_view)
+        .unwrap_or_default()
 }
 
-fn view(status: &ContainerStatus) -> ContainerView {
+fn container_view(status: &ContainerStatus) -> ContainerView {
+    let waiting = status.state.waiting.as_ref();
     let termination = status.state.terminated.as_ref().or(status.last_state.terminated.as_ref());
+
     ContainerView {
         running: status.state.running.as_ref().and_then(|running| running.started_at),
-        waiting: status
-            .state
-            .waiting
-            .as_ref()
-            .map(|condition| (condition.reason.clone(), condition.message.clone())),
+        waiting: waiting.map(|waiting| (waiting.reason.clone(), waiting.message.clone())),
         ended: termination.map(|end| Termination {
             at: end.finished_at,
             code: end.exit_code,
@@ -174,7 +180,7 @@ fn view(status: &ContainerStatus) -> ContainerView {
     }
 }
 
-fn controller(meta: &kube::core::ObjectMeta) -> Option<String> {
+fn controller_uid(meta: &kube::core::ObjectMeta) -> Option<String> {
     let mut owners = meta.owner_references.iter().flatten();
     owners
         .find(|owner| owner.controller == Some(true))
@@ -190,7 +196,7 @@ pub struct PvcView {
     pub cluster_uid: Option<String>,
     /// The creation time.
     pub created: Option<Timestamp>,
-    /// `Pending`, `Bound` or `LeadershipLost`.
+    /// `Pending`, `Bound` or `Lost`.
     pub phase: String,
     /// The name of the bound PV.
     pub volume: Option<String>,
@@ -231,6 +237,7 @@ impl PvcView {
     /// Builds the view of a PVC.
     pub(crate) fn of(mut pvc: PersistentVolumeClaim) -> Self {
         let annotation = |name: &str| pvc.annotations().get(name).cloned();
+
         Self {
             identity: Identity::of(&pvc.metadata),
             cluster_uid: pvc.labels().get(labels::CLUSTER_UID).cloned(),
@@ -271,11 +278,11 @@ impl ObjectView {
     pub fn of<K>(PartialObjectMeta { metadata, .. }: PartialObjectMeta<K>) -> Self {
         Self {
             identity: Identity::of(&metadata),
-            owner: controller(&metadata),
+            owner: controller_uid(&metadata),
             fingerprint: metadata
                 .annotations
-                .iter()
-                .find_map(|all| all.get(labels::FINGERPRINT))
+                .as_ref()
+                .and_then(|annotations| annotations.get(labels::FINGERPRINT))
                 .cloned(),
             owned: owned(&metadata),
         }
@@ -309,9 +316,12 @@ impl MemberView {
     /// and a member that joins a running cluster is not a voter before its first start.
     pub fn votes(&self) -> bool {
         let spec = &self.object.spec;
-        let admitted = spec.admission.as_ref();
-        !spec.discarded
-            && admitted.is_some_and(|admitted| admitted.state == ClusterState::New || self.started())
+        let Some(admission) = &spec.admission else {
+            return false;
+        };
+
+        let is_founding_member = admission.state == ClusterState::New;
+        !spec.discarded && (is_founding_member || self.started())
     }
 }
 
@@ -360,6 +370,7 @@ impl ClusterView {
             Err(invalid) => Identity::of(&invalid.metadata),
         };
         identity.cluster = Some(identity.name.clone());
+
         let object = match object {
             Ok(mut object) => {
                 object.metadata.managed_fields = None;
@@ -398,7 +409,7 @@ impl BackupView {
     }
 }
 
-macro_rules! view {
+macro_rules! impl_view {
     ($($kind:ty),*) => {
         $(impl View for $kind {
             fn identity(&self) -> &Identity {
@@ -407,7 +418,7 @@ macro_rules! view {
         })*
     };
 }
-view!(PodView, PvcView, ObjectView, MemberEntry, ClusterView, BackupView);
+impl_view!(PodView, PvcView, ObjectView, MemberEntry, ClusterView, BackupView);
 
 #[cfg(test)]
 mod tests {

@@ -15,6 +15,7 @@ pub fn owned(meta: &ObjectMeta) -> Option<usize> {
             && entry.operation.as_deref() == Some("Apply")
             && entry.subresource.is_none()
     })?;
+
     let spec = entry.fields_v1.as_ref()?.0.get("f:spec")?.as_object()?;
     Some(spec.values().map(count_managed).sum())
 }
@@ -23,12 +24,12 @@ pub fn owned(meta: &ObjectMeta) -> Option<usize> {
 /// autoscaler may also increase the size.
 pub fn owns_requested_size(meta: &ObjectMeta) -> bool {
     let size = "/f:spec/f:resources/f:requests/f:storage";
-    let mut owned = meta
-        .managed_fields
+    meta.managed_fields
         .iter()
         .flatten()
-        .filter(|entry| entry.manager.as_deref() == Some(MANAGER));
-    owned.any(|entry| entry.fields_v1.as_ref().is_some_and(|fields| fields.0.pointer(size).is_some()))
+        .filter(|entry| entry.manager.as_deref() == Some(MANAGER))
+        .filter_map(|entry| entry.fields_v1.as_ref())
+        .any(|fields| fields.0.pointer(size).is_some())
 }
 
 /// Returns the number of spec fields that the operator owns right after it applies `object`.
@@ -40,25 +41,17 @@ pub fn applied(object: &impl Serialize) -> Option<usize> {
 /// Counts a keyed list as the sum of its items' fields, and any other field as one.
 fn count_managed(field: &Value) -> usize {
     let items = field.as_object().into_iter().flatten().filter(|(key, _)| key.starts_with("k:"));
-    let of_item = |item: &Map<String, Value>| item.keys().filter(|key| key.starts_with("f:")).count();
-    match items.filter_map(|(_, item)| item.as_object()).map(of_item).sum() {
-        0 => 1,
-        fields => fields,
-    }
+    let item_fields = items
+        .filter_map(|(_, item)| item.as_object())
+        .flat_map(Map::keys)
+        .filter(|key| key.starts_with("f:"));
+    item_fields.count().max(1)
 }
 
 fn count_applied(field: &Value) -> usize {
-    match field
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(Value::as_object)
-        .map(Map::len)
-        .sum()
-    {
-        0 => 1,
-        fields => fields,
-    }
+    let items = field.as_array().into_iter().flatten();
+    let item_fields: usize = items.filter_map(Value::as_object).map(Map::len).sum();
+    item_fields.max(1)
 }
 
 #[cfg(test)]

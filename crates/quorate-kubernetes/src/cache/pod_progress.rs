@@ -35,12 +35,13 @@ pub fn progress(pod: &Pod) -> PodProgress {
     if let Some(end) = container.and_then(|status| status.state.terminated.as_ref()) {
         return PodProgress::Exited { code: end.exit_code, message: exit_message(pod, end) };
     }
-    let reported = || pod.status.message.clone().or_else(|| pod.status.reason.clone());
+
     if has_terminated(pod) {
-        return PodProgress::Lost(
-            reported().unwrap_or_else(|| "the Pod terminated without reporting a reason".to_owned()),
-        );
+        let reason =
+            status_message(pod).unwrap_or_else(|| "the Pod terminated without reporting a reason".to_owned());
+        return PodProgress::Lost(reason);
     }
+
     if container.is_some_and(|status| status.state.running.is_some()) {
         // On a lost node the Pod would appear to run forever and block the schedule.
         return match pod.metadata.deletion_timestamp {
@@ -48,25 +49,35 @@ pub fn progress(pod: &Pod) -> PodProgress {
             None => PodProgress::Runs,
         };
     }
-    let waiting =
-        |one: &ContainerStatus| one.state.waiting.clone().filter(|condition| !condition.message.is_empty());
-    let stuck = pod
-        .status
-        .init_container_statuses
-        .iter()
-        .chain(&pod.status.container_statuses)
-        .find_map(waiting);
-    let stuck = stuck.map(|condition| format!("{}: {}", condition.reason, condition.message));
+
+    PodProgress::Starts(waiting_reason(pod))
+}
+
+fn waiting_reason(pod: &Pod) -> String {
+    let containers = pod.status.init_container_statuses.iter().chain(&pod.status.container_statuses);
+    let waiting = containers
+        .filter_map(|container| container.state.waiting.as_ref())
+        .find(|waiting| !waiting.message.is_empty());
+    if let Some(waiting) = waiting {
+        return format!("{}: {}", waiting.reason, waiting.message);
+    }
+
     let unscheduled = pod
         .status
         .conditions
         .iter()
         .find(|condition| condition.kind == "PodScheduled" && condition.status == "False");
-    let unscheduled =
-        unscheduled.map(|condition| format!("the Pod cannot be scheduled: {}", condition.message));
-    PodProgress::Starts(stuck.or(unscheduled).or_else(reported).unwrap_or_else(|| {
+    if let Some(condition) = unscheduled {
+        return format!("the Pod cannot be scheduled: {}", condition.message);
+    }
+
+    status_message(pod).unwrap_or_else(|| {
         "the Pod is starting; if this persists, check that its Secrets and PVC exist".to_owned()
-    }))
+    })
+}
+
+fn status_message(pod: &Pod) -> Option<String> {
+    pod.status.message.clone().or_else(|| pod.status.reason.clone())
 }
 
 /// Returns whether a Pod is in a terminal phase.
@@ -77,9 +88,11 @@ pub(crate) fn has_terminated(pod: &Pod) -> bool {
 /// Returns whether Kubernetes has overruled the last report of a silent kubelet, which changes only `Ready`.
 pub(crate) fn is_marked_unready(pod: &Pod) -> bool {
     let condition = |kind: &str| pod.status.conditions.iter().find(|condition| condition.kind == kind);
-    condition("ContainersReady").is_some_and(|ready| ready.status == "True")
-        && condition("Ready")
-            .is_some_and(|ready| ready.status != "True" && ready.reason != "ReadinessGatesNotReady")
+
+    let has_ready_containers = condition("ContainersReady").is_some_and(|ready| ready.status == "True");
+    let is_unready = condition("Ready")
+        .is_some_and(|ready| ready.status != "True" && ready.reason != "ReadinessGatesNotReady");
+    has_ready_containers && is_unready
 }
 
 pub(crate) fn container(pod: &Pod) -> Option<&ContainerStatus> {

@@ -89,5 +89,9 @@ fn unapplied(pod: &Pod) -> Option<String> {
         .containers
         .iter()
         .any(|container| *applied(pod, container) != container.resources);
-    (condition.is_some() || differs).then(|| "the kubelet has not confirmed the resize".into())
+    if condition.is_none() && !differs {
+        return None;
+    }
+
+    Some("the kubelet has not confirmed the resize".into())
 }

@@ -103,7 +103,10 @@ pub(crate) type AddedFields = Option<Arc<dyn Any + Send + Sync>>;
 
 /// Converts added fields to the form in which they are cached.
 pub(crate) fn erase<V: HasAdded>(added: V::Added) -> AddedFields {
-    (added != V::Added::default()).then(|| Arc::new(added) as _)
+    if added == V::Added::default() {
+        return None;
+    }
+    Some(Arc::new(added))
 }
 
 /// One state of an object: its view and its added fields.
@@ -127,10 +130,10 @@ impl<V: HasAdded> Entry<V> {
 
     /// Like [`Self::of`], for a view that can also hold a parse error.
     pub fn of_parsed<K, E>(object: Result<Extended<K, V::Added>, E>, view: fn(Result<K, E>) -> V) -> Self {
-        object.map_or_else(
-            |error| view(Err(error)).into(),
-            |object| Self::of(object, |object| view(Ok(object))),
-        )
+        match object {
+            Ok(object) => Self::of(object, |object| view(Ok(object))),
+            Err(error) => view(Err(error)).into(),
+        }
     }
 }
 
@@ -184,12 +187,16 @@ impl<V: View> Inner<V> {
     fn insert(&mut self, Entry { view, added }: Entry<V>) {
         let key = view.identity().key();
         self.remove(&key);
-        self.added.extend(added.map(|added| (key.clone(), added)));
+
+        if let Some(added) = added {
+            self.added.insert(key.clone(), added);
+        }
+
         let view = Arc::new(view);
         if let Some(cluster) = view.cluster_key() {
             let siblings = self.by_cluster.entry(cluster).or_default();
-            let at = siblings.partition_point(|object| object.identity().name < key.name);
-            siblings.insert(at, Arc::clone(&view));
+            let index = siblings.partition_point(|object| object.identity().name < key.name);
+            siblings.insert(index, Arc::clone(&view));
         }
         self.objects.insert(key, view);
     }
@@ -202,6 +209,7 @@ impl<V: View> Inner<V> {
         let Some(cluster) = old.cluster_key() else {
             return;
         };
+
         if let Some(siblings) = self.by_cluster.get_mut(&cluster) {
             siblings.retain(|object| !Arc::ptr_eq(object, &old));
             if siblings.is_empty() {
@@ -287,6 +295,7 @@ impl<V: View> Store<V> {
     pub(crate) fn learn_entry(&self, entry: Entry<V>) -> bool {
         let mut inner = self.inner.lock();
         let identity = entry.view.identity();
+
         match inner.deleted.get(&identity.uid) {
             Some(Some(tombstone)) if identity.version >= tombstone.version => {
                 inner.deleted.remove(&identity.uid);
@@ -294,12 +303,14 @@ impl<V: View> Store<V> {
             Some(_) => return false,
             None => {}
         }
-        let older = |known: &Arc<V>| {
-            known.identity().uid == identity.uid && known.identity().version >= identity.version
-        };
-        if inner.objects.get(&identity.key()).is_some_and(older) {
+
+        if let Some(cached) = inner.objects.get(&identity.key())
+            && cached.identity().uid == identity.uid
+            && cached.identity().version >= identity.version
+        {
             return false;
         }
+
         inner.insert(entry);
         true
     }
@@ -309,24 +320,26 @@ impl<V: View> Store<V> {
     pub fn forget(&self, identity: &Identity) {
         let mut inner = self.inner.lock();
         let key = identity.key();
-        if inner
-            .objects
-            .get(&key)
-            .is_some_and(|known| known.identity().uid == identity.uid)
+
+        if let Some(cached) = inner.objects.get(&key)
+            && cached.identity().uid == identity.uid
         {
             inner.remove(&key);
             inner.written.remove(&key);
         }
+
         inner.deleted.entry(identity.uid.clone()).or_default();
     }
 
     /// Records a delete event from the watch.
     pub fn deleted(&self, identity: &Identity) {
         self.forget(identity);
-        let (mut inner, now) = (self.inner.lock(), Instant::now());
-        inner
-            .deleted
-            .insert(identity.uid.clone(), Some(Tombstone { received: now, version: identity.version }));
+
+        let mut inner = self.inner.lock();
+        let now = Instant::now();
+        let tombstone = Tombstone { received: now, version: identity.version };
+        inner.deleted.insert(identity.uid.clone(), Some(tombstone));
+
         inner.deleted.retain(|_, tombstone| {
             tombstone
                 .as_ref()
@@ -354,6 +367,7 @@ impl<V: View> Store<V> {
         for entry in list {
             self.learn_entry(entry);
         }
+
         let mut inner = self.inner.lock();
         let gone: Vec<Identity> = inner
             .objects
@@ -365,6 +379,7 @@ impl<V: View> Store<V> {
         for object in &gone {
             inner.remove(&object.key());
         }
+
         gone
     }
 }

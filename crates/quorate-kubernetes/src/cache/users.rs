@@ -36,6 +36,7 @@ impl UserView {
     pub fn of(user: EtcdUser) -> Self {
         let identity = Identity::of(&user.metadata);
         let namespace = user.spec.cluster_namespace.as_ref().filter(|name| !name.is_empty());
+
         Self {
             cluster: Key::new(namespace.unwrap_or(&identity.namespace), &user.spec.cluster),
             identity,
@@ -87,19 +88,28 @@ pub(crate) struct CredentialSpec {
     pub secret: UserSecret,
 }
 
-/// The forms of the users that have set one, by UID, each with the generation that it was read from.
+/// The credential specs of the users that have set one, by UID, each with the generation that it was read from.
 #[derive(Debug, Default)]
 pub(crate) struct CredentialSpecs(Mutex<BTreeMap<String, (Option<i64>, CredentialSpec)>>);
 
 impl CredentialSpecs {
-    /// Records the form of an EtcdUser, and returns its view. A cached view is thus never newer than its form.
+    /// Records the credential spec of an EtcdUser, and returns its view. A cached view is thus never newer than that spec.
     pub fn record(&self, user: EtcdUser) -> UserView {
-        let (password, secret) = (user.spec.password.clone(), user.spec.secret.clone().unwrap_or_default());
-        let (form, view, mut all) = (CredentialSpec { password, secret }, UserView::of(user), self.0.lock());
-        let known = all.get(&view.identity.uid);
-        if known.map_or(form != CredentialSpec::default(), |(generation, _)| *generation < view.generation) {
-            all.insert(view.identity.uid.clone(), (view.generation, form));
+        let spec = CredentialSpec {
+            password: user.spec.password.clone(),
+            secret: user.spec.secret.clone().unwrap_or_default(),
+        };
+        let view = UserView::of(user);
+
+        let mut specs = self.0.lock();
+        let needs_update = match specs.get(&view.identity.uid) {
+            Some((generation, _)) => *generation < view.generation,
+            None => spec != CredentialSpec::default(),
+        };
+        if needs_update {
+            specs.insert(view.identity.uid.clone(), (view.generation, spec));
         }
+
         view
     }
 
@@ -107,7 +117,7 @@ impl CredentialSpecs {
         self.0
             .lock()
             .get(&user.identity.uid)
-            .map(|(_, form)| form.clone())
+            .map(|(_, spec)| spec.clone())
             .unwrap_or_default()
     }
 
@@ -117,12 +127,9 @@ impl CredentialSpecs {
 }
 
 fn allows(cluster: &EtcdCluster, namespace: &String) -> bool {
-    cluster.metadata.namespace.as_ref() == Some(namespace)
-        || cluster
-            .spec
-            .auth
-            .as_ref()
-            .is_some_and(|auth| auth.allowed_namespaces.contains(namespace))
+    let is_own_namespace = cluster.metadata.namespace.as_ref() == Some(namespace);
+    let auth = cluster.spec.auth.as_ref();
+    is_own_namespace || auth.is_some_and(|auth| auth.allowed_namespaces.contains(namespace))
 }
 
 /// State shared between the cluster tasks and the user controller.
@@ -147,19 +154,20 @@ impl UserStore {
     /// Returns the desired users of a cluster, or `None` until every namespace that it accepts users from has
     /// been listed.
     pub fn of_cluster(&self, cluster: &EtcdCluster) -> Option<Users> {
-        if self
+        let is_incomplete = self
             .unlisted
             .lock()
             .iter()
-            .any(|namespace| namespace.as_ref().is_none_or(|name| allows(cluster, name)))
-        {
+            .any(|namespace| namespace.as_ref().is_none_or(|name| allows(cluster, name)));
+        if is_incomplete {
             return None;
         }
+
         let key = Key::new(&cluster.namespace()?, &cluster.name_any());
         let all = self.all.lock();
-        let owned = all
+        let users = all
             .values()
             .filter(|user| user.cluster == key && !user.identity.deleting && user.is_allowed(cluster));
-        Some(owned.map(|user| (user.name(), user.permissions.clone())).collect())
+        Some(users.map(|user| (user.name(), user.permissions.clone())).collect())
     }
 }

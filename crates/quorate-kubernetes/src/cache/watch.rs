@@ -91,7 +91,7 @@ pub fn start(
     synced: &Listed,
 ) {
     for namespace in scopes(namespaces) {
-        let (listed, mut missing) = mpsc::unbounded_channel();
+        let (listed, mut initial_lists) = mpsc::unbounded_channel();
         let scope = |watched, listed: &Listed| Scope {
             client: client.clone(),
             namespace: namespace.clone(),
@@ -100,33 +100,38 @@ pub fn start(
             watched,
             listed: Some(listed.clone()),
         };
-        let of_member = || scope(Watched::OfMember, &listed);
-        let of_cluster = || scope(Watched::OfCluster, &listed);
-        let members = |object: DeserializeGuard<Extended<EtcdMember, added::Member>>| {
-            Entry::of_parsed(object.0, MemberEntry::of)
-        };
-        let clusters = |object: DeserializeGuard<Extended<EtcdCluster, added::Cluster>>| {
-            Entry::of_parsed(object.0, ClusterView::of)
-        };
-        let (all, selector) = (None, Some(labels::CLUSTER));
-        tasks.spawn(of_member().follow("EtcdMember", all, members, |stores| &stores.members));
-        tasks.spawn(of_member().follow("Pod", selector, PodResources::entry, |stores| &stores.pods));
+        let selector = Some(labels::CLUSTER);
+
+        let per_member = || scope(Watched::OfMember, &listed);
+        tasks.spawn(per_member().follow("EtcdMember", None, member_entry, |stores| &stores.members));
+        tasks.spawn(per_member().follow("Pod", selector, PodResources::entry, |stores| &stores.pods));
         tasks.spawn(
-            of_member().follow("PersistentVolumeClaim", selector, PvcView::of, |stores| &stores.claims),
+            per_member().follow("PersistentVolumeClaim", selector, PvcView::of, |stores| &stores.claims),
         );
+
+        let per_cluster = || scope(Watched::OfCluster, &listed);
         let services = ObjectView::of::<Service>;
-        tasks.spawn(of_cluster().follow("Service", selector, services, |stores| &stores.services));
         let budgets = ObjectView::of::<PodDisruptionBudget>;
-        tasks.spawn(of_cluster().follow("PodDisruptionBudget", selector, budgets, |stores| &stores.budgets));
+        tasks.spawn(per_cluster().follow("Service", selector, services, |stores| &stores.services));
+        tasks.spawn(per_cluster().follow("PodDisruptionBudget", selector, budgets, |stores| &stores.budgets));
+
         let scope = scope(Watched::Cluster, synced);
-        let clusters = scope.follow("EtcdCluster", all, clusters, |stores| &stores.clusters);
+        let watch_clusters = scope.follow("EtcdCluster", None, cluster_entry, |stores| &stores.clusters);
         drop(listed);
         tasks.spawn(async move {
             // The channel closes once every other watch has listed and dropped its sender.
-            while missing.recv().await.is_some() {}
-            clusters.await
+            while initial_lists.recv().await.is_some() {}
+            watch_clusters.await
         });
     }
+}
+
+fn member_entry(object: DeserializeGuard<Extended<EtcdMember, added::Member>>) -> Entry<MemberEntry> {
+    Entry::of_parsed(object.0, MemberEntry::of)
+}
+
+fn cluster_entry(object: DeserializeGuard<Extended<EtcdCluster, added::Cluster>>) -> Entry<ClusterView> {
+    Entry::of_parsed(object.0, ClusterView::of)
 }
 
 /// The inputs and outputs of one watch.
@@ -155,13 +160,18 @@ impl Scope {
         K: Clone + DeserializeOwned + Debug + Send + 'static,
     {
         let Self { client, namespace, stores, on_change, watched, mut listed } = self;
+
         let notify = move |change: Change<V>| {
-            change.identities().iter().for_each(|object| on_change(watched, object));
+            for object in change.identities() {
+                on_change(watched, object);
+            }
+
             // The first change is always the initial list.
             if let Some(listed) = listed.take() {
                 let _ = listed.send(());
             }
         };
+
         follow(client, namespace, label, view, store(&stores), notify).await;
         kind
     }
@@ -210,7 +220,9 @@ pub(crate) async fn follow<K, V: View + Clone, E: Into<Entry<V>>>(
     K: Clone + DeserializeOwned + Debug + Send + 'static,
 {
     let entry = move |object| -> Entry<V> { view(object).into() };
-    let (kind, namespace) = (K::kind(&()), namespace.as_deref());
+    let kind = K::kind(&());
+    let namespace = namespace.as_deref();
+
     let api = match namespace {
         Some(namespace) => Api::<K>::namespaced(client, namespace),
         None => Api::all(client),
@@ -218,7 +230,10 @@ pub(crate) async fn follow<K, V: View + Clone, E: Into<Entry<V>>>(
     let label_selector = label.map(str::to_owned);
     let config = watcher::Config { label_selector, page_size: Some(PAGE_SIZE), ..watcher::Config::default() };
     let mut events = watcher(api, config).default_backoff().boxed();
-    let (mut list, mut listed, mut last_error) = (Vec::new(), false, LastError::default());
+
+    let mut list = Vec::new();
+    let mut has_listed = false;
+    let mut last_error = LastError::default();
     while let Some(event) = events.next().await {
         match event {
             Ok(watcher::Event::Init) => {
@@ -227,10 +242,12 @@ pub(crate) async fn follow<K, V: View + Clone, E: Into<Entry<V>>>(
             }
             Ok(watcher::Event::InitApply(object)) => list.push(entry(object)),
             Ok(watcher::Event::InitDone) => {
-                let mut all: Vec<_> = list.iter().map(|entry| entry.view.identity().clone()).collect();
-                all.extend(store.replace_entries(namespace, std::mem::take(&mut list)));
-                listed = true;
-                notify(Change::Listed(all));
+                let mut affected: Vec<_> = list.iter().map(|entry| entry.view.identity().clone()).collect();
+                let removed = store.replace_entries(namespace, std::mem::take(&mut list));
+                affected.extend(removed);
+
+                has_listed = true;
+                notify(Change::Listed(affected));
             }
             Ok(watcher::Event::Apply(object)) => {
                 let entry = entry(object);
@@ -243,13 +260,9 @@ pub(crate) async fn follow<K, V: View + Clone, E: Into<Entry<V>>>(
                 notify(Change::Deleted(view));
             }
             Err(error) => {
-                use watcher::Error::{InitialListFailed, WatchFailed};
-                let unparsable = matches!(
-                    error,
-                    InitialListFailed(kube::Error::SerdeError(_)) | WatchFailed(kube::Error::SerdeError(_))
-                );
                 // After the initial list, interrupted watches are routine.
-                if (!listed || unparsable) && last_error.is_new(&error.to_string()) {
+                let is_blocking = !has_listed || is_parse_error(&error);
+                if is_blocking && last_error.is_new(&error.to_string()) {
                     warn!(%kind, namespace, %error, "failed to list objects, which blocks their reconciliation; retrying");
                 } else {
                     debug!(%kind, namespace, %error, "watch failed; restarting");
@@ -257,6 +270,12 @@ pub(crate) async fn follow<K, V: View + Clone, E: Into<Entry<V>>>(
             }
         }
     }
+}
+
+fn is_parse_error(error: &watcher::Error) -> bool {
+    use watcher::Error::{InitialListFailed, WatchFailed};
+
+    matches!(error, InitialListFailed(kube::Error::SerdeError(_)) | WatchFailed(kube::Error::SerdeError(_)))
 }
 
 #[cfg(test)]

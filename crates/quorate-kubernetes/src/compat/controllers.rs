@@ -16,26 +16,30 @@ use crate::{
 };
 
 /// Returns the same state to all controllers that a program starts with one [`Shared`].
-fn state_of(shared: Arc<Shared>) -> Arc<OperatorState> {
+fn operator_state(shared: Arc<Shared>) -> Arc<OperatorState> {
     static STATES: Mutex<Vec<Weak<OperatorState>>> = Mutex::new(Vec::new());
+
     let mut states = STATES.lock();
     states.retain(|state| state.strong_count() > 0);
-    let known = states
+
+    let existing = states
         .iter()
         .filter_map(Weak::upgrade)
         .find(|state| Arc::ptr_eq(&state.released, &shared));
-    known.unwrap_or_else(|| {
-        let state = OperatorState::new(shared);
-        states.push(Arc::downgrade(&state));
-        state
-    })
+    if let Some(state) = existing {
+        return state;
+    }
+
+    let state = OperatorState::new(shared);
+    states.push(Arc::downgrade(&state));
+    state
 }
 
 impl KubernetesPlatform {
     /// Creates the platform for the cluster with this key and UID. The caller must notify `changed` when any
     /// of the cluster's objects changes.
     pub fn new(shared: Arc<Shared>, key: &Key, uid: String, changed: Arc<Notify>) -> Self {
-        Self::with_state(state_of(shared), key, uid, changed)
+        Self::with_state(operator_state(shared), key, uid, changed)
     }
 
     /// Returns the published status, even if one of the cluster's EtcdMembers cannot be parsed.
@@ -54,8 +58,8 @@ pub struct BackupController {
 
 /// Runs the backup controller for these namespaces, or for all namespaces if the list is empty.
 pub async fn run_backups(controller: BackupController, client: Client, namespaces: Vec<String>) {
-    backup::run::run(state_of(controller.shared), controller.queue, None, client, namespaces, usize::MAX)
-        .await;
+    let state = operator_state(controller.shared);
+    backup::run::run(state, controller.queue, None, client, namespaces, usize::MAX).await;
 }
 
 /// The dependencies of the cluster controller.
@@ -76,6 +80,7 @@ pub struct ClusterController {
 /// Runs the cluster controller. Returns only if `due` is closed or a cluster's task panics.
 pub async fn run_clusters(controller: ClusterController, due: mpsc::UnboundedReceiver<Key>, workers: usize) {
     let ClusterController { shared, queue, events, metrics, health } = controller;
-    let controller = cluster::ClusterController { shared: state_of(shared), queue, events, metrics, health };
+    let controller =
+        cluster::ClusterController { shared: operator_state(shared), queue, events, metrics, health };
     cluster::run(controller, due, workers).await;
 }

@@ -14,7 +14,7 @@ impl EventRecorder {
         decision: &Decision,
         outcomes: &[Outcome],
     ) {
-        let (decision, outcomes) = current(decision, outcomes);
+        let (decision, outcomes) = from_released(decision, outcomes);
         self.record_pass(previous, status, &decision, &outcomes);
     }
 }
@@ -28,13 +28,13 @@ impl Reported {
         decision: &Decision,
         outcomes: &[Outcome],
     ) -> Vec<EventDraft> {
-        let (decision, outcomes) = current(decision, outcomes);
+        let (decision, outcomes) = from_released(decision, outcomes);
         self.drafts(previous, status, &decision, &outcomes)
     }
 }
 
 /// The released reconciler appends a failed step's error to the reason. That error gets its own Event.
-fn current(
+fn from_released(
     decision: &Decision,
     outcomes: &[Outcome],
 ) -> (quorate_plan::Decision, Vec<quorate_engine::Outcome>) {
@@ -45,5 +45,6 @@ fn current(
     {
         *reason = original.to_owned();
     }
+
     ((&decision).into(), outcomes.iter().map(Into::into).collect())
 }

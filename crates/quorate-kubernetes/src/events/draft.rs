@@ -91,134 +91,173 @@ impl Reported {
         decision: &Decision,
         outcomes: &[Outcome],
     ) -> Vec<EventDraft> {
-        if !std::mem::replace(&mut self.initialized, true) {
-            self.remember(previous);
+        if !self.initialized {
+            self.initialized = true;
+            self.initialize(previous);
         }
-        let mut events: Vec<_> = self.act(decision, outcomes).into_iter().collect();
-        events.extend(self.failure(outcomes));
+
+        let mut events = Vec::new();
+        events.extend(self.operation_event(decision, outcomes));
+        events.extend(self.failure_event(outcomes));
+
         for kind in CONDITIONS {
+            let Some(now) = status.get(kind) else {
+                continue;
+            };
             let before = previous.and_then(|status| status.get(kind));
-            let reported = status.get(kind).and_then(|now| self.condition(before, now));
+            let Some(event) = self.condition_event(before, now) else {
+                continue;
+            };
+
             // Quorum loss changes three conditions but is reported once.
-            events.extend(
-                reported.filter(|condition| events.iter().all(|other| other.reason != condition.reason)),
-            );
+            if events.iter().all(|other| other.reason != event.reason) {
+                events.push(event);
+            }
         }
+
         self.settled |= status.holds(Ready);
         events
     }
 
     /// Infers from the published status what a previous operator process already reported.
-    fn remember(&mut self, previous: Option<&ClusterStatus>) {
+    fn initialize(&mut self, previous: Option<&ClusterStatus>) {
         let Some(status) = previous else {
             return;
         };
-        let forming = status
+
+        let is_forming = status
             .operation
             .as_ref()
-            .is_some_and(|item| item.kind() == Some(OperationKind::Bootstrap));
+            .is_some_and(|operation| operation.kind() == Some(OperationKind::Bootstrap));
         self.settled = status.cluster_id.is_some();
-        self.bootstrap_started = forming || self.settled;
+        self.bootstrap_started = is_forming || self.settled;
         self.degraded = self.settled && status.holds(Degraded);
     }
 
-    fn act(&mut self, decision: &Decision, outcomes: &[Outcome]) -> Option<EventDraft> {
+    fn operation_event(&mut self, decision: &Decision, outcomes: &[Outcome]) -> Option<EventDraft> {
         let operation = decision.operation()?.kind;
-        let mut steps = outcomes
+        let mut steps: Vec<_> = outcomes
             .iter()
             .filter(|outcome| outcome.error.is_none())
             .map(|outcome| &outcome.step)
-            .peekable();
-        steps.peek()?;
-        let reported: Vec<_> = steps.filter(|step| is_reported(operation, step)).collect();
-        let first =
-            !std::mem::replace(&mut self.bootstrap_started, true) && operation == OperationKind::Bootstrap;
-        if reported.is_empty() && !first {
+            .collect();
+        if steps.is_empty() {
             return None;
         }
+
+        let is_bootstrap = operation == OperationKind::Bootstrap;
+        let starts_bootstrap = is_bootstrap && !self.bootstrap_started;
+        self.bootstrap_started = true;
+
+        steps.retain(|step| is_reported(operation, step));
+        if steps.is_empty() && !starts_bootstrap {
+            return None;
+        }
+
         let mut note = decision.reason().to_owned();
-        if !reported.is_empty() {
-            let steps: Vec<_> = reported
+        if !steps.is_empty() {
+            let descriptions: Vec<_> = steps
                 .iter()
                 .map(|step| format!("{} {}", step.kind(), step.member()).trim_end().to_owned())
                 .collect();
-            note = format!("{note} ({})", steps.join(", "));
+            note = format!("{note} ({})", descriptions.join(", "));
         }
-        let kind = match operation {
-            // A bootstrap attempt was abandoned.
-            OperationKind::Bootstrap if reported.iter().any(|step| matches!(step, Step::Discard { .. })) => {
-                Kind::Warning
-            }
-            _ => Kind::Normal,
+
+        let abandons_bootstrap =
+            is_bootstrap && steps.iter().any(|step| matches!(step, Step::Discard { .. }));
+        let kind = if abandons_bootstrap {
+            Kind::Warning
+        } else {
+            Kind::Normal
         };
-        let action = reported.first().map_or(operation.name(), |step| step.kind());
+
+        let action = steps.first().map_or(operation.name(), |step| step.kind());
         Some(EventDraft { kind, reason: operation.name().into(), note, action: action.into() })
     }
 
-    fn failure(&mut self, outcomes: &[Outcome]) -> Option<EventDraft> {
-        let Some((step, error)) = outcomes
+    fn failure_event(&mut self, outcomes: &[Outcome]) -> Option<EventDraft> {
+        let failure = outcomes
             .iter()
             .filter(|outcome| !outcome.is_deferred)
-            .find_map(|outcome| Some((&outcome.step, outcome.error.as_ref()?)))
-        else {
+            .find_map(|outcome| Some((&outcome.step, outcome.error.as_ref()?)));
+        let Some((step, error)) = failure else {
             if !outcomes.is_empty() {
                 self.failure = None;
             }
             return None;
         };
+
         let note = format!("{} {}: {error}", step.kind(), step.member());
         if self.failure.as_ref() == Some(&note) {
             return None;
         }
         self.failure = Some(note.clone());
+
         let reason = format!("{}Failed", step.kind());
         Some(EventDraft { kind: Kind::Warning, reason, note, action: step.kind().into() })
     }
 
-    fn condition(&mut self, before: Option<&Condition>, now: &Condition) -> Option<EventDraft> {
+    fn condition_event(&mut self, before: Option<&Condition>, now: &Condition) -> Option<EventDraft> {
         if before.is_some_and(|old| old.status == now.status && old.reason == now.reason) {
             return None;
         }
-        let previous = |status| before.is_some_and(|old| old.status() == Some(status));
-        let was_unobserved = before.is_some_and(|old| old.reason() == Some(Reason::NotObserved));
-        let kind = match (now.kind()?, now.status()) {
+
+        let kind = match (now.kind()?, now.reason()) {
             (Asleep, _) => Kind::Normal,
-            _ if now.reason() == Some(Reason::Asleep) => return None,
-            (Available, _) if now.reason() == Some(Reason::Forming) => return None,
-            _ if matches!(
-                now.reason(),
-                Some(Reason::RollingOut | Reason::Replacing | Reason::SpecPaused)
-            ) =>
-            {
-                Kind::Normal
-            }
+            (_, Some(Reason::Asleep)) | (Available, Some(Reason::Forming)) => return None,
+            (_, Some(Reason::RollingOut | Reason::Replacing | Reason::SpecPaused)) => Kind::Normal,
+            (Degraded, _) => self.track_degraded(now)?,
+            _ => self.transition_kind(before, now)?,
+        };
+
+        Some(EventDraft {
+            kind,
+            reason: now.reason.clone(),
+            note: now.message.clone(),
+            action: now.kind.clone(),
+        })
+    }
+
+    /// Returns the type of the Event for a change of `Degraded`. Its end is reported only if its start was.
+    fn track_degraded(&mut self, now: &Condition) -> Option<Kind> {
+        let is_degraded = now.status()?;
+        if !is_degraded {
+            let was_reported = std::mem::take(&mut self.degraded);
+            return was_reported.then_some(Kind::Normal);
+        }
+
+        if now.reason() == Some(Reason::MembersUnhealthy) && !self.settled {
+            return None;
+        }
+        // Every replacement or restart passes through these states, and has its own Events.
+        if matches!(now.reason(), Some(Reason::MissingVoters | Reason::Operation(_))) {
+            return None;
+        }
+
+        self.degraded = true;
+        Some(Kind::Warning)
+    }
+
+    /// Returns the type of the Event for a condition's new status, if that deserves one.
+    fn transition_kind(&self, before: Option<&Condition>, now: &Condition) -> Option<Kind> {
+        let was = |status| before.is_some_and(|old| old.status() == Some(status));
+        let was_unobserved = before.is_some_and(|old| old.reason() == Some(Reason::NotObserved));
+
+        let kind = match (now.kind()?, now.status()) {
             (AuthReady, Some(false)) if now.reason() == Some(Reason::NameTaken) => Kind::Warning,
             (QuorumLost | AtRisk | MemoryPressure | CpuPressure | Evicted, Some(true)) => Kind::Warning,
-            (QuorumLost, Some(false)) if previous(true) => Kind::Normal,
+            (QuorumLost, Some(false)) if was(true) => Kind::Normal,
             (Available, Some(true)) if !was_unobserved => Kind::Normal,
             (Available, Some(false) | None) if self.settled => Kind::Warning,
-            (Degraded, Some(true)) => {
-                if now.reason() == Some(Reason::MembersUnhealthy) && !self.settled {
-                    return None;
-                }
-                // Every replacement or restart passes through these states, and has its own Events.
-                if matches!(now.reason(), Some(Reason::MissingVoters | Reason::Operation(_))) {
-                    return None;
-                }
-                self.degraded = true;
-                Kind::Warning
-            }
-            (Degraded, Some(false)) if std::mem::take(&mut self.degraded) => Kind::Normal,
             (CertificatesReady | SpecApplied | BackedUp | Recording, Some(false)) => Kind::Warning,
-            (CertificatesReady | SpecApplied | BackedUp | Recording, Some(true)) if previous(false) => {
+            (CertificatesReady | SpecApplied | BackedUp | Recording, Some(true)) if was(false) => {
                 Kind::Normal
             }
             (Paused | Restored, Some(true)) => Kind::Normal,
-            (Paused, Some(false)) if previous(true) => Kind::Normal,
+            (Paused, Some(false)) if was(true) => Kind::Normal,
             _ => return None,
         };
-        let (reason, note, action) = (now.reason.clone(), now.message.clone(), now.kind.clone());
-        Some(EventDraft { kind, reason, note, action })
+        Some(kind)
     }
 }
 

@@ -66,7 +66,7 @@ pub struct Sender {
     instance: String,
     metrics: Arc<Metrics>,
     queued: mpsc::Receiver<QueuedEvent>,
-    known: HashMap<(Option<String>, EventDraft), SentEvent>,
+    recent: HashMap<(Option<String>, EventDraft), SentEvent>,
 }
 
 /// A recently sent Event.
@@ -79,9 +79,9 @@ struct SentEvent {
 /// Creates both ends of the Event queue. `instance` is the name of the operator's Pod.
 pub fn channel(client: Client, instance: &str, metrics: Arc<Metrics>) -> (EventSender, Sender) {
     let (queue, queued) = mpsc::channel(QUEUE_CAPACITY);
-    let sender = EventSender { queue, metrics: Arc::clone(&metrics) };
-    let known = HashMap::new();
-    (sender, Sender { client, instance: instance.to_owned(), metrics, queued, known })
+    let handle = EventSender { queue, metrics: Arc::clone(&metrics) };
+    let sender = Sender { client, instance: instance.to_owned(), metrics, queued, recent: HashMap::new() };
+    (handle, sender)
 }
 
 impl Sender {
@@ -102,49 +102,54 @@ impl Sender {
 
     async fn send(&mut self, event: &QueuedEvent) -> kube::Result<()> {
         let now = Instant::now();
-        self.known.retain(|_, known| now.duration_since(known.last) < SERIES_WINDOW);
+        self.recent
+            .retain(|_, original| now.duration_since(original.last) < SERIES_WINDOW);
+
         let namespace = event.regarding.namespace.as_deref().unwrap_or("default");
         let api: Api<Event> = Api::namespaced(self.client.clone(), namespace);
+
         let key = (event.regarding.uid.clone(), event.draft.clone());
-        if let Some(known) = self.known.get_mut(&key) {
-            known.count = known.count.saturating_add(1);
-            known.last = now;
+        if let Some(original) = self.recent.get_mut(&key) {
+            original.count = original.count.saturating_add(1);
+            original.last = now;
+
             // Update the series only when the count doubles, so that flapping is visible but causes little
             // load.
-            if !known.count.cast_unsigned().is_power_of_two() {
+            if !original.count.cast_unsigned().is_power_of_two() {
                 return Ok(());
             }
-            let series = EventSeries { count: known.count, last_observed_time: MicroTime(event.at) };
+
+            let series = EventSeries { count: original.count, last_observed_time: MicroTime(event.at) };
             let patch = Patch::Merge(json!({ "series": series }));
-            match api.patch(&known.name, &PatchParams::default(), &patch).await {
+            match api.patch(&original.name, &PatchParams::default(), &patch).await {
                 // The Event expired or was deleted, so start a new series.
                 Err(kube::Error::Api(status)) if status.code == 404 => {}
                 other => return other.map(|_| ()),
             }
         }
+
         let object = render(event, &self.instance);
         let name = object.metadata.name.clone().unwrap_or_default();
         api.create(&PostParams::default(), &object).await?;
-        self.known.insert(key, SentEvent { name, count: 1, last: now });
+        self.recent.insert(key, SentEvent { name, count: 1, last: now });
         Ok(())
     }
 }
 
 fn render(queued: &QueuedEvent, instance: &str) -> Event {
     let QueuedEvent { regarding, draft, at } = queued;
-    let about = regarding.name.as_deref().unwrap_or("quorate");
+    let subject = regarding.name.as_deref().unwrap_or("quorate");
+    let note_length = draft.note.floor_char_boundary(MAX_NOTE_BYTES);
+
     Event {
         action: Some(draft.action.clone()),
         event_time: Some(MicroTime(*at)),
         metadata: ObjectMeta {
-            name: Some(format!("{about}.{:x}", at.as_nanosecond())),
+            name: Some(format!("{subject}.{:x}", at.as_nanosecond())),
             namespace: regarding.namespace.clone(),
             ..ObjectMeta::default()
         },
-        note: draft
-            .note
-            .get(..draft.note.floor_char_boundary(MAX_NOTE_BYTES))
-            .map(str::to_owned),
+        note: draft.note.get(..note_length).map(str::to_owned),
         reason: Some(draft.reason.clone()),
         regarding: Some(regarding.clone()),
         reporting_controller: Some("quorate".to_owned()),

@@ -48,10 +48,10 @@ pub const TERM: Duration = Duration::from_secs(15);
 /// How long the leader continues without a renewal. The rest of the term is reserved for stopping.
 pub const DEADLINE: Duration = Duration::from_secs(10);
 /// How often the leader renews the Lease.
-const PERIOD: Duration = Duration::from_secs(2);
+const RENEW_INTERVAL: Duration = Duration::from_secs(2);
 /// The delay after a failed renewal, and the minimum delay between attempts to acquire the Lease. Including
-/// the jitter of [`Elector::pause`] and two requests, a released Lease is acquired within 2 s.
-const RETRY: Duration = Duration::from_secs(1);
+/// the jitter of [`Elector::next_retry_delay`] and two requests, a released Lease is acquired within 2 s.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The delay before an unanswered request is sent again. Three requests fit within [`DEADLINE`].
 const RESEND_AFTER: Duration = Duration::from_secs(3);
 /// The delay before reading the Lease again after a conflict or a failed release.
@@ -67,15 +67,15 @@ pub struct Elector {
     identity: String,
     metrics: Arc<Metrics>,
     health: Arc<Health>,
-    seen: Option<ObservedLease>,
-    /// Whether `seen` may be outdated, so that the Lease must be read before the next write.
-    stale: bool,
+    observed: Option<ObservedLease>,
+    /// Whether `observed` may be outdated, so that the Lease must be read before the next write.
+    is_stale: bool,
     /// When the last successful write that acquired or renewed the Lease was sent.
-    renewed: Option<Instant>,
+    renewed_at: Option<Instant>,
     /// Whether any write by this replica may have acquired the Lease.
-    touched: bool,
+    may_hold: bool,
     last_error: LastError,
-    pauses: u64,
+    retries: u64,
 }
 
 /// The last observed state of the Lease.
@@ -102,12 +102,12 @@ impl Elector {
             identity: identity.to_owned(),
             metrics,
             health: Arc::default(),
-            seen: None,
-            stale: true,
-            renewed: None,
-            touched: false,
+            observed: None,
+            is_stale: true,
+            renewed_at: None,
+            may_hold: false,
             last_error: LastError::default(),
-            pauses: 0,
+            retries: 0,
         }
     }
 
@@ -115,44 +115,53 @@ impl Elector {
     /// afterwards, because nothing renews the Lease in between.
     pub async fn acquire(&mut self) {
         loop {
-            match self.attempt().await {
+            match self.try_acquire().await {
                 Ok(true) => {
                     info!(lease = self.label(), identity = self.identity, "acquired the leader lease");
                     self.last_error.settle();
                     self.metrics.operator().leader(true);
                     return;
                 }
-                Ok(false) => _ = self.last_error.settle(),
+                Ok(false) => {
+                    self.last_error.settle();
+                }
                 Err(error) => self.log_failure(&error),
             }
-            sleep(self.pause()).await;
+
+            sleep(self.next_retry_delay()).await;
         }
     }
 
     /// Renews the Lease until leadership is lost. The caller must then stop all leader work immediately.
     pub async fn hold(&mut self) -> LeadershipLost {
-        let lost = loop {
-            let Some(deadline) = self.renewed.map(|at| at + DEADLINE) else {
-                break LeadershipLost::NotHeld(self.label());
+        let loss = self.renew_until_lost().await;
+
+        self.renewed_at = None;
+        self.is_stale = true;
+        self.metrics.operator().leader(false);
+        loss
+    }
+
+    async fn renew_until_lost(&mut self) -> LeadershipLost {
+        loop {
+            let Some(deadline) = self.renewed_at.map(|at| at + DEADLINE) else {
+                return LeadershipLost::NotHeld(self.label());
             };
+
             // A suspended process resumes here after the deadline, with or without a response.
-            let late = Instant::now() >= deadline;
+            let is_late = Instant::now() >= deadline;
             match timeout_at(deadline, self.renew_when_due()).await {
-                Ok(Err(lost)) => break lost,
-                Ok(Ok(())) if !late => {}
-                _ => {
+                Ok(Err(loss)) => return loss,
+                Ok(Ok(())) if !is_late => {}
+                Ok(Ok(())) | Err(_) => {
                     let reason = self
                         .last_error
                         .settle()
                         .unwrap_or_else(|| "the API server did not respond".to_owned());
-                    break LeadershipLost::NotRenewed { lease: self.label(), why: reason };
+                    return LeadershipLost::NotRenewed { lease: self.label(), why: reason };
                 }
             }
-        };
-        self.renewed = None;
-        self.stale = true;
-        self.metrics.operator().leader(false);
-        lost
+        }
     }
 
     /// Runs `work` while renewing the Lease. The future is dropped if leadership is lost.
@@ -172,11 +181,12 @@ impl Elector {
     /// work has stopped.
     pub async fn release(&mut self) {
         self.metrics.operator().leader(false);
-        self.renewed = None;
-        self.stale = true;
-        if !self.touched {
+        self.renewed_at = None;
+        self.is_stale = true;
+        if !self.may_hold {
             return;
         }
+
         match timeout(RELEASE_TIMEOUT, self.release_with_retries()).await {
             Ok(()) => info!(lease = self.label(), "released the leader lease"),
             Err(_) => warn!(
@@ -187,41 +197,42 @@ impl Elector {
     }
 
     async fn release_with_retries(&mut self) {
-        loop {
-            match self.try_release().await {
-                Ok(()) => return self.touched = false,
-                Err(error) => debug!(
-                    lease = self.label(),
-                    error = error.to_string(),
-                    "failed to release the leader lease; retrying"
-                ),
-            }
+        while let Err(error) = self.try_release().await {
+            debug!(
+                lease = self.label(),
+                error = error.to_string(),
+                "failed to release the leader lease; retrying"
+            );
             sleep(REREAD_DELAY).await;
         }
+
+        self.may_hold = false;
     }
 
     async fn try_release(&mut self) -> Result<(), CallError> {
         self.read().await?;
-        match &self.seen {
-            Some(ObservedLease { record, version: Some(version), .. })
-                if record.holder() == self.identity =>
-            {
-                let (spec, version) = (write::release(record, Timestamp::now()), version.clone());
-                self.patch(&spec, &version).await.map(|_| ())
-            }
-            _ => Ok(()),
+
+        let Some(ObservedLease { record, version: Some(version), .. }) = &self.observed else {
+            return Ok(());
+        };
+        if record.holder() != self.identity {
+            return Ok(());
         }
+
+        let spec = write::release(record, Timestamp::now());
+        self.patch(&spec, version).await?;
+        Ok(())
     }
 
     /// Makes one attempt to acquire the Lease, and returns whether it succeeded.
-    async fn attempt(&mut self) -> Result<bool, CallError> {
+    async fn try_acquire(&mut self) -> Result<bool, CallError> {
         self.read().await?;
+
         let now = Instant::now();
-        let (record, at) = match &self.seen {
-            Some(seen) => (Some(&seen.record), seen.at),
-            None => (None, now),
-        };
-        match evaluate(record, &self.identity, at, now) {
+        let record = self.observed.as_ref().map(|observed| &observed.record);
+        let observed_at = self.observed.as_ref().map_or(now, |observed| observed.at);
+
+        match evaluate(record, &self.identity, observed_at, now) {
             Verdict::Theirs { .. } => Ok(false),
             Verdict::Mine | Verdict::Free => match self.claim().await {
                 Ok(()) => Ok(true),
@@ -233,9 +244,10 @@ impl Elector {
     }
 
     async fn renew_when_due(&mut self) -> Result<(), LeadershipLost> {
-        if let Some(at) = self.renewed {
-            sleep_until(at + PERIOD).await;
+        if let Some(at) = self.renewed_at {
+            sleep_until(at + RENEW_INTERVAL).await;
         }
+
         loop {
             match self.renew().await? {
                 Ok(()) => {
@@ -246,7 +258,7 @@ impl Elector {
                 Err(CallError::Conflict) => sleep(REREAD_DELAY).await,
                 Err(error) => {
                     self.log_failure(&error);
-                    sleep(RETRY).await;
+                    sleep(RETRY_DELAY).await;
                 }
             }
         }
@@ -255,41 +267,50 @@ impl Elector {
     /// Renews the Lease once. After a failure, reads the Lease first, because the failed write or another
     /// replica's write may have been applied.
     async fn renew(&mut self) -> Result<Result<(), CallError>, LeadershipLost> {
-        if self.stale
+        if self.is_stale
             && let Err(error) = self.read().await
         {
             return Ok(Err(error));
         }
-        match &self.seen {
-            // Leadership is lost even if the holder is empty: another replica may have led in between.
-            Some(ObservedLease { record, version: Some(_), .. }) if record.holder() != self.identity => {
-                Err(LeadershipLost::Taken { lease: self.label(), by: record.holder().to_owned() })
-            }
-            _ => Ok(self.claim().await),
+
+        // Leadership is lost even if the holder is empty: another replica may have led in between.
+        if let Some(ObservedLease { record, version: Some(_), .. }) = &self.observed
+            && record.holder() != self.identity
+        {
+            return Err(LeadershipLost::Taken { lease: self.label(), by: record.holder().to_owned() });
         }
+
+        Ok(self.claim().await)
     }
 
     /// Writes this replica as the holder, provided that the Lease is unchanged since it was read.
     async fn claim(&mut self) -> Result<(), CallError> {
         // Measure from before the write. The server may apply it at any later time, and other replicas
         // measure from then.
-        let sent = Instant::now();
-        let spec =
-            write::claim(self.seen.as_ref().map(|seen| &seen.record), &self.identity, Timestamp::now());
-        let version = self.seen.as_ref().and_then(|seen| seen.version.clone());
-        self.touched = true;
-        self.stale = true;
+        let sent_at = Instant::now();
+
+        let record = self.observed.as_ref().map(|observed| &observed.record);
+        let spec = write::claim(record, &self.identity, Timestamp::now());
+        let version = self.observed.as_ref().and_then(|observed| observed.version.clone());
+
+        self.may_hold = true;
+        self.is_stale = true;
         let lease = match version {
             Some(version) => self.patch(&spec, &version).await?,
-            None => {
-                let metadata = ObjectMeta { name: Some(self.name.clone()), ..ObjectMeta::default() };
-                let (new, params) = (Lease { metadata, spec: Some(spec) }, PostParams::default());
-                call(|| self.api.create(&params, &new)).await?
-            }
+            None => self.create(spec).await?,
         };
+
         self.observe(Some(lease));
-        self.renewed = Some(sent);
+        self.renewed_at = Some(sent_at);
         Ok(())
+    }
+
+    async fn create(&self, spec: LeaseSpec) -> Result<Lease, CallError> {
+        let metadata = ObjectMeta { name: Some(self.name.clone()), ..ObjectMeta::default() };
+        let lease = Lease { metadata, spec: Some(spec) };
+
+        let params = PostParams::default();
+        call(|| self.api.create(&params, &lease)).await
     }
 
     /// Patches the Lease, provided that it still has this resourceVersion.
@@ -297,6 +318,7 @@ impl Elector {
         let outdated = write::outdated(Unpublished::all(&self.health));
         let metadata = json!({ "resourceVersion": version, "annotations": { labels::OUTDATED: outdated } });
         let patch = Patch::Merge(json!({ "metadata": metadata, "spec": spec }));
+
         let params = PatchParams::default();
         match call(|| self.api.patch(&self.name, &params, &patch)).await {
             // The Lease was deleted after it was read. The next read detects that.
@@ -312,30 +334,33 @@ impl Elector {
     }
 
     fn observe(&mut self, lease: Option<Lease>) {
-        self.stale = false;
+        self.is_stale = false;
         let Some(lease) = lease else {
             // Deleting the Lease does not end the term of its holder, which may not have noticed yet.
-            if let Some(seen) = &mut self.seen {
-                seen.version = None;
+            if let Some(observed) = &mut self.observed {
+                observed.version = None;
             }
             return;
         };
+
         let spec = lease.spec.unwrap_or_default();
         let record = Record { uid: lease.metadata.uid.unwrap_or_default(), spec };
         let version = lease.metadata.resource_version;
-        match &mut self.seen {
-            Some(seen) if seen.record == record => seen.version = version,
-            seen => *seen = Some(ObservedLease { record, at: Instant::now(), version }),
+        match &mut self.observed {
+            Some(observed) if observed.record == record => observed.version = version,
+            observed => *observed = Some(ObservedLease { record, at: Instant::now(), version }),
         }
     }
 
-    /// Returns a delay of 1 to 1.5 times [`RETRY`], so that waiting candidates do not stay synchronized.
-    fn pause(&mut self) -> Duration {
-        self.pauses += 1;
+    /// Returns a delay of 1 to 1.5 times [`RETRY_DELAY`], so that waiting candidates do not stay synchronized.
+    fn next_retry_delay(&mut self) -> Duration {
+        self.retries += 1;
+
         let mut hasher = DefaultHasher::new();
-        (&self.identity, self.pauses).hash(&mut hasher);
-        let share = f64::from((hasher.finish() % 1000) as u32) / 1000.0;
-        RETRY.mul_f64(1.0 + 0.5 * share)
+        (&self.identity, self.retries).hash(&mut hasher);
+        let jitter = f64::from((hasher.finish() % 1000) as u32) / 1000.0;
+
+        RETRY_DELAY.mul_f64(1.0 + 0.5 * jitter)
     }
 
     /// Logs a failure unless it repeats the previous failure.
@@ -358,14 +383,17 @@ impl Elector {
 /// Sends a request, and sends it again while there is no response. The earlier requests continue, because a slow API server
 /// cannot be told from a lost connection. At most one copy of a write is applied, because each is conditional.
 async fn call<T, F: Future<Output = kube::Result<T>>>(send: impl Fn() -> F) -> Result<T, CallError> {
-    let (mut pending, deadline) = (FuturesUnordered::new(), Instant::now() + DEADLINE);
+    let mut pending = FuturesUnordered::new();
+    let deadline = Instant::now() + DEADLINE;
+
     while Instant::now() < deadline {
         pending.push(send());
-        if let Ok(Some(result)) =
-            timeout_at(deadline.min(Instant::now() + RESEND_AFTER), pending.next()).await
-        {
+
+        let resend_at = deadline.min(Instant::now() + RESEND_AFTER);
+        if let Ok(Some(result)) = timeout_at(resend_at, pending.next()).await {
             return result.map_err(call_error);
         }
     }
+
     Err(CallError::Timeout)
 }

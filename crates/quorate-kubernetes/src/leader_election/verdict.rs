@@ -57,6 +57,7 @@ pub fn evaluate(record: Option<&Record>, identity: &str, observed_at: Instant, n
     if record.holder() == identity {
         return Verdict::Mine;
     }
+
     match observed_at.checked_add(record.term()) {
         Some(until) if until <= now => Verdict::Free,
         Some(until) => Verdict::Theirs { until },

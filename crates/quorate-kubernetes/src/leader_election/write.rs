@@ -16,23 +16,34 @@ const MAX_OUTDATED: usize = 1500;
 pub(super) fn outdated(unpublished: Vec<(String, Duration)>) -> Option<String> {
     let old = unpublished.into_iter().filter(|(_, age)| *age > MAX_AGE).take(MAX_OUTDATED);
     let ages: Map<_, _> = old.map(|(cluster, age)| (cluster, age.as_secs().into())).collect();
-    (!ages.is_empty()).then(|| Value::from(ages).to_string())
+    if ages.is_empty() {
+        return None;
+    }
+
+    Some(Value::from(ages).to_string())
 }
 
 /// Returns the spec with which `identity` acquires the Lease, or renews it if `identity` is already the holder.
 pub(super) fn claim(before: Option<&Record>, identity: &str, now: Timestamp) -> LeaseSpec {
-    let mine = before.is_some_and(|record| record.holder() == identity);
+    let is_renewal = before.is_some_and(|record| record.holder() == identity);
     let old = before.map(|record| &record.spec);
-    let transitions = old.map(|spec| spec.lease_transitions.unwrap_or_default());
+
+    let acquire_time = match old.and_then(|spec| spec.acquire_time.clone()) {
+        Some(time) if is_renewal => time,
+        _ => MicroTime(now),
+    };
+    let transitions = match old.map(|spec| spec.lease_transitions.unwrap_or_default()) {
+        Some(count) if is_renewal => count,
+        Some(count) => count.saturating_add(1),
+        None => 0,
+    };
+
     LeaseSpec {
         holder_identity: Some(identity.to_owned()),
         lease_duration_seconds: i32::try_from(TERM.as_secs()).ok(),
-        acquire_time: old
-            .filter(|_| mine)
-            .and_then(|spec| spec.acquire_time.clone())
-            .or(Some(MicroTime(now))),
-        renew_time: Some(MicroTime(differing(old, now))),
-        lease_transitions: Some(transitions.map_or(0, |count| count.saturating_add(i32::from(!mine)))),
+        acquire_time: Some(acquire_time),
+        renew_time: Some(MicroTime(next_renew_time(old, now))),
+        lease_transitions: Some(transitions),
         ..LeaseSpec::default()
     }
 }
@@ -51,12 +62,13 @@ pub(super) fn release(before: &Record, now: Timestamp) -> LeaseSpec {
 
 /// Returns a renewal time that differs from the previous one. Other replicas detect a renewal as a change, so
 /// a stopped clock must not hide it.
-fn differing(old: Option<&LeaseSpec>, now: Timestamp) -> Timestamp {
+fn next_renew_time(old: Option<&LeaseSpec>, now: Timestamp) -> Timestamp {
     // The API stores microseconds.
-    let cut = |time: Timestamp| Timestamp::from_microsecond(time.as_microsecond()).unwrap_or(time);
-    let now = cut(now);
+    let truncate = |time: Timestamp| Timestamp::from_microsecond(time.as_microsecond()).unwrap_or(time);
+    let now = truncate(now);
+
     match old.and_then(|spec| spec.renew_time.as_ref()) {
-        Some(MicroTime(last)) if cut(*last) == now => now + SignedDuration::from_micros(1),
+        Some(MicroTime(last)) if truncate(*last) == now => now + SignedDuration::from_micros(1),
         _ => now,
     }
 }

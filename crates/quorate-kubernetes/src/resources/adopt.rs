@@ -22,8 +22,8 @@ use crate::{
 /// Returns whether Velero created an EtcdMember and it has not had a Pod of its own since.
 pub(crate) fn is_restored(objects: &ClusterObjects, member: &MemberView) -> bool {
     let pod = objects.pod(&member.identity.name);
-    labels::restore_of(member.object.labels()).is_some()
-        && pod.is_none_or(|pod| pod.owner.as_ref() != Some(&member.identity.uid))
+    let has_own_pod = pod.is_some_and(|pod| pod.owner.as_ref() == Some(&member.identity.uid));
+    labels::restore_of(member.object.labels()).is_some() && !has_own_pod
 }
 
 /// The settings for a member that is created on an orphaned volume.
@@ -43,32 +43,50 @@ pub(crate) async fn adopt(
     secrets: &Secrets,
     cluster: &EtcdCluster,
     name: &MemberName,
-    over: AdoptedVolume<'_>,
+    volume: AdoptedVolume<'_>,
 ) -> Result<(), KubernetesError> {
     let pvc = objects.pvc(&name.0);
-    match (objects.orphaned_members().iter().find(|member| member.identity.name == name.0), &pvc) {
+    let orphan = objects
+        .orphaned_members()
+        .into_iter()
+        .find(|member| member.identity.name == name.0);
+
+    match (&orphan, &pvc) {
         // Velero created the EtcdMember during this pass. The next pass deletes it and adopts the PVC.
         (Some(member), _) if is_restored(objects, member) => return Ok(()),
         (Some(member), _) => adopt_member(objects, secrets, cluster, member).await?,
         // The EtcdMember already exists, and only the PVC's label is missing.
         (None, Some(_)) if objects.member(name).is_some() => {}
-        (None, Some(pvc)) => create_on_pvc(objects, cluster, pvc, over).await?,
+        (None, Some(pvc)) => create_on_pvc(objects, cluster, pvc, volume).await?,
         (None, None) => return Err(KubernetesError::NoSuchMember(name.clone())),
     }
-    if let Some(pvc) = pvc.filter(|pvc| pvc.cluster_uid.as_ref() != Some(&objects.uid)) {
-        // If the EtcdMember is lost, it is recreated from the PVC's annotations.
-        let member = objects.existing_member(name)?;
-        secrets
-            .adopt(cluster, &labels::member_secret(&name.0), &render::owner(&member.object))
-            .await?;
-        let transport = &member.object.spec.transport;
-        let change = json!({ "metadata": {
-            "labels": { labels::CLUSTER_UID: objects.uid },
-            "annotations": { labels::TRANSPORT: render::transport_annotation(transport) },
-        }});
-        objects.writer.change::<PersistentVolumeClaim>(&pvc.identity, change).await?;
+
+    if let Some(pvc) = pvc
+        && pvc.cluster_uid.as_ref() != Some(&objects.uid)
+    {
+        adopt_secret_and_pvc(objects, secrets, cluster, name, &pvc).await?;
     }
     Ok(())
+}
+
+async fn adopt_secret_and_pvc(
+    objects: &ClusterObjects,
+    secrets: &Secrets,
+    cluster: &EtcdCluster,
+    name: &MemberName,
+    pvc: &PvcView,
+) -> Result<(), KubernetesError> {
+    let member = objects.existing_member(name)?;
+    let secret = labels::member_secret(&name.0);
+    secrets.adopt(cluster, &secret, &render::owner(&member.object)).await?;
+
+    // If the EtcdMember is lost, it is recreated from the PVC's annotations.
+    let transport = &member.object.spec.transport;
+    let change = json!({ "metadata": {
+        "labels": { labels::CLUSTER_UID: objects.uid },
+        "annotations": { labels::TRANSPORT: render::transport_annotation(transport) },
+    }});
+    Ok(objects.writer.change::<PersistentVolumeClaim>(&pvc.identity, change).await?)
 }
 
 /// Creates an EtcdMember for an existing PVC.
@@ -85,21 +103,19 @@ async fn create_on_pvc(
         .and_then(|text| text.parse().ok())
         .unwrap_or(template.version);
     let serial = pvc.serial.unwrap_or_default();
+
     let member_template = MemberTemplate { version, ..template.clone() };
     let mut member =
         render::new_member(cluster, &name, serial, &member_template, pod, Some(Admission::over_data()));
     objects.resource_defaults().mark(&mut member);
     if is_sole_volume {
         member
-            .metadata
-            .annotations
-            .get_or_insert_default()
+            .annotations_mut()
             .insert(labels::SOLE_VOLUME.to_owned(), "true".to_owned());
     }
-    Ok(objects
-        .writer
-        .create_member(&render::with_added_fields(member, cluster, &objects.added().spec))
-        .await?)
+
+    let member = render::with_added_fields(member, cluster, &objects.added().spec);
+    Ok(objects.writer.create_member(&member).await?)
 }
 
 /// Makes this cluster the owner of a running member. The Pod is not changed.
@@ -111,6 +127,7 @@ async fn adopt_member(
 ) -> Result<(), KubernetesError> {
     let secret = labels::member_secret(&member.identity.name);
     secrets.adopt(cluster, &secret, &render::owner(&member.object)).await?;
+
     let admission = patch::replacing(&json!(member.object.spec.admission), json!(Admission::over_data()));
     let change = json!({
         "metadata": {

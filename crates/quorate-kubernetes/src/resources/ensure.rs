@@ -32,14 +32,16 @@ where
 {
     let name = desired.name_any();
     let found = store.get(&objects.namespace, &name);
-    let foreign = match &found {
+
+    let is_foreign = match &found {
         // The object belongs to a deleted cluster of the same name, and is about to be garbage collected.
         Some(found) => found.owner.as_ref().is_some_and(|uid| *uid != objects.uid),
         None => objects.writer.foreign::<K>(&objects.namespace, &name).await?,
     };
-    if foreign {
+    if is_foreign {
         return Err(KubernetesError::Foreign { kind: K::KIND, name });
     }
+
     if found.is_none_or(|found| needs_update(&found, desired)) {
         objects.writer.apply_to(store, desired).await?;
     }
@@ -49,8 +51,8 @@ where
 /// Returns whether an existing object needs an update.
 fn needs_update(found: &ObjectView, desired: &(impl ResourceExt + Serialize)) -> bool {
     // Its EtcdCluster was deleted with `--cascade=orphan`.
-    let orphaned = found.owner.is_none();
-    let outdated = found.fingerprint.as_ref() != desired.annotations().get(labels::FINGERPRINT);
-    let changed = found.owned.is_some() && found.owned != applied(desired);
-    orphaned || outdated || changed
+    let is_orphaned = found.owner.is_none();
+    let is_outdated = found.fingerprint.as_ref() != desired.annotations().get(labels::FINGERPRINT);
+    let was_edited = found.owned.is_some() && found.owned != applied(desired);
+    is_orphaned || is_outdated || was_edited
 }

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use k8s_openapi::api::core::v1::{ConfigMap, KeyToPath, Pod, PodSpec};
+use k8s_openapi::api::core::v1::{ConfigMap, Container, KeyToPath, Pod, PodSpec, Volume};
 use kube::ResourceExt;
 
 use crate::{
@@ -24,63 +24,69 @@ enum Kind {
 struct References<'p>(BTreeMap<(Kind, &'p str), BTreeSet<&'p String>>);
 
 impl<'p> References<'p> {
-    fn of(pod: &'p PodSpec) -> Self {
-        let mut all = Self::default();
-        let keys = |items: &'p Option<Vec<KeyToPath>>| items.iter().flatten().map(|item| &item.key);
-        let containers = || pod.containers.iter().chain(pod.init_containers.iter().flatten());
+    fn from_pod(pod: &'p PodSpec) -> Self {
+        let mut references = Self::default();
         for volume in pod.volumes.iter().flatten() {
             if let Some(claim) = &volume.persistent_volume_claim {
-                all.add(Kind::PersistentVolumeClaim, &claim.claim_name, None, []);
+                references.add(Kind::PersistentVolumeClaim, &claim.claim_name, None, []);
             }
             // The kubelet ignores a volume that no container mounts.
-            let mut mounts = containers().flat_map(|container| container.volume_mounts.iter().flatten());
-            if !mounts.any(|mount| mount.name == volume.name) {
-                continue;
-            }
-            if let Some(secret) = &volume.secret
-                && let Some(name) = &secret.secret_name
-            {
-                all.add(Kind::Secret, name, secret.optional, keys(&secret.items));
-            }
-            if let Some(map) = &volume.config_map {
-                all.add(Kind::ConfigMap, &map.name, map.optional, keys(&map.items));
-            }
-            for source in volume.projected.iter().flat_map(|projected| projected.sources.iter().flatten()) {
-                if let Some(secret) = &source.secret {
-                    all.add(Kind::Secret, &secret.name, secret.optional, keys(&secret.items));
-                }
-                if let Some(map) = &source.config_map {
-                    all.add(Kind::ConfigMap, &map.name, map.optional, keys(&map.items));
-                }
+            if is_mounted(pod, volume) {
+                references.add_mounted_volume(volume);
             }
         }
-        for source in containers().flat_map(|container| container.env_from.iter().flatten()) {
+
+        for container in containers(pod) {
+            references.add_environment(container);
+        }
+
+        if has_secrets_store(pod) {
+            references.0.retain(|(kind, _), _| *kind != Kind::Secret);
+        }
+        references
+    }
+
+    fn add_mounted_volume(&mut self, volume: &'p Volume) {
+        let keys = |items: &'p Option<Vec<KeyToPath>>| items.iter().flatten().map(|item| &item.key);
+
+        if let Some(secret) = &volume.secret
+            && let Some(name) = &secret.secret_name
+        {
+            self.add(Kind::Secret, name, secret.optional, keys(&secret.items));
+        }
+        if let Some(map) = &volume.config_map {
+            self.add(Kind::ConfigMap, &map.name, map.optional, keys(&map.items));
+        }
+
+        for source in volume.projected.iter().flat_map(|projected| projected.sources.iter().flatten()) {
+            if let Some(secret) = &source.secret {
+                self.add(Kind::Secret, &secret.name, secret.optional, keys(&secret.items));
+            }
+            if let Some(map) = &source.config_map {
+                self.add(Kind::ConfigMap, &map.name, map.optional, keys(&map.items));
+            }
+        }
+    }
+
+    fn add_environment(&mut self, container: &'p Container) {
+        for source in container.env_from.iter().flatten() {
             if let Some(secret) = &source.secret_ref {
-                all.add(Kind::Secret, &secret.name, secret.optional, []);
+                self.add(Kind::Secret, &secret.name, secret.optional, []);
             }
             if let Some(map) = &source.config_map_ref {
-                all.add(Kind::ConfigMap, &map.name, map.optional, []);
+                self.add(Kind::ConfigMap, &map.name, map.optional, []);
             }
         }
-        let variables = containers().flat_map(|container| container.env.iter().flatten());
+
+        let variables = container.env.iter().flatten();
         for source in variables.filter_map(|variable| variable.value_from.as_ref()) {
             if let Some(secret) = &source.secret_key_ref {
-                all.add(Kind::Secret, &secret.name, secret.optional, [&secret.key]);
+                self.add(Kind::Secret, &secret.name, secret.optional, [&secret.key]);
             }
             if let Some(map) = &source.config_map_key_ref {
-                all.add(Kind::ConfigMap, &map.name, map.optional, [&map.key]);
+                self.add(Kind::ConfigMap, &map.name, map.optional, [&map.key]);
             }
         }
-        if pod
-            .volumes
-            .iter()
-            .flatten()
-            .filter_map(|volume| volume.csi.as_ref())
-            .any(|csi| csi.driver == SECRETS_STORE)
-        {
-            all.0.retain(|(kind, _), _| *kind != Kind::Secret);
-        }
-        all
     }
 
     fn add(
@@ -96,18 +102,43 @@ impl<'p> References<'p> {
     }
 }
 
+fn containers(pod: &PodSpec) -> impl Iterator<Item = &Container> {
+    pod.containers.iter().chain(pod.init_containers.iter().flatten())
+}
+
+fn is_mounted(pod: &PodSpec, volume: &Volume) -> bool {
+    containers(pod)
+        .flat_map(|container| container.volume_mounts.iter().flatten())
+        .any(|mount| mount.name == volume.name)
+}
+
+fn has_secrets_store(pod: &PodSpec) -> bool {
+    pod.volumes
+        .iter()
+        .flatten()
+        .filter_map(|volume| volume.csi.as_ref())
+        .any(|csi| csi.driver == SECRETS_STORE)
+}
+
 /// Checks that the objects that a member's Pod needs exist, apart from the member's own PVC and Secret.
 pub(crate) async fn check(writer: &ApiWriter, pod: &Pod) -> Result<(), KubernetesError> {
-    let (Some(spec), Some(namespace), member) = (&pod.spec, pod.namespace(), pod.name_any()) else {
+    let Some(spec) = &pod.spec else {
         return Ok(());
     };
-    let own = [(Kind::PersistentVolumeClaim, &*member), (Kind::Secret, &*labels::member_secret(&member))];
-    let References(mut all) = References::of(spec);
-    all.retain(|object, _| !own.contains(object));
-    for ((kind, name), needed) in all {
+    let Some(namespace) = pod.namespace() else {
+        return Ok(());
+    };
+
+    let member = pod.name_any();
+    let member_secret = labels::member_secret(&member);
+    let References(mut references) = References::from_pod(spec);
+    references.remove(&(Kind::PersistentVolumeClaim, member.as_str()));
+    references.remove(&(Kind::Secret, member_secret.as_str()));
+
+    for ((kind, name), required_keys) in references {
         let problem = match keys(writer, kind, &namespace, name).await {
             Ok(None) => Some("is missing".to_owned()),
-            Ok(Some(keys)) => needed
+            Ok(Some(keys)) => required_keys
                 .iter()
                 .find(|key| !keys.contains(key))
                 .map(|key| format!("lacks the key {key}")),
@@ -115,11 +146,13 @@ pub(crate) async fn check(writer: &ApiWriter, pod: &Pod) -> Result<(), Kubernete
             Err(error) if error.forbidden() => None,
             Err(error) => return Err(error.into()),
         };
+
         if let Some(problem) = problem {
             let cause = format!("{kind:?} {name}, which spec.podTemplate refers to, {problem}");
             return Err(unworkable(format!("the containers of Pod {member}"), cause));
         }
     }
+
     Ok(())
 }
 
@@ -133,6 +166,7 @@ async fn keys(
     fn names<T>(entries: Option<BTreeMap<String, T>>) -> Vec<String> {
         entries.into_iter().flat_map(BTreeMap::into_keys).collect()
     }
+
     Ok(match kind {
         Kind::Secret => writer.secret(namespace, name).await?.map(|secret| names(secret.data)),
         Kind::ConfigMap => {
@@ -162,7 +196,7 @@ mod tests {
                 - {name: c, configMap: {name: unmounted}}
                 - {name: d, csi: {driver: DRIVER}}";
             let spec = quorate_util::yaml::from_str(&spec.replace("DRIVER", driver)).unwrap();
-            format!("{:?}", References::of(&spec).0)
+            format!("{:?}", References::from_pod(&spec).0)
         };
         assert_eq!(needed("other"), r#"{(Secret, "one"): {"j", "k"}, (ConfigMap, "two"): {}}"#);
         assert_eq!(needed(SECRETS_STORE), r#"{(ConfigMap, "two"): {}}"#);

@@ -21,7 +21,7 @@ use crate::{
         partial_types::Pod,
         pod_resources::{PodResources, Resize},
     },
-    error::KubernetesError,
+    error::{CallError, KubernetesError},
     labels,
     render::{self, InPlaceFields, RenderContext, ResourceDefaults},
 };
@@ -114,30 +114,36 @@ impl InPlaceUpdates {
         let result = match own_pod(objects, member) {
             Some(pod) => match change_pod(objects, cluster, context, member, &pod).await {
                 Err(KubernetesError::Call(error)) if error.refused() => {
-                    let desired = InPlaceFields::of(cluster.spec.pod_template.as_ref());
-                    let refusal = Refusal {
-                        pod: pod.identity.uid.clone(),
-                        desired,
-                        reason: error.to_string(),
-                        exceeds_node: error.exceeds_node(),
-                    };
-                    self.refusals.lock().insert(member.identity.name.clone(), refusal);
+                    self.record_refusal(cluster, member, &pod, &error);
                     Ok(())
                 }
                 result => result,
             },
-            None => record(objects, cluster, member, Timestamp::now()).await,
+            None => record_template(objects, cluster, member, Timestamp::now()).await,
         };
-        result.inspect_err(|error| {
+
+        if let Err(error) = &result {
             let message = format!("cannot update {} in place: {error}", member.identity.name);
             *self.last_failure.lock() = Some((Instant::now(), message));
-        })
+        }
+        result
+    }
+
+    fn record_refusal(&self, cluster: &EtcdCluster, member: &MemberView, pod: &PodView, error: &CallError) {
+        let refusal = Refusal {
+            pod: pod.identity.uid.clone(),
+            desired: InPlaceFields::of(cluster.spec.pod_template.as_ref()),
+            reason: error.to_string(),
+            exceeds_node: error.exceeds_node(),
+        };
+        self.refusals.lock().insert(member.identity.name.clone(), refusal);
     }
 
     /// Returns the error because of which no update is due for a while.
     pub(crate) fn failure(&self) -> Option<String> {
         let (at, message) = self.last_failure.lock().clone()?;
-        (at.elapsed() < RETRY_INTERVAL).then_some(message)
+        let is_recent = at.elapsed() < RETRY_INTERVAL;
+        is_recent.then_some(message)
     }
 
     /// Returns why a member's Pod must be recreated for a change that is normally applied in place.
@@ -187,7 +193,8 @@ impl InPlaceUpdates {
         // Before Kubernetes 1.36, only the message tells a node that is too small from the other causes of `Infeasible`,
         // such as a static CPU policy, with which a new Pod works.
         let (reason, message) = pod.unresized.as_ref()?;
-        (reason == "Deferred" || message.contains("enough capacity")).then(|| message.clone())
+        let lacks_capacity = reason == "Deferred" || message.contains("enough capacity");
+        lacks_capacity.then(|| message.clone())
     }
 
     /// Returns why it is useless to request an update of this Pod.
@@ -200,9 +207,10 @@ impl InPlaceUpdates {
     }
 
     fn refusal(&self, member: &MemberView, pod: &PodView, desired: &InPlaceFields) -> Option<Refusal> {
-        let all = self.refusals.lock();
-        let known = all.get(&member.identity.name)?;
-        (known.pod == pod.identity.uid && known.desired == *desired).then(|| known.clone())
+        let refusals = self.refusals.lock();
+        let refusal = refusals.get(&member.identity.name)?;
+        let is_same_update = refusal.pod == pod.identity.uid && refusal.desired == *desired;
+        is_same_update.then(|| refusal.clone())
     }
 }
 
@@ -229,7 +237,7 @@ pub(crate) async fn record_applied(
         if is_applied {
             // An operator with a faster clock may have requested the resize.
             let requested = state.resize.and_then(|resize| resize.requested).unwrap_or_default();
-            record(objects, cluster, &member, Timestamp::now().max(requested)).await?;
+            record_template(objects, cluster, &member, Timestamp::now().max(requested)).await?;
         }
     }
 
@@ -301,23 +309,29 @@ pub(crate) fn running_fields(
 
 /// Returns whether the spec's template is valid, and equals the member's in all fields that need a new Pod.
 fn needs_no_restart(member: &MemberView, cluster: &EtcdCluster) -> bool {
-    let (source, template) = (member.object.spec.pod_template.as_ref(), cluster.spec.pod_template.as_ref());
-    !member.object.spec.discarded
-        && (source == template || render::differ_in_place(source, template))
-        && template.is_none_or(|template| render::check(template).is_ok())
+    if member.object.spec.discarded {
+        return false;
+    }
+
+    let stored = member.object.spec.pod_template.as_ref();
+    let desired = cluster.spec.pod_template.as_ref();
+    let can_keep_pod = stored == desired || render::differ_in_place(stored, desired);
+    can_keep_pod && desired.is_none_or(|template| render::check(template).is_ok())
 }
 
 fn own_pod(objects: &ClusterObjects, member: &MemberView) -> Option<Arc<PodView>> {
     let pod = objects.pod(&member.identity.name)?;
-    (!pod.identity.deleting && pod.owner.as_ref() == Some(&member.identity.uid)).then_some(pod)
+    if pod.identity.deleting || pod.owner.as_ref() != Some(&member.identity.uid) {
+        return None;
+    }
+    Some(pod)
 }
 
 /// Returns whether the spec has other CPU or memory settings than the operator has given the Pod.
 pub(crate) fn needs_resize(pod: &PodView, cluster: &EtcdCluster) -> bool {
     let current = InPlaceFields::read(pod.in_place.as_deref());
-    !InPlaceFields::of(cluster.spec.pod_template.as_ref())
-        .resized(&current)
-        .is_empty()
+    let desired = InPlaceFields::of(cluster.spec.pod_template.as_ref());
+    !desired.resized(&current).is_empty()
 }
 
 /// Kubernetes accepts the resize of a container that is down, but does not raise the limit of the Pod's cgroup
@@ -329,12 +343,11 @@ fn resize_needs_new_pod(member: &MemberView, pod: &PodView, cluster: &EtcdCluste
 /// Returns whether the etcd container is not running, and its data would survive in a new Pod.
 fn is_down_with_volume(member: &MemberView, pod: &PodView) -> bool {
     let storage = member.object.spec.storage.as_ref();
-    pod.container.running.is_none()
-        && !pod.identity.deleting
-        && storage.is_none_or(|storage| storage.empty_dir.is_none())
+    let is_persistent = storage.is_none_or(|storage| storage.empty_dir.is_none());
+    pod.container.running.is_none() && !pod.identity.deleting && is_persistent
 }
 
-async fn record(
+async fn record_template(
     objects: &ClusterObjects,
     cluster: &EtcdCluster,
     member: &MemberView,
@@ -344,6 +357,7 @@ async fn record(
         patch::replacing(&json!(member.object.spec.pod_template), json!(cluster.spec.pod_template));
     let annotations = json!({ labels::UPDATED_IN_PLACE: applied });
     let change = json!({ "metadata": { "annotations": annotations }, "spec": { "podTemplate": template } });
+
     Ok(objects.writer.change::<EtcdMember>(&member.identity, change).await?)
 }
 
@@ -356,6 +370,7 @@ async fn change_pod(
 ) -> Result<(), KubernetesError> {
     let desired = &InPlaceFields::of(cluster.spec.pod_template.as_ref());
     let current = &InPlaceFields::read(pod.in_place.as_deref());
+
     let mut object = member.object.clone();
     object.spec.pod_template.clone_from(&cluster.spec.pod_template);
     let mut rendered = render::pod(&object, true, context)?;
@@ -371,54 +386,55 @@ async fn change_pod(
             .annotations_mut()
             .insert(labels::RESIZED.to_owned(), json!(resize).to_string());
 
-        objects
-            .writer
-            .resize_pod(&pod.identity, resources(&rendered, &resized, current))
-            .await?;
+        let containers = resize_patch(&rendered, &resized, current);
+        objects.writer.resize_pod(&pod.identity, containers).await?;
     }
 
-    Ok(objects
-        .writer
-        .change::<Pod>(&pod.identity, metadata_patch(&rendered, desired, current))
-        .await?)
+    let change = metadata_patch(&rendered, desired, current);
+    Ok(objects.writer.change::<Pod>(&pod.identity, change).await?)
 }
 
 /// Returns the resize patch that gives the named containers the CPU and memory of the rendered Pod.
 ///
 /// Values that the template no longer sets are null, because the patch would otherwise keep them. Kubernetes
 /// refuses to remove a limit from a running Pod, in which case the Pod is recreated.
-fn resources(rendered: &v1::Pod, names: &[String], current: &InPlaceFields) -> Vec<Value> {
-    let containers = rendered.spec.iter().flat_map(|spec| &spec.containers);
-    let changed = containers.filter(|container| names.contains(&container.name));
-    let resources = |container: &v1::Container| {
-        let v1::ResourceRequirements { limits, requests, .. } =
-            container.resources.clone().unwrap_or_default();
-        let desired =
-            json!({ "limits": limits.unwrap_or_default(), "requests": requests.unwrap_or_default() });
-        patch::replacing(&current.resources(&container.name), desired)
-    };
-    changed
-        .map(|container| json!({ "name": container.name, "resources": resources(container) }))
+fn resize_patch(rendered: &v1::Pod, names: &[String], current: &InPlaceFields) -> Vec<Value> {
+    rendered
+        .spec
+        .iter()
+        .flat_map(|spec| &spec.containers)
+        .filter(|container| names.contains(&container.name))
+        .map(|container| container_patch(container, current))
         .collect()
+}
+
+fn container_patch(container: &v1::Container, current: &InPlaceFields) -> Value {
+    let v1::ResourceRequirements { limits, requests, .. } = container.resources.clone().unwrap_or_default();
+    let desired = json!({ "limits": limits.unwrap_or_default(), "requests": requests.unwrap_or_default() });
+
+    let resources = patch::replacing(&current.resources(&container.name), desired);
+    json!({ "name": container.name, "resources": resources })
 }
 
 /// Returns the patch that sets the labels and annotations of the rendered Pod, and removes those that the
 /// template no longer has.
 fn metadata_patch(rendered: &v1::Pod, desired: &InPlaceFields, current: &InPlaceFields) -> Value {
-    let (labels, annotations) = desired.without(current);
-    let gone = |names: Vec<String>| names.into_iter().map(|name| (name, Value::Null));
-    let is_kept = |entries: &std::collections::BTreeMap<String, String>| {
-        entries
-            .iter()
-            .map(|(name, value)| (name.clone(), json!(value)))
-            .collect::<Vec<_>>()
-    };
-    let labels: Map<_, _> = gone(labels).chain(is_kept(rendered.labels())).collect();
-    let mut annotations: Map<_, _> = gone(annotations).chain(is_kept(rendered.annotations())).collect();
+    let (removed_labels, removed_annotations) = desired.without(current);
+    let labels = map_patch(removed_labels, rendered.labels());
+    let mut annotations = map_patch(removed_annotations, rendered.annotations());
+
     // The fingerprint records what the Pod was created from, so it must not change.
     annotations.remove(labels::FINGERPRINT);
     annotations.insert(labels::CHANGED_IN_PLACE.to_owned(), json!(desired.written()));
+
     json!({ "metadata": { "labels": labels, "annotations": annotations } })
+}
+
+/// Returns the merge patch that sets `entries`, and deletes the other names in `removed`.
+fn map_patch(removed: Vec<String>, entries: &BTreeMap<String, String>) -> Map<String, Value> {
+    let deletions = removed.into_iter().map(|name| (name, Value::Null));
+    let updates = entries.iter().map(|(name, value)| (name.clone(), json!(value)));
+    deletions.chain(updates).collect()
 }
 
 #[cfg(test)]
@@ -456,7 +472,7 @@ mod tests {
         assert!(!annotations.contains_key(labels::FINGERPRINT));
         let previous = "{spec: {containers: [{name: etcd, resources: {limits: {memory: 2Gi, cpu: 1}, requests: {cpu: 1}}}]}}";
         let changed =
-            resources(&rendered, &["etcd".to_owned()], &InPlaceFields::of(Some(&template(previous))));
+            resize_patch(&rendered, &["etcd".to_owned()], &InPlaceFields::of(Some(&template(previous))));
         let desired = json!({ "limits": { "memory": "1Gi", "cpu": null }, "requests": { "cpu": null } });
         assert_eq!(changed, [json!({ "name": "etcd", "resources": desired })], "removed values are null");
     }

@@ -18,6 +18,7 @@ impl Call {
             Some("apis") => parts.skip(2).collect(),
             _ => Vec::new(),
         };
+
         let (resource, name, subresource) = match *rest {
             // Namespaces are a resource too, with these two subresources.
             ["namespaces", name, sub @ ("status" | "finalize")] => ("namespaces", Some(name), Some(sub)),
@@ -27,8 +28,9 @@ impl Call {
             [resource, ref rest @ ..] => (resource, rest.first().copied(), rest.get(1).copied()),
             [] => ("other", Some(""), None),
         };
+
         let verb = match (method, name) {
-            ("GET", _) if watches(query) => "watch",
+            ("GET", _) if is_watch(query) => "watch",
             ("GET", None) => "list",
             ("GET", Some(_)) => "get",
             ("POST", _) => "create",
@@ -38,6 +40,7 @@ impl Call {
             ("DELETE", Some(_)) => "delete",
             _ => "other",
         };
+
         let kind = match subresource {
             Some(subresource) => format!("{resource}/{subresource}"),
             None => resource.to_owned(),
@@ -46,7 +49,7 @@ impl Call {
     }
 }
 
-fn watches(query: Option<&str>) -> bool {
+fn is_watch(query: Option<&str>) -> bool {
     query.is_some_and(|query| query.split('&').any(|part| matches!(part, "watch=true" | "watch=1")))
 }
 

@@ -58,6 +58,7 @@ where
         let start = Instant::now();
         let pending = self.inner.call(request);
         let metrics = Arc::clone(&self.metrics);
+
         Box::pin(async move {
             // For a watch, the deadline covers only the response headers, which arrive immediately. kube's
             // watcher has its own timeout for an idle watch.
@@ -67,9 +68,15 @@ where
                 Ok(Err(error)) => ("error".to_owned(), Err(error.into())),
                 Err(_) => ("timeout".to_owned(), Err(BoxError::from(DeadlineExceeded))),
             };
-            let deadline = (call.verb != "watch").then_some(deadline);
             metrics.operator().called(call.verb, call.kind, code, start.elapsed());
-            Ok(result?.map(|body| Timed { body, end: deadline.map(|at| Box::pin(sleep_until(at))) }))
+            let response = result?;
+
+            let end = if call.verb == "watch" {
+                None
+            } else {
+                Some(Box::pin(sleep_until(deadline)))
+            };
+            Ok(response.map(|body| Timed { body, end }))
         })
     }
 }
@@ -96,6 +103,7 @@ where
         if let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(cx) {
             return Poll::Ready(frame.map(|frame| frame.map_err(Into::into)));
         }
+
         match &mut self.end {
             Some(end) => {
                 ready!(end.as_mut().poll(cx));

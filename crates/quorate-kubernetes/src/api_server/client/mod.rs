@@ -68,14 +68,16 @@ impl ConnectError {
 /// # Errors
 /// Returns an error if no configuration is found or the configuration is unusable.
 pub async fn connect(metrics: Arc<Metrics>) -> Result<Client, ConnectError> {
-    let named = std::env::var_os("KUBECONFIG").is_some_and(|value| !value.is_empty());
-    let in_pod = std::env::var_os("KUBERNETES_SERVICE_HOST").is_some();
-    let config = if in_pod && !named {
+    let has_kubeconfig = std::env::var_os("KUBECONFIG").is_some_and(|value| !value.is_empty());
+    let is_in_pod = std::env::var_os("KUBERNETES_SERVICE_HOST").is_some();
+
+    let config = if is_in_pod && !has_kubeconfig {
         Config::incluster().map_err(ConnectError::InCluster)?
     } else {
         let read = async { config(Kubeconfig::read()?, &KubeConfigOptions::default()).await };
         read.await.map_err(ConnectError::Kubeconfig)?
     };
+
     client(config, metrics)
 }
 
@@ -86,12 +88,15 @@ pub async fn connect(metrics: Arc<Metrics>) -> Result<Client, ConnectError> {
 pub fn client(mut config: Config, metrics: Arc<Metrics>) -> Result<Client, ConnectError> {
     let agent = HeaderValue::from_static(concat!("quorate/", env!("CARGO_PKG_VERSION")));
     config.headers.push((USER_AGENT, agent));
+
     let unusable = |source| ConnectError::of(&config, source);
     let connector = proxy::connector(&config)?;
     let connector = config.rustls_https_connector_with_connector(connector).map_err(unusable)?;
+
     // No read or write timeout: the middleware has a deadline for each request, and watches may be idle.
     let mut connector = TimeoutConnector::new(connector);
     connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
+
     let service = ServiceBuilder::new()
         .layer(config.base_uri_layer())
         .option_layer(config.auth_layer().map_err(unusable)?)

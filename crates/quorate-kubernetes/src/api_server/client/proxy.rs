@@ -36,22 +36,25 @@ pub(super) type Connector = BoxCloneSyncService<Uri, MaybeHttpsStream<TokioIo<Tc
 /// # Errors
 /// Returns an error if the context does not exist, or its cluster, user or proxy is unusable.
 pub async fn config(kubeconfig: Kubeconfig, options: &KubeConfigOptions) -> Result<Config, KubeconfigError> {
-    let named = names_proxy(&kubeconfig, options);
+    let has_proxy_url = sets_proxy_url(&kubeconfig, options);
     let mut config = Config::from_custom_kubeconfig(kubeconfig, options).await?;
-    if !named {
-        let proxy = of_environment(&config.cluster_url, |name| std::env::var(name).ok());
+
+    if !has_proxy_url {
+        let proxy = proxy_from_env(&config.cluster_url, |name| std::env::var(name).ok());
         config.proxy_url = proxy
             .map(|url| url.parse())
             .transpose()
             .map_err(KubeconfigError::ParseProxyUrl)?;
     }
+
     Ok(config)
 }
 
 /// Returns whether the kubeconfig sets `proxy-url` for the context's cluster.
-fn names_proxy(kubeconfig: &Kubeconfig, options: &KubeConfigOptions) -> bool {
+fn sets_proxy_url(kubeconfig: &Kubeconfig, options: &KubeConfigOptions) -> bool {
     let name = options.context.as_ref().or(kubeconfig.current_context.as_ref());
     let context = kubeconfig.contexts.iter().find(|entry| Some(&entry.name) == name);
+
     let cluster = context.and_then(|entry| Some(&entry.context.as_ref()?.cluster));
     let cluster = kubeconfig.clusters.iter().find(|entry| Some(&entry.name) == cluster);
     cluster
@@ -60,23 +63,32 @@ fn names_proxy(kubeconfig: &Kubeconfig, options: &KubeConfigOptions) -> bool {
 }
 
 /// Returns the proxy that the environment sets for a server. As in Go, loopback addresses bypass the proxy.
-fn of_environment(server: &Uri, variable: impl Fn(&str) -> Option<String>) -> Option<String> {
+fn proxy_from_env(server: &Uri, variable: impl Fn(&str) -> Option<String>) -> Option<String> {
     let read = |name: &str| {
-        let either = [name.to_owned(), name.to_lowercase()];
-        either.iter().filter_map(|name| variable(name)).find(|value| !value.is_empty())
+        let spellings = [name.to_owned(), name.to_lowercase()];
+        spellings
+            .iter()
+            .filter_map(|name| variable(name))
+            .find(|value| !value.is_empty())
     };
-    let proxy = read(if server.scheme_str() == Some("http") {
-        "HTTP_PROXY"
-    } else {
-        "HTTPS_PROXY"
-    })?;
+
+    let proxy = match server.scheme_str() {
+        Some("http") => read("HTTP_PROXY")?,
+        _ => read("HTTPS_PROXY")?,
+    };
+
     let host = server.host()?.trim_matches(['[', ']']);
-    let loopback = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
-    let others = Matcher::builder()
-        .all("http://any")
-        .no(read("NO_PROXY").unwrap_or_default())
-        .build();
-    (!loopback && others.intercept(server).is_some()).then_some(proxy)
+    let no_proxy = read("NO_PROXY").unwrap_or_default();
+    let matcher = Matcher::builder().all("http://any").no(no_proxy).build();
+    if is_loopback(host) || matcher.intercept(server).is_none() {
+        return None;
+    }
+
+    Some(proxy)
+}
+
+fn is_loopback(host: &str) -> bool {
+    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }
 
 /// Returns a connector for the configured server, through the configured proxy if there is one.
@@ -84,12 +96,14 @@ pub(super) fn connector(config: &Config) -> Result<Connector, ConnectError> {
     let mut tcp = HttpConnector::new();
     tcp.enforce_http(false);
     let tcp = Connector::new(tcp.map_response(MaybeHttpsStream::Http).map_err(Into::into));
+
     let Some(url) = &config.proxy_url else {
         return Ok(tcp);
     };
     let proxy = Matcher::builder().all(url.to_string()).build().intercept(&config.cluster_url);
     let proxy = proxy.ok_or(ConnectError::Proxy)?;
     let address = proxy.uri().clone();
+
     Ok(match address.scheme_str() {
         Some("http" | "https") => {
             let to_proxy = config
@@ -146,7 +160,7 @@ mod tests {
             ),
             ("https://k8s.example:6443", &[("HTTPS_PROXY", "http://p:1"), ("no_proxy", "*")], None),
         ] {
-            let found = of_environment(&server.parse().unwrap(), set(variables));
+            let found = proxy_from_env(&server.parse().unwrap(), set(variables));
             assert_eq!(found.as_deref(), expected, "{server} {variables:?}");
         }
     }

@@ -39,11 +39,9 @@ impl ApiWriter {
     {
         let name = object.name_any();
         let api = self.api::<K>(&object.namespace().unwrap_or_default());
-        match api
-            .delete(&name, &DeleteParams::background())
-            .await
-            .map_err(|source| failed::<K>("delete", &name, source))
-        {
+
+        let result = api.delete(&name, &DeleteParams::background()).await;
+        match result.map_err(|source| failed::<K>("delete", &name, source)) {
             Err(error) if !error.not_found() => Err(error),
             _ => Ok(()),
         }
@@ -57,6 +55,7 @@ impl ApiWriter {
     ) -> Result<Backup> {
         let name = backup.name_any();
         let change = json!({ "metadata": { "uid": backup.uid() }, "status": status });
+
         let api = self.api::<Backup>(&backup.namespace().unwrap_or_default());
         let patched = api.patch_status(&name, &PatchParams::default(), &Patch::Merge(change)).await;
         patched.map_err(|source| failed::<EtcdBackup>("patch the status of", &name, source))
@@ -74,6 +73,7 @@ impl ApiWriter {
             Some(namespace) => self.api(namespace),
             None => Api::all(self.client.clone()),
         };
+
         // Use the API server's watch cache. Otherwise the API server would read all Pods from its etcd.
         let found = api.list(&ListParams::default().labels(RECORDS).match_any()).await;
         found

@@ -36,22 +36,20 @@ impl ApiWriter {
 
     /// Updates entries of a Secret in a dry run.
     pub(crate) async fn try_secret(&self, secret: &Identity, entries: &Entries) -> Result<()> {
-        let (api, change) =
-            (self.api::<Secret>(&secret.namespace), Patch::Merge(json!({ "data": encoded(entries) })));
-        let changed = api.patch(&secret.name, &PatchParams::default().dry_run(), &change).await;
-        changed
+        let change = Patch::Merge(json!({ "data": encoded(entries) }));
+        self.api::<Secret>(&secret.namespace)
+            .patch(&secret.name, &PatchParams::default().dry_run(), &change)
+            .await
             .map(drop)
             .map_err(|source| failed::<Secret>("patch", &secret.name, source))
     }
 
     /// Deletes a Secret. Fails if the Secret was recreated after it was read.
     pub(crate) async fn delete_secret(&self, secret: &Identity) -> Result<()> {
-        let same = Preconditions { uid: Some(secret.uid.clone()), resource_version: None };
-        let deleted = self
-            .api::<Secret>(&secret.namespace)
-            .delete(&secret.name, &DeleteParams::default().preconditions(same))
-            .await;
-        deleted
+        let same_uid = Preconditions { uid: Some(secret.uid.clone()), resource_version: None };
+        self.api::<Secret>(&secret.namespace)
+            .delete(&secret.name, &DeleteParams::default().preconditions(same_uid))
+            .await
             .map(drop)
             .map_err(|source| failed::<Secret>("delete", &secret.name, source))
     }
@@ -92,12 +90,15 @@ impl ApiWriter {
         found: &FullCertificate,
         desired: &FullCertificate,
     ) -> Result<()> {
-        let owned = json!({ "labels": desired.metadata.labels, "ownerReferences": desired.metadata.owner_references });
-        let spec = Extended {
-            released: &desired.spec,
-            added: (found.added.spec != desired.added.spec).then_some(&desired.added.spec),
-        };
-        let change = json!({ "metadata": owned, "spec": spec });
+        let metadata = json!({
+            "labels": desired.metadata.labels,
+            "ownerReferences": desired.metadata.owner_references,
+        });
+        let added_fields_differ = found.added.spec != desired.added.spec;
+        let spec =
+            Extended { released: &desired.spec, added: added_fields_differ.then_some(&desired.added.spec) };
+
+        let change = json!({ "metadata": metadata, "spec": spec });
         self.patch::<FullCertificate>(&Identity::of(&found.metadata), change)
             .await
             .map(drop)
@@ -107,12 +108,13 @@ impl ApiWriter {
     /// cert-manager is issuing it, or is waiting to try again.
     pub(crate) async fn renew_certificate(&self, found: &FullCertificate) -> Result<()> {
         let mut conditions = found.added.status.conditions.clone();
-        if conditions
+        let is_issuing = conditions
             .iter()
-            .any(|condition| condition.get("type").is_some_and(|kind| kind == "Issuing"))
-        {
+            .any(|condition| condition.get("type").is_some_and(|kind| kind == "Issuing"));
+        if is_issuing {
             return Ok(());
         }
+
         tracing::info!(certificate = found.name_any(), "renewing a certificate that would outlive its CA");
         conditions.push(json!({
             "type": "Issuing",
@@ -124,10 +126,11 @@ impl ApiWriter {
         }));
         let metadata = json!({ "resourceVersion": found.metadata.resource_version });
         let change = Patch::Merge(json!({ "metadata": metadata, "status": { "conditions": conditions } }));
-        let (api, name) =
-            (self.api::<FullCertificate>(&found.namespace().unwrap_or_default()), found.name_any());
-        let patched = api.patch_status(&name, &PatchParams::default(), &change).await;
-        patched
+
+        let name = found.name_any();
+        self.api::<FullCertificate>(&found.namespace().unwrap_or_default())
+            .patch_status(&name, &PatchParams::default(), &change)
+            .await
             .map(drop)
             .map_err(|source| failed::<FullCertificate>("renew", &name, source))
     }

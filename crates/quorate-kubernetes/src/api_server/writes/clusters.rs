@@ -30,12 +30,14 @@ impl ApiWriter {
         K: Resource<Scope = NamespaceResourceScope> + Clone + DeserializeOwned + Debug + Serialize,
         K::DynamicType: Default,
     {
-        let applied = self
+        let result = self
             .api::<K>(&object.namespace().unwrap_or_default())
             .patch_metadata(&object.name_any(), &PatchParams::apply(MANAGER).force(), &Patch::Apply(object))
             .await
             .map_err(|source| failed::<K>("apply", &object.name_any(), source));
-        store.wrote(ObjectView::of(self.track_terminating(object.namespace(), applied)?));
+        let metadata = self.track_terminating(object.namespace(), result)?;
+
+        store.wrote(ObjectView::of(metadata));
         Ok(())
     }
 
@@ -52,9 +54,10 @@ impl ApiWriter {
         status: &Status,
         old: Option<&Status>,
     ) -> Result<()> {
-        let value = |status: &Status| serde_json::to_value(status).unwrap_or_default();
-        let status = patch::replacing(&old.map(value).unwrap_or_default(), value(status));
+        let to_json = |status: &Status| serde_json::to_value(status).unwrap_or_default();
+        let status = patch::replacing(&old.map(to_json).unwrap_or_default(), to_json(status));
         let change = Patch::Merge(json!({ "metadata": { "uid": cluster.uid }, "status": status }));
+
         // A response that cannot be parsed still means success: the cluster's own spec may be malformed.
         let api = self.api::<Response<EtcdCluster>>(&cluster.namespace);
         let patched = api.patch_status(&cluster.name, &PatchParams::default(), &change).await;

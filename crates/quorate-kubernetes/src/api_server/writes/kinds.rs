@@ -1,6 +1,6 @@
 //! Traits for the kinds of objects that are cached.
 
-use std::{convert::identity, fmt::Debug, marker::PhantomData};
+use std::{fmt::Debug, marker::PhantomData};
 
 use k8s_openapi::{NamespaceResourceScope, api::core::v1};
 use kube::{Resource, ResourceExt};
@@ -61,16 +61,15 @@ pub(super) fn entry<K: CachedKind>(response: Response<K>) -> Entry<K::View> {
     Entry { view: response.released.view(), added: response.added.0 }
 }
 
-/// Implements [`CachedKind`]. Each line names a kind, its store, its view, and the function that wraps the
-/// object for the view's constructor: `Ok` if the view can also hold a parse error. The last type, if any, is cached
-/// beside the view.
-macro_rules! remembered {
-    ($($kind:ty => $store:ident: $view:ty, $as:path $(, $added:ty)?;)+) => {
+/// Implements [`CachedKind`]. Each line names a kind, its store, its view, and the function that builds the view. The
+/// last type, if any, is cached beside the view.
+macro_rules! impl_cached_kind {
+    ($($kind:ty => $store:ident: $view:ty, $to_view:expr $(, $added:ty)?;)+) => {
         $(impl CachedKind for $kind {
             type View = $view;
 
             fn view(self) -> $view {
-                <$view>::of($as(self))
+                $to_view(self)
             }
 
             fn store(stores: &Stores) -> &Store<$view> {
@@ -84,11 +83,11 @@ macro_rules! remembered {
     };
 }
 
-remembered! {
-    EtcdCluster => clusters: ClusterView, Ok, added::Cluster;
-    EtcdMember => members: MemberEntry, Ok, added::Member;
-    PersistentVolumeClaim => claims: PvcView, identity;
-    Pod => pods: PodView, identity, PodResources;
+impl_cached_kind! {
+    EtcdCluster => clusters: ClusterView, |cluster| ClusterView::of(Ok(cluster)), added::Cluster;
+    EtcdMember => members: MemberEntry, |member| MemberEntry::of(Ok(member)), added::Member;
+    PersistentVolumeClaim => claims: PvcView, PvcView::of;
+    Pod => pods: PodView, PodView::of, PodResources;
 }
 
 /// A kind of object that the operator creates and deletes for a member.
@@ -124,6 +123,9 @@ impl MemberObject for Pod {
     const EXACTLY: bool = false;
 
     fn otherwise(pod: &v1::Pod, refusal: &CallError) -> Option<v1::Pod> {
-        refusal.breaks_constraints().then(|| render::without_user(pod)).flatten()
+        if !refusal.breaks_constraints() {
+            return None;
+        }
+        render::without_user(pod)
     }
 }

@@ -26,10 +26,10 @@ const STATUS: (&str, &str) = ("patch the status of", "status");
 
 /// Returns whether the object in a delete response still exists, because it has a grace period (Pods) or a
 /// finalizer. Otherwise the response is the last state of an object that is already gone.
-fn still_exists(left: &ObjectMeta) -> bool {
-    left.deletion_timestamp.is_some()
-        && (left.deletion_grace_period_seconds != Some(0)
-            || left.finalizers.as_ref().is_some_and(|held| !held.is_empty()))
+fn still_exists(meta: &ObjectMeta) -> bool {
+    let has_grace_period = meta.deletion_grace_period_seconds != Some(0);
+    let has_finalizers = meta.finalizers.as_ref().is_some_and(|finalizers| !finalizers.is_empty());
+    meta.deletion_timestamp.is_some() && (has_grace_period || has_finalizers)
 }
 
 impl ApiWriter {
@@ -38,10 +38,11 @@ impl ApiWriter {
         let created = match self.create::<Response<K>, _>(object).await {
             Ok(created) => created,
             Err(refusal) => match K::otherwise(object, &refusal) {
-                Some(other) => self.create::<Response<K>, _>(&other).await?,
+                Some(fallback) => self.create::<Response<K>, _>(&fallback).await?,
                 None => return Err(refusal),
             },
         };
+
         self.remember(created);
         Ok(())
     }
@@ -56,7 +57,11 @@ impl ApiWriter {
                     .await
                     .map(drop)
             }
-            result => result.map(|created| self.remember(created)),
+            Err(error) => Err(error),
+            Ok(created) => {
+                self.remember(created);
+                Ok(())
+            }
         }
     }
 
@@ -93,22 +98,23 @@ impl ApiWriter {
         &self,
         object: &Identity,
         params: DeleteParams,
-        exactly: bool,
+        requires_version: bool,
     ) -> Result<()> {
         let params = params.preconditions(Preconditions {
             uid: Some(object.uid.clone()),
-            resource_version: exactly.then(|| object.version.to_string()),
+            resource_version: requires_version.then(|| object.version.to_string()),
         });
-        let left = match self.api::<Response<K>>(&object.namespace).delete(&object.name, &params).await {
-            Ok(response) => response.left().filter(|left| still_exists(left.released.meta())),
-            Err(source) => match failed::<K>("delete", &object.name, source) {
-                error if error.not_found() => None,
-                error => return Err(error),
-            },
+
+        let result = self.api::<Response<K>>(&object.namespace).delete(&object.name, &params).await;
+        let last_state = match result.map_err(|source| failed::<K>("delete", &object.name, source)) {
+            Ok(response) => response.left(),
+            Err(error) if error.not_found() => None,
+            Err(error) => return Err(error),
         };
-        match left {
-            Some(left) => self.remember(left),
-            None => K::store(&self.stores).forget(object),
+
+        match last_state {
+            Some(state) if still_exists(state.released.meta()) => self.remember(state),
+            _ => K::store(&self.stores).forget(object),
         }
         Ok(())
     }
@@ -123,7 +129,10 @@ impl ApiWriter {
     /// cluster's data it holds.
     pub async fn detach_pvc(&self, pvc: &Identity, cluster: &str) -> Result<()> {
         let labels = json!({
-            labels::CLUSTER: null, labels::CLUSTER_UID: null, labels::MEMBER: null, labels::FORMER_DATA_OF: cluster,
+            labels::CLUSTER: null,
+            labels::CLUSTER_UID: null,
+            labels::MEMBER: null,
+            labels::FORMER_DATA_OF: cluster,
         });
         let change = json!({ "metadata": { "labels": labels, "ownerReferences": null } });
         self.change::<PersistentVolumeClaim>(pvc, change).await
@@ -132,16 +141,19 @@ impl ApiWriter {
     /// Adds (`owned`) or removes an owner reference on a PVC, which decides whether the PVC is garbage
     /// collected with that owner. Other owners are kept. Fails if the PVC's UID has changed.
     pub async fn set_pvc_owner(&self, pvc: &Identity, owner: &OwnerReference, owned: bool) -> Result<()> {
-        let reference = match owned {
-            true => json!(owner),
-            false => json!({ "$patch": "delete", "uid": owner.uid }),
+        let reference = if owned {
+            json!(owner)
+        } else {
+            json!({ "$patch": "delete", "uid": owner.uid })
         };
         let metadata = json!({ "uid": pvc.uid, "ownerReferences": [reference] });
+
         let changed: Response<PersistentVolumeClaim> = self
             .api(&pvc.namespace)
             .patch(&pvc.name, &PatchParams::default(), &Patch::Strategic(json!({ "metadata": metadata })))
             .await
             .map_err(|source| failed::<PersistentVolumeClaim>("patch", &pvc.name, source))?;
+
         self.remember(changed);
         Ok(())
     }
@@ -170,6 +182,7 @@ impl ApiWriter {
             "reason": reason,
             "lastTransitionTime": format!("{:.0}", jiff::Timestamp::now()),
         });
+
         let change = json!({ "metadata": { "uid": pod.uid }, "status": { "conditions": [condition] } });
         self.patch_subresource::<Pod>(STATUS, pod, Patch::Strategic(change)).await
     }

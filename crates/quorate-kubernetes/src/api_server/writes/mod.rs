@@ -87,6 +87,7 @@ impl ApiWriter {
             request.extensions_mut().insert("create");
             self.client.request(request).await
         };
+
         let created = send.await.map_err(|source| failed::<K>("create", &object.name_any(), source));
         self.track_terminating(object.namespace(), created)
     }
@@ -101,8 +102,10 @@ impl ApiWriter {
         let api = self.api::<Response<K>>(&object.namespace);
         let changed = api
             .patch_subresource(subresource, &object.name, &PatchParams::default(), &change)
-            .await;
-        self.remember(changed.map_err(|source| failed::<K>(verb, &object.name, source))?);
+            .await
+            .map_err(|source| failed::<K>(verb, &object.name, source))?;
+
+        self.remember(changed);
         Ok(())
     }
 
@@ -113,7 +116,8 @@ impl ApiWriter {
 
     /// Records the namespace if `result` shows that it is terminating, and returns `result` unchanged.
     fn track_terminating<T>(&self, namespace: Option<String>, result: Result<T>) -> Result<T> {
-        if let (Some(namespace), Err(error)) = (&namespace, &result)
+        if let Some(namespace) = &namespace
+            && let Err(error) = &result
             && error.namespace_terminating()
         {
             self.terminating.refused(namespace);
@@ -133,6 +137,7 @@ impl ApiWriter {
                 meta.insert("uid".into(), json!(identity.uid));
             }
         }
+
         self.api::<K>(&identity.namespace)
             .patch(&identity.name, &PatchParams::default(), &Patch::Merge(change))
             .await

@@ -12,7 +12,8 @@ use crate::{cache::partial_types::Pod, error::CallError, render};
 impl ApiWriter {
     /// Creates a member's Pod and caches it. `template` is the user's template, which `pod` already includes.
     pub(crate) async fn create_member_pod(&self, pod: &v1::Pod, template: Option<&Value>) -> Result<()> {
-        self.remember(self.create_pod::<Response<Pod>>(pod, template, false).await?);
+        let created = self.create_pod::<Response<Pod>>(pod, template, false).await?;
+        self.remember(created);
         Ok(())
     }
 
@@ -33,25 +34,29 @@ impl ApiWriter {
     where
         K: Resource<DynamicType = ()> + DeserializeOwned,
     {
-        let placed = Box::pin(self.with_store_placement(pod)).await;
-        let pod = placed.as_deref().unwrap_or(pod);
+        let with_placement = Box::pin(self.with_store_placement(pod)).await;
+        let pod = with_placement.as_deref().unwrap_or(pod);
+
         let mut refusal = match self.post(pod, dry_run).await {
             Err(refusal) => refusal,
             created => return created,
         };
-        let other = Pod::otherwise(pod, &refusal).map(Box::new);
-        if let Some(other) = other.as_deref() {
-            refusal = match self.post(other, dry_run).await {
+
+        let fallback = Pod::otherwise(pod, &refusal).map(Box::new);
+        if let Some(fallback) = fallback.as_deref() {
+            refusal = match self.post(fallback, dry_run).await {
                 Err(refusal) => refusal,
                 created => return created,
             };
         }
+
         if !refusal.breaks_limit_range() {
             return Err(refusal);
         }
+
+        let pod = fallback.as_deref().unwrap_or(pod);
         // Boxed, because this rare path holds several copies of the Pod.
-        Box::pin(self.create_within_limit_range(other.as_deref().unwrap_or(pod), template, refusal, dry_run))
-            .await
+        Box::pin(self.create_within_limit_range(pod, template, refusal, dry_run)).await
     }
 
     /// A dry run shows which limits the namespace applies, so this needs no permission to read LimitRanges.
@@ -69,16 +74,19 @@ impl ApiWriter {
         if bare == *pod {
             return Err(refusal);
         }
+
         // The last resort below is this Pod, so a dry run need not find the limits.
         if dry_run {
             return self.post(&bare, true).await;
         }
+
         let admitted: v1::Pod = self.post(&bare, true).await?;
         info!(
             pod = pod.name_any(),
             namespace = pod.namespace(),
             "adapting the default requests and limits to the namespace's LimitRange"
         );
+
         match self.create(&render::within_limits_of(&admitted, pod, template)).await {
             // The LimitRange also has a minimum, or a maximum ratio of limit to request.
             Err(refusal) if refusal.breaks_limit_range() => self.create(&bare).await,

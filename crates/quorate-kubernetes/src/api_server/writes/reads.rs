@@ -36,16 +36,20 @@ impl ApiWriter {
             self.read::<Pod>(namespace, member),
             self.read::<PersistentVolumeClaim>(namespace, member),
         );
-        Ok([cluster?, object?, pod?, pvc?].into_iter().all(|same| same))
+        Ok([cluster?, object?, pod?, pvc?].into_iter().all(|was_current| was_current))
     }
 
     /// Returns the IP addresses and hostnames currently assigned to a Service's load balancer.
     pub async fn load_balancer(&self, namespace: &str, name: &str) -> Result<Vec<String>> {
         let service = find(self.api::<k8s_openapi::api::core::v1::Service>(namespace), name).await?;
-        let all = service
+        let ingresses = service
             .and_then(|service| service.status?.load_balancer?.ingress)
             .unwrap_or_default();
-        Ok(all.into_iter().flat_map(|item| [item.ip, item.hostname]).flatten().collect())
+        Ok(ingresses
+            .into_iter()
+            .flat_map(|ingress| [ingress.ip, ingress.hostname])
+            .flatten()
+            .collect())
     }
 
     async fn read<K: CachedKind>(&self, namespace: &str, name: &str) -> Result<bool> {
@@ -53,20 +57,23 @@ impl ApiWriter {
         let before = store.get(namespace, name);
         let found = find(self.api::<Response<K>>(namespace), name).await?;
         // The cache may have been updated while the request was in flight.
-        let known = store.get(namespace, name);
+        let after = store.get(namespace, name);
+
         let Some(found) = found.map(entry) else {
             // Evict only the object that was cached before the read, not one that was created since.
             if let Some(gone) = &before {
                 store.forget(gone.identity());
             }
-            return Ok(before.is_none() && known.is_none());
+            return Ok(before.is_none() && after.is_none());
         };
-        let same = known.is_some_and(|known| {
-            found.view.identity().uid == known.identity().uid
-                && found.view.identity().version <= known.identity().version
+
+        let live = found.view.identity();
+        let was_current = after.is_some_and(|cached| {
+            live.uid == cached.identity().uid && live.version <= cached.identity().version
         });
+
         store.learn_entry(found);
-        Ok(same)
+        Ok(was_current)
     }
 
     /// Gets an object of any namespaced kind.
@@ -104,9 +111,13 @@ impl ApiWriter {
     /// Lists the names of the PVCs that restores of a cluster have set aside.
     pub(crate) async fn former_pvcs(&self, namespace: &str, cluster: &str) -> Result<Vec<String>> {
         let selector = ListParams::default().labels(&format!("{}={cluster}", labels::FORMER_DATA_OF));
-        let all = self.api::<PersistentVolumeClaim>(namespace).list(&selector).await;
-        let all = all.map_err(|source| failed::<PersistentVolumeClaim>("list", cluster, source))?;
-        Ok(all
+        let pvcs = self
+            .api::<PersistentVolumeClaim>(namespace)
+            .list(&selector)
+            .await
+            .map_err(|source| failed::<PersistentVolumeClaim>("list", cluster, source))?;
+
+        Ok(pvcs
             .iter()
             .filter(|pvc| pvc.meta().deletion_timestamp.is_none())
             .map(ResourceExt::name_any)
@@ -126,13 +137,15 @@ impl ApiWriter {
 
     /// Lists the nodes that match a label or field selector.
     pub(crate) async fn list_nodes(&self, params: &ListParams) -> Result<Vec<Node>> {
-        let found = Api::<Node>::all(self.client.clone()).list(params).await;
         let selector = params
             .label_selector
             .as_deref()
             .or(params.field_selector.as_deref())
             .unwrap_or_default();
-        found
+
+        Api::<Node>::all(self.client.clone())
+            .list(params)
+            .await
             .map(|list| list.items)
             .map_err(|source| failed::<Node>("list", &format!("objects with {selector}"), source))
     }

@@ -41,32 +41,46 @@ impl ApiWriter {
     /// Deletes a Pod that was not scheduled because of a user of the store that has since gone or failed, so that the Pod is created
     /// again. The scheduler would retry only after five minutes.
     pub(crate) async fn reschedule(&self, pod: &Pod) -> Result<()> {
-        let was_refused = pod.annotations().contains_key(labels::FOLLOWS_STORE)
-            && pod.spec.node_name.is_none()
-            && pod
-                .status
-                .conditions
-                .iter()
-                .any(|condition| condition.message.contains("match pod affinity rules"));
-        if was_refused
-            && let Some((namespace, label)) = pod.namespace().zip(pod.labels().get(labels::STORE))
-            && !has_holder(&self.store_users(&namespace, label).await?)
-        {
-            return self.delete_unused::<Pod>(&Identity::of(&pod.metadata)).await;
+        if !is_blocked_by_store_affinity(pod) {
+            return Ok(());
         }
-        Ok(())
+        let Some((namespace, label)) = pod.namespace().zip(pod.labels().get(labels::STORE)) else {
+            return Ok(());
+        };
+
+        let users = self.store_users(&namespace, label).await?;
+        if has_holder(&users) {
+            return Ok(());
+        }
+
+        self.delete_unused::<Pod>(&Identity::of(&pod.metadata)).await
     }
 
     /// Returns the Pod as it has to be created if it mounts a store. A failed read only leaves the choice to the scheduler.
     pub(super) async fn with_store_placement(&self, pod: &v1::Pod) -> Option<Box<v1::Pod>> {
-        let (claim, namespace) = (render::store_claim(pod)?, pod.namespace()?);
-        let on_one_node = matches!(self.is_single_node(&namespace, claim).await, Ok(true))
-            && self
-                .store_users(&namespace, &render::store_label(claim))
-                .await
-                .is_ok_and(|users| can_join(&users));
+        let claim = render::store_claim(pod)?;
+        let namespace = pod.namespace()?;
+
+        let on_one_node = match self.is_single_node(&namespace, claim).await {
+            Ok(true) => {
+                let users = self.store_users(&namespace, &render::store_label(claim)).await;
+                users.is_ok_and(|users| can_join(&users))
+            }
+            Ok(false) | Err(_) => false,
+        };
+
         Some(Box::new(render::sharing_store(pod, claim, on_one_node)))
     }
+}
+
+fn is_blocked_by_store_affinity(pod: &Pod) -> bool {
+    let follows_store = pod.annotations().contains_key(labels::FOLLOWS_STORE);
+    let has_unmet_affinity = pod
+        .status
+        .conditions
+        .iter()
+        .any(|condition| condition.message.contains("match pod affinity rules"));
+    follows_store && pod.spec.node_name.is_none() && has_unmet_affinity
 }
 
 /// Returns whether a Pod may depend on the node of `users`. A Pod stays on a failed node until that node is removed, and
@@ -75,19 +89,21 @@ fn can_join(users: &[Pod]) -> bool {
     users.iter().all(|pod| pod.spec.node_name.is_none()) || has_holder(users)
 }
 
-/// Returns whether a Pod can be expected to keep the store on its node. A Pod that has not started may have followed
-/// another to a failed node.
+/// Returns whether a Pod can be expected to keep the store on its node.
 fn has_holder(users: &[Pod]) -> bool {
-    let leaves = |pod: &Pod| pod.metadata.deletion_timestamp.is_some() || is_marked_unready(pod);
-    let is_in_doubt = |pod: &Pod| {
-        pod.status.phase == "Pending"
-            && users
-                .iter()
-                .any(|other| leaves(other) && other.spec.node_name == pod.spec.node_name)
-    };
     users
         .iter()
-        .any(|pod| pod.spec.node_name.is_some() && !leaves(pod) && !is_in_doubt(pod))
+        .any(|pod| pod.spec.node_name.is_some() && !is_leaving(pod) && !may_be_on_failed_node(pod, users))
+}
+
+fn is_leaving(pod: &Pod) -> bool {
+    pod.metadata.deletion_timestamp.is_some() || is_marked_unready(pod)
+}
+
+/// A Pod that has not started may have followed another to a failed node.
+fn may_be_on_failed_node(pod: &Pod, users: &[Pod]) -> bool {
+    let mut on_same_node = users.iter().filter(|other| other.spec.node_name == pod.spec.node_name);
+    pod.status.phase == "Pending" && on_same_node.any(is_leaving)
 }
 
 #[cfg(test)]

@@ -34,14 +34,17 @@ impl ApiWriter {
         store: &BackupStore,
         template: Option<&Value>,
     ) -> Option<String> {
-        let volumes = template.and_then(|template| template.pointer("/spec/volumes")?.as_array());
-        let creates =
-            |volume: &Value| volume.pointer("/csi/driver").and_then(Value::as_str) == Some(SECRETS_STORE);
-        let is_created_later = volumes.is_some_and(|volumes| volumes.iter().any(creates));
-        let name = store.secret_name.as_ref().filter(|_| !is_created_later)?;
-        matches!(self.secret(namespace, name).await, Ok(None)).then(|| {
-            format!("Secret {name} of the backup store not found in namespace {namespace}; create it, or correct its name")
-        })
+        let name = store.secret_name.as_ref()?;
+        if template.is_some_and(mounts_secrets_store) {
+            return None;
+        }
+
+        match self.secret(namespace, name).await {
+            Ok(None) => Some(format!(
+                "Secret {name} of the backup store not found in namespace {namespace}; create it, or correct its name"
+            )),
+            Ok(Some(_)) | Err(_) => None,
+        }
     }
 
     /// Returns the latest Event that tells why a scheduled Pod has not started. An error only leaves the wait unexplained.
@@ -63,18 +66,27 @@ impl ApiWriter {
             PodProgress::Starts(reason) if is_late => reason,
             other => return other,
         };
+
         let identity = Identity::of(&pod.metadata);
-        let explained = match (&pod.spec.node_name, pod.labels().get(labels::STORE)) {
-            (Some(_), _) => self
-                .start_warning(&identity)
-                .await
-                .map(|event| format!("{}: {}", event.reason, event.message)),
-            (None, Some(label)) => self
-                .store_holder(&identity.namespace, label)
-                .await
-                .map(|holder| format!("{reason}; {holder}")),
-            (None, None) => None,
+        let explanation = if pod.spec.node_name.is_some() {
+            let warning = self.start_warning(&identity).await;
+            warning.map(|event| format!("{}: {}", event.reason, event.message))
+        } else if let Some(label) = pod.labels().get(labels::STORE) {
+            let holder = self.store_holder(&identity.namespace, label).await;
+            holder.map(|holder| format!("{reason}; {holder}"))
+        } else {
+            None
         };
-        PodProgress::Starts(explained.unwrap_or(reason))
+
+        PodProgress::Starts(explanation.unwrap_or(reason))
     }
+}
+
+fn mounts_secrets_store(template: &Value) -> bool {
+    let Some(volumes) = template.pointer("/spec/volumes").and_then(Value::as_array) else {
+        return false;
+    };
+    volumes
+        .iter()
+        .any(|volume| volume.pointer("/csi/driver").and_then(Value::as_str) == Some(SECRETS_STORE))
 }
