@@ -8,6 +8,7 @@ impl TestNamespace {
     /// Creates the administrator, who from now on applies the manifests. Returns the path of its kubeconfig.
     pub fn become_administrator(&mut self) -> String {
         let must = |line: &str| self.kubectl.must(&Vec::from_iter(line.split(' ')), "");
+
         let account = format!("{}:administrator", self.kubectl.name());
         must("create serviceaccount administrator");
         for role in ["admin", "quorate-edit"] {
@@ -15,17 +16,17 @@ impl TestNamespace {
                 "create rolebinding administrator-{role} --clusterrole={role} --serviceaccount={account}"
             ));
         }
+
         let mut config: Value =
             serde_json::from_str(&must("config view --minify --flatten -o=json")).unwrap();
-        config["users"][0]["user"] =
-            json!({"token": must("create token administrator --duration=6h").trim()});
-        let path = self
-            .user
-            .insert(tempfile::NamedTempFile::new().unwrap())
-            .path()
-            .display()
-            .to_string();
+        let token = must("create token administrator --duration=6h");
+        config["users"][0]["user"] = json!({"token": token.trim()});
+
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let path = file.path().display().to_string();
+        self.user = Some(file);
         std::fs::write(&path, config.to_string()).unwrap();
+
         // A role takes effect a moment after it is bound.
         self.kubectl.eventually(&["get", "pods,etcdmembers", "--kubeconfig", &path]);
         path
@@ -38,7 +39,8 @@ impl TestNamespace {
 
     pub(crate) fn apply_as_user(&self, manifest: &str) {
         let flag = self.user_flag();
-        self.kubectl
-            .must(&Vec::from_iter(["apply", "--filename", "-"].into_iter().chain(flag.as_deref())), manifest);
+        let mut args = vec!["apply", "--filename", "-"];
+        args.extend(flag.as_deref());
+        self.kubectl.must(&args, manifest);
     }
 }

@@ -28,6 +28,7 @@ pub fn fetch(namespace: &TestNamespace, dir: &Path) {
             .data
     };
     wait_until("the client Secret exists", || read().is_some());
+
     let data = read().unwrap();
     let name = format!("demo.{}.svc", namespace.kubectl.name()).into_bytes();
     for (file, text) in [
@@ -44,16 +45,15 @@ pub fn fetch(namespace: &TestNamespace, dir: &Path) {
 /// The clients read their certificates from `dir`, and use plain text until the certificates are there.
 pub fn load(namespace: &TestNamespace, rate: u32, to: Direction, dir: &TempDir) -> Load {
     let path = dir.path().to_owned();
-    let authorities = path.join("ca.crt");
+    let ca_file = path.join("ca.crt");
     let endpoints = namespace.endpoints_by("demo", move |slice| {
-        let plain = port(slice, "client") == Some(PLAIN);
-        let tls = port(slice, "client-tls") == Some(TLS) && authorities.exists();
-        let (scheme, port) = match to {
-            Direction::Tls if tls => ("https", TLS),
-            _ if plain => ("http", PLAIN),
-            _ => ("https", TLS),
-        };
+        let has_plain = port(slice, "client") == Some(PLAIN);
+        let has_tls = port(slice, "client-tls") == Some(TLS) && ca_file.exists();
+        let uses_tls = (to == Direction::Tls && has_tls) || !has_plain;
+
+        let (scheme, port) = if uses_tls { ("https", TLS) } else { ("http", PLAIN) };
         addresses(slice).map(|address| format!("{scheme}://{address}:{port}")).collect()
     });
+
     namespace.load_at(endpoints, path, rate)
 }

@@ -23,25 +23,47 @@ pub enum Disruption {
 pub fn disrupt(namespace: &TestNamespace, how: Disruption) -> Vec<Load> {
     let leader = namespace.leader();
     let followers = Vec::from_iter(namespace.names().into_iter().filter(|name| *name != leader));
-    let (old_followers, old_leader) = (namespace.pod_uids(), namespace.pod_uid(&leader));
-    let evict = |name: &str| _ = wait_until("the eviction is granted", || namespace.evict(name).ok);
+    let old_pods = namespace.pod_uids();
+    let old_leader = namespace.pod_uid(&leader);
+
     match how {
-        Disruption::Evictions => followers.iter().for_each(|name| evict(name)),
-        Disruption::RollingRestart => _ = namespace.quorate(&["restart", "--all"]),
+        Disruption::Evictions => {
+            for name in &followers {
+                evict(namespace, name);
+            }
+        }
+        Disruption::RollingRestart => {
+            namespace.quorate(&["restart", "--all"]);
+        }
     }
-    let pin = |name: &String| {
-        let is_new = || namespace.pod_uid(name).is_some_and(|uid| !old_followers.contains(&Some(uid)));
-        wait_until("the follower is back", || is_new() && namespace.pod_ready(name));
-        let url = format!("http://{}:2379", namespace.address(name));
-        Load::secured(Arc::new(move || vec![url.clone()]), PathBuf::new(), RATE)
-    };
-    let pinned = followers.iter().map(pin).collect();
+
+    let mut loads = Vec::new();
+    for name in &followers {
+        loads.push(load_on_new_pod(namespace, name, &old_pods));
+    }
+
     if let Disruption::Evictions = how {
-        evict(&leader);
+        evict(namespace, &leader);
     }
     wait_until("the leader has a new Pod", || {
         namespace.pod_uid(&leader).is_some_and(|uid| Some(uid) != old_leader) && namespace.pod_ready(&leader)
     });
     namespace.wait_ready("demo", 3);
-    pinned
+
+    loads
+}
+
+fn evict(namespace: &TestNamespace, name: &str) {
+    wait_until("the eviction is granted", || namespace.evict(name).ok);
+}
+
+/// Waits for a follower's new Pod, and starts a load that writes only to that Pod.
+fn load_on_new_pod(namespace: &TestNamespace, name: &str, old_pods: &[Option<String>]) -> Load {
+    wait_until("the follower is back", || {
+        let is_new = namespace.pod_uid(name).is_some_and(|uid| !old_pods.contains(&Some(uid)));
+        is_new && namespace.pod_ready(name)
+    });
+
+    let url = format!("http://{}:2379", namespace.address(name));
+    Load::secured(Arc::new(move || vec![url.clone()]), PathBuf::new(), RATE)
 }

@@ -57,30 +57,30 @@ fn control(command: &str, args: &[&str]) {
 
 /// Brings all added nodes back, whatever an earlier test did to them, and lets only `open` take new Pods.
 pub fn prepare(namespace: &TestNamespace, open: &[&str]) {
+    let kubectl = &namespace.kubectl;
+
     for node in NODES {
         nodes(&["reconnect", node]);
         // A kubelet registers its Node only when it starts.
-        if !namespace.kubectl.run(&["get", "node", node], "").ok {
+        if !kubectl.run(&["get", "node", node], "").ok {
             nodes(&["off", node]);
         }
         nodes(&["on", node]);
     }
+
     for node in NODES {
-        namespace
-            .kubectl
-            .must(&["wait", "node", node, "--for=create", "--for=condition=Ready", TIMEOUT_FLAG], "");
+        kubectl.must(&["wait", "node", node, "--for=create", "--for=condition=Ready", TIMEOUT_FLAG], "");
         // This fails if the node has no such taint.
-        namespace
-            .kubectl
-            .run(&["taint", "node", node, "node.kubernetes.io/out-of-service-"], "");
-        namespace
-            .kubectl
-            .must(&[if open.contains(&node) { "uncordon" } else { "cordon" }, node], "");
+        kubectl.run(&["taint", "node", node, "node.kubernetes.io/out-of-service-"], "");
+
+        let verb = if open.contains(&node) { "uncordon" } else { "cordon" };
+        kubectl.must(&[verb, node], "");
     }
+
     // The taints of a failed node are removed a moment after it is ready.
-    let taints = ["get", "nodes", "--output=jsonpath={.items[*].spec.taints[*].key}"];
+    let get_taints = ["get", "nodes", "--output=jsonpath={.items[*].spec.taints[*].key}"];
     crate::etcd::wait_until("no node has the taint of a failure", || {
-        let taints = namespace.kubectl.must(&taints, "");
+        let taints = kubectl.must(&get_taints, "");
         !taints.contains("unreachable") && !taints.contains("not-ready")
     });
 }
@@ -89,11 +89,14 @@ pub fn prepare(namespace: &TestNamespace, open: &[&str]) {
 pub fn cluster(prefix: &str, size: usize, more: &str) -> TestNamespace {
     let namespace = TestNamespace::new(prefix);
     prepare(&namespace, &NODES[..size]);
+
     namespace.apply("demo", &format!("size: {size}\npodTemplate: {{spec: {{{ON_ADDED_NODES}}}}}\n{more}"));
     namespace.wait_ready("demo", size.try_into().unwrap());
+
     let mut used = placement(&namespace.status("demo"));
     used.sort();
     assert_eq!(used, NODES[..size], "each member has its own node");
+
     namespace
 }
 

@@ -8,6 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use futures::TryStreamExt;
 use k8s_openapi::{
     ByteString,
     api::{
@@ -15,7 +16,7 @@ use k8s_openapi::{
         discovery::v1::EndpointSlice,
     },
 };
-use kube::{Api, Client, ResourceExt, api::ListParams, core::PartialObjectMeta, runtime::watcher};
+use kube::{Api, Client, ResourceExt, api::ListParams, runtime::watcher};
 use quorate_api::{EtcdCluster, EtcdMember};
 use quorate_plan::status::ClusterStatus;
 use quorate_util::yaml;
@@ -54,6 +55,7 @@ impl TestNamespace {
         let kubectl = Namespace::create(prefix);
         let label = "pod-security.kubernetes.io/enforce=restricted";
         kubectl.must(&["label", "namespace", kubectl.name(), label], "");
+
         let runtime = runtime();
         let client = runtime.block_on(Client::try_default()).expect("KUBECONFIG selects a cluster");
         Self { kubectl, runtime, client, started_at: Instant::now(), small_requests: true, user: None }
@@ -105,7 +107,13 @@ impl TestNamespace {
         if self.small_requests {
             request_little_cpu(&mut spec);
         }
-        let manifest = json!({"apiVersion": "quorate.dev/v1alpha1", "kind": "EtcdCluster", "metadata": {"name": name}, "spec": spec});
+
+        let manifest = json!({
+            "apiVersion": "quorate.dev/v1alpha1",
+            "kind": "EtcdCluster",
+            "metadata": {"name": name},
+            "spec": spec,
+        });
         self.apply_as_user(&manifest.to_string());
     }
 
@@ -114,6 +122,7 @@ impl TestNamespace {
         let mut command = Command::new("timeout");
         command.arg("240").arg(crate::up::built_quorate());
         let output = command.args(args).args(["--namespace", self.kubectl.name()]).output().unwrap();
+
         let message = String::from_utf8_lossy(&output.stdout).into_owned();
         assert!(output.status.success(), "{args:?}: {message}{}", String::from_utf8_lossy(&output.stderr));
         message
@@ -152,6 +161,7 @@ impl TestNamespace {
             if done(&status) {
                 return elapsed;
             }
+
             assert!(
                 elapsed < limit,
                 "{description}: timed out after {limit:?}\n{}",
@@ -180,11 +190,9 @@ impl TestNamespace {
 
     /// Waits until the cluster `demo` is ready with its current spec.
     pub fn wait_applied(&self) -> Duration {
-        let generation = self
-            .wait_for(self.api::<EtcdCluster>().get("demo"))
-            .unwrap()
-            .metadata
-            .generation;
+        let cluster = self.wait_for(self.api::<EtcdCluster>().get("demo")).unwrap();
+        let generation = cluster.metadata.generation;
+
         self.wait_up_to("demo", "the spec is applied", Duration::from_secs(360), |status| {
             status.observed_generation == generation && status.is("Ready")
         })
@@ -215,12 +223,11 @@ impl TestNamespace {
     /// Returns the name of a follower.
     pub fn follower(&self) -> String {
         let status = self.status("demo");
-        let follows = |name: &String| Some(name) != status.leader.as_ref();
         status
             .members
             .iter()
             .map(|member| member.name.clone())
-            .find(follows)
+            .find(|name| Some(name) != status.leader.as_ref())
             .expect("a follower")
     }
 
@@ -229,8 +236,12 @@ impl TestNamespace {
         let list = self
             .wait_for(self.api::<Pod>().list_metadata(&ListParams::default()))
             .expect("the request succeeds");
-        let stays = |pod: &&PartialObjectMeta<Pod>| pod.metadata.deletion_timestamp.is_none();
-        list.items.iter().filter(stays).map(ResourceExt::name_any).collect()
+
+        list.items
+            .iter()
+            .filter(|pod| pod.metadata.deletion_timestamp.is_none())
+            .map(ResourceExt::name_any)
+            .collect()
     }
 
     /// Returns the names of the PVCs.
@@ -292,10 +303,10 @@ impl TestNamespace {
         let list = self
             .wait_for(self.api::<Event>().list(&ListParams::default()))
             .expect("the request succeeds");
-        let about = |event: &Event| event.involved_object.kind.as_deref() == Some("EtcdCluster");
+
         list.items
             .into_iter()
-            .filter(about)
+            .filter(|event| event.involved_object.kind.as_deref() == Some("EtcdCluster"))
             .map(|event| {
                 format!("{}: {}", event.reason.unwrap_or_default(), event.message.unwrap_or_default())
             })
@@ -341,38 +352,16 @@ impl TestNamespace {
         service: &str,
         urls: impl Fn(&EndpointSlice) -> Vec<String> + Send + 'static,
     ) -> Endpoints {
-        use futures::TryStreamExt;
-
-        let known: Arc<Mutex<std::collections::BTreeMap<String, Vec<String>>>> = Arc::default();
-        let selector = format!("kubernetes.io/service-name={service}");
-        let config = watcher::Config::default().labels(&selector);
-        let shared = Arc::clone(&known);
+        let slices = Arc::new(UrlsBySlice::default());
+        let shared = Arc::clone(&slices);
         let namespace = self.kubectl.name().to_owned();
+        let selector = format!("kubernetes.io/service-name={service}");
+
         // The watch needs its own thread, because the load reads the endpoints while the test is blocked.
         // The thread runs until the process exits.
-        std::thread::spawn(move || {
-            runtime().block_on(async move {
-                let client = Client::try_default().await.expect("KUBECONFIG selects a cluster");
-                let mut events =
-                    Box::pin(watcher(Api::<EndpointSlice>::namespaced(client, &namespace), config));
-                loop {
-                    let (slice, present) = match events.try_next().await {
-                        Ok(Some(watcher::Event::Apply(slice) | watcher::Event::InitApply(slice))) => {
-                            (slice, true)
-                        }
-                        Ok(Some(watcher::Event::Delete(slice))) => (slice, false),
-                        Ok(Some(_)) => continue,
-                        _ => {
-                            tokio::time::sleep(POLL_INTERVAL).await;
-                            continue;
-                        }
-                    };
-                    let urls = if present { urls(&slice) } else { Vec::new() };
-                    shared.lock().unwrap().insert(slice.name_any(), urls);
-                }
-            })
-        });
-        Arc::new(move || known.lock().unwrap().values().flatten().cloned().collect())
+        std::thread::spawn(move || runtime().block_on(watch_slices(&namespace, &selector, urls, &shared)));
+
+        Arc::new(move || slices.lock().unwrap().values().flatten().cloned().collect())
     }
 
     /// Starts writing `rate` keys per second to the endpoints of the client Service.
@@ -391,6 +380,7 @@ impl TestNamespace {
             );
             std::thread::sleep(POLL_INTERVAL);
         }
+
         Load::secured(endpoints, tls, rate_or(rate))
     }
 }
@@ -405,6 +395,33 @@ impl Drop for TestNamespace {
     }
 }
 
+type UrlsBySlice = Mutex<BTreeMap<String, Vec<String>>>;
+
+async fn watch_slices(
+    namespace: &str,
+    selector: &str,
+    urls: impl Fn(&EndpointSlice) -> Vec<String>,
+    slices: &UrlsBySlice,
+) {
+    let client = Client::try_default().await.expect("KUBECONFIG selects a cluster");
+    let api = Api::<EndpointSlice>::namespaced(client, namespace);
+    let mut events = Box::pin(watcher(api, watcher::Config::default().labels(selector)));
+
+    loop {
+        match events.try_next().await {
+            Ok(Some(watcher::Event::Apply(slice) | watcher::Event::InitApply(slice))) => {
+                let urls = urls(&slice);
+                slices.lock().unwrap().insert(slice.name_any(), urls);
+            }
+            Ok(Some(watcher::Event::Delete(slice))) => {
+                slices.lock().unwrap().remove(&slice.name_any());
+            }
+            Ok(Some(_)) => {}
+            Ok(None) | Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
+        }
+    }
+}
+
 /// Gives the etcd container a small CPU request, unless the spec has a request for it.
 fn request_little_cpu(spec: &mut Value) {
     let list = &mut spec["podTemplate"]["spec"]["containers"];
@@ -412,11 +429,13 @@ fn request_little_cpu(spec: &mut Value) {
     if containers.iter().all(|container| container["name"] != "etcd") {
         containers.push(json!({"name": "etcd"}));
     }
+
     for etcd in containers.iter_mut().filter(|container| container["name"] == "etcd") {
         if etcd["resources"]["requests"]["cpu"].is_null() {
             etcd["resources"]["requests"]["cpu"] = json!("30m");
         }
     }
+
     *list = containers.into();
 }
 
@@ -424,13 +443,15 @@ fn request_little_cpu(spec: &mut Value) {
 pub fn until_all_gone() {
     let start = Instant::now();
     runtime().block_on(async {
-        let api =
-            Api::<v1::Namespace>::all(Client::try_default().await.expect("KUBECONFIG selects a cluster"));
+        let client = Client::try_default().await.expect("KUBECONFIG selects a cluster");
+        let api = Api::<v1::Namespace>::all(client);
+
         loop {
             let list = api.list_metadata(&ListParams::default()).await.expect("the request succeeds");
             if list.items.iter().all(|object| object.metadata.deletion_timestamp.is_none()) {
                 return;
             }
+
             assert!(start.elapsed() < WAIT_TIMEOUT, "deleted namespaces are still terminating");
             tokio::time::sleep(3 * POLL_INTERVAL).await;
         }
@@ -476,6 +497,11 @@ pub fn secret(namespace: &TestNamespace, name: &str) -> Option<BTreeMap<String, 
     let found = namespace
         .wait_for(namespace.api::<Secret>().get_opt(name))
         .expect("the request succeeds")?;
-    let text = |(name, bytes): (String, ByteString)| (name, String::from_utf8(bytes.0).unwrap());
-    Some(found.data.unwrap_or_default().into_iter().map(text).collect())
+
+    let entries = found.data.unwrap_or_default().into_iter();
+    Some(
+        entries
+            .map(|(name, ByteString(bytes))| (name, String::from_utf8(bytes).unwrap()))
+            .collect(),
+    )
 }

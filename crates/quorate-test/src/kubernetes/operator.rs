@@ -16,16 +16,19 @@ pub fn calls(kubectl: &Namespace) -> BTreeMap<(String, String), u64> {
 pub fn calls_in(metrics: &str) -> BTreeMap<(String, String), u64> {
     let mut calls = BTreeMap::new();
     for line in lines(metrics, "quorate_kubernetes_calls_total{") {
-        let of = (label(line, "verb").unwrap(), label(line, "kind").unwrap());
-        *calls.entry(of).or_default() += count(line);
+        let verb = label(line, "verb").unwrap();
+        let kind = label(line, "kind").unwrap();
+        *calls.entry((verb, kind)).or_default() += count(line);
     }
     calls
 }
 
 /// Returns how many etcd requests of this kind the operator with these metrics has sent since it started.
 pub fn call_count(metrics: &str, call: &str) -> u64 {
-    let all = lines(metrics, "quorate_etcd_request_duration_seconds_count{");
-    all.filter(|line| label(line, "call").as_deref() == Some(call)).map(count).sum()
+    lines(metrics, "quorate_etcd_request_duration_seconds_count{")
+        .filter(|line| label(line, "call").as_deref() == Some(call))
+        .map(count)
+        .sum()
 }
 
 fn lines<'m>(metrics: &'m str, beginning: &'m str) -> impl Iterator<Item = &'m str> {
@@ -46,19 +49,18 @@ pub fn increases(
     before: &BTreeMap<(String, String), u64>,
     after: &BTreeMap<(String, String), u64>,
 ) -> BTreeMap<(String, String), u64> {
-    let grown = |(key, count): (&(String, String), &u64)| {
-        let count = count - before.get(key).copied().unwrap_or_default();
-        (count > 0).then(|| (key.clone(), count))
-    };
-    after.iter().filter_map(grown).collect()
+    after
+        .iter()
+        .map(|(key, count)| (key.clone(), count - before.get(key).copied().unwrap_or_default()))
+        .filter(|(_, increase)| *increase > 0)
+        .collect()
 }
 
 /// Returns the number of writes among the calls, excluding Lease renewals.
 pub fn mutating(calls: &BTreeMap<(String, String), u64>) -> u64 {
-    let changes = |verb: &str| !["get", "list", "watch"].contains(&verb);
     calls
         .iter()
-        .filter(|((verb, kind), _)| changes(verb) && kind != "leases")
+        .filter(|((verb, kind), _)| !["get", "list", "watch"].contains(&verb.as_str()) && kind != "leases")
         .map(|(_, count)| count)
         .sum()
 }
@@ -69,6 +71,7 @@ pub fn metrics(kubectl: &Namespace) -> String {
         &["get", "pods", "--namespace", SYSTEM, "--selector=app.kubernetes.io/name=quorate", "--output=name"],
         "",
     );
+
     for pod in pods.lines() {
         let pod = pod.trim_start_matches("pod/");
         let path = format!("/api/v1/namespaces/{SYSTEM}/pods/{pod}:9180/proxy/metrics");
@@ -77,5 +80,6 @@ pub fn metrics(kubectl: &Namespace) -> String {
             return output.out;
         }
     }
+
     panic!("no operator replica is the leader: {pods}");
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use etcd_client::Client;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{clients, namespace::TestNamespace};
 use crate::{
@@ -27,37 +27,14 @@ pub struct BusyPods(Namespace);
 impl BusyPods {
     pub fn start() -> Self {
         let busy = Self(Namespace::create("quorate-neighbors"));
-        // etcd's image has no shell, so the Pods use the node's.
-        let dirs = ["bin", "lib", "lib64", "usr"]
-            .into_iter()
-            .filter(|dir| Path::new("/").join(dir).exists());
-        let mount = |name| {
-            let path = format!("/{name}");
-            (
-                json!({"name": name, "hostPath": {"path": path}}),
-                json!({"name": name, "mountPath": path, "readOnly": true}),
-            )
-        };
-        let (volumes, mounts): (Vec<_>, Vec<_>) = dirs.map(mount).unzip();
-        let pod = json!({
-            "apiVersion": "v1", "kind": "Pod", "metadata": {"generateName": "busy-"},
-            "spec": {
-                "terminationGracePeriodSeconds": 1,
-                // Ends the loop if the test is killed.
-                "activeDeadlineSeconds": 900,
-                "securityContext": {"runAsUser": 65532},
-                "volumes": volumes,
-                "containers": [{
-                    "name": "busy", "image": "quay.io/coreos/etcd:v3.6.18", "volumeMounts": mounts,
-                    "command": ["/bin/sh", "-c", "while :; do :; done"], "resources": {"requests": {"cpu": "400m"}},
-                }],
-            },
-        });
+
+        let pod = busy_pod();
         for _ in 0..std::thread::available_parallelism().unwrap().get() {
             busy.0.must(&["create", "--filename", "-"], &pod.to_string());
         }
         busy.0
             .must(&["wait", "--for=condition=Ready", TIMEOUT_FLAG, "pods", "--all"], "");
+
         busy
     }
 }
@@ -66,6 +43,39 @@ impl Drop for BusyPods {
     fn drop(&mut self) {
         self.0.run(&["delete", "pods", "--all"], "");
     }
+}
+
+fn busy_pod() -> Value {
+    // etcd's image has no shell, so the Pods use the node's.
+    let mut volumes = Vec::new();
+    let mut mounts = Vec::new();
+    for name in ["bin", "lib", "lib64", "usr"] {
+        let path = format!("/{name}");
+        if Path::new(&path).exists() {
+            volumes.push(json!({"name": name, "hostPath": {"path": path}}));
+            mounts.push(json!({"name": name, "mountPath": path, "readOnly": true}));
+        }
+    }
+
+    json!({
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"generateName": "busy-"},
+        "spec": {
+            "terminationGracePeriodSeconds": 1,
+            // Ends the loop if the test is killed.
+            "activeDeadlineSeconds": 900,
+            "securityContext": {"runAsUser": 65532},
+            "volumes": volumes,
+            "containers": [{
+                "name": "busy",
+                "image": "quay.io/coreos/etcd:v3.6.18",
+                "volumeMounts": mounts,
+                "command": ["/bin/sh", "-c", "while :; do :; done"],
+                "resources": {"requests": {"cpu": "400m"}},
+            }],
+        },
+    })
 }
 
 /// Creates the PVC that [`WITH_BACKUPS`] names.
@@ -85,11 +95,13 @@ pub fn leader_client(namespace: &TestNamespace) -> Option<Client> {
         .iter()
         .find(|member| status.leader.as_ref() == Some(&member.name))?;
     let address = namespace.address(&leader.name);
+
     if !leader.client_url.starts_with("https://") {
         return namespace
             .wait_for(Client::connect([format!("http://{address}:2379")], None))
             .ok();
     }
+
     let dir = tempfile::tempdir().unwrap();
     clients::fetch(namespace, dir.path());
     namespace.wait_for(connect_with(&format!("https://{address}:2384"), dir.path()))
@@ -101,10 +113,12 @@ pub fn write_values(namespace: &TestNamespace, count: usize, bytes: usize) -> us
     let Some(mut client) = leader_client(namespace) else {
         return 0;
     };
+
     namespace.wait_for(async {
         for written in 0..count {
             let put = client.put(format!("large/{written}"), vec![b'x'; bytes], None);
-            if !matches!(tokio::time::timeout(SECONDS(15), put).await, Ok(Ok(_))) {
+            let result = tokio::time::timeout(SECONDS(15), put).await;
+            if !matches!(result, Ok(Ok(_))) {
                 return written;
             }
         }
@@ -116,6 +130,7 @@ pub fn write_values(namespace: &TestNamespace, count: usize, bytes: usize) -> us
 pub fn metric(namespace: &TestNamespace, member: &str, name: &str) -> f64 {
     let path = format!("/api/v1/namespaces/{}/pods/{member}:2381/proxy/metrics", namespace.kubectl.name());
     let page = namespace.kubectl.eventually(&["get", "--raw", &path]);
+
     let series = page.lines().filter(|line| line.split([' ', '{']).next() == Some(name));
     series
         .map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap())

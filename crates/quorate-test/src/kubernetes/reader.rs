@@ -37,31 +37,10 @@ pub struct Reader {
 impl Reader {
     /// Creates a namespace that stands for `prod`, the bucket `my-bucket`, and the file `s3.env` with its credentials.
     pub fn new(prefix: &str) -> Self {
-        let (home, terminal) = (TestNamespace::new(prefix), workstation());
-        let must = |line: &str| home.kubectl.must(&Vec::from_iter(line.split(' ')), "");
-        let group = format!("system:serviceaccounts:{}", home.kubectl.name());
-        terminal
-            .set("prod", home.kubectl.name())
-            .set("GROUP", &group)
-            .run("guides/teams#one-team");
-        must(&format!("create rolebinding admin --clusterrole=admin --group={group}"));
-        must("create serviceaccount reader");
-        // The context's namespace is not the reader's, so a command without -n fails.
-        let mut config: Value =
-            serde_json::from_str(&must("config view --minify --flatten -o=json")).unwrap();
-        config["users"][0]["user"] = json!({"token": must("create token reader --duration=2h").trim()});
-        config["contexts"][0]["context"]["namespace"] = json!("default");
-        fs::write(terminal.path("kubeconfig"), config.to_string()).unwrap();
-
-        // Find this machine's address in the Pod network. Connecting a UDP socket sends no packet.
-        let operators = must("get pods --namespace=quorate-system -o=jsonpath={.items[*].status.podIP}");
-        let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
-        socket.connect((operators.split_whitespace().next().unwrap(), 9180)).unwrap();
-        fs::create_dir_all(terminal.path("buckets/my-bucket")).unwrap();
-        let store =
-            Cloud::versitygw(&socket.local_addr().unwrap().ip().to_string(), &terminal.path("buckets"));
-        let lines = Vec::from_iter(store.settings().iter().map(|(name, value)| format!("{name}={value}\n")));
-        fs::write(terminal.path("s3.env"), lines.concat()).unwrap();
+        let home = TestNamespace::new(prefix);
+        let terminal = workstation();
+        create_account(&home, &terminal);
+        let store = start_store(&home, &terminal);
 
         let reader = Self { home, store, terminal, failed: RefCell::default() };
         reader.log_in();
@@ -114,4 +93,44 @@ impl Drop for Reader {
         let failed = self.failed.get_mut();
         assert!(std::thread::panicking() || failed.is_empty(), "pages that failed: {failed:?}");
     }
+}
+
+/// Creates the reader's ServiceAccount and roles, and writes the file `kubeconfig`.
+fn create_account(home: &TestNamespace, terminal: &Terminal) {
+    let group = format!("system:serviceaccounts:{}", home.kubectl.name());
+    terminal
+        .set("prod", home.kubectl.name())
+        .set("GROUP", &group)
+        .run("guides/teams#one-team");
+    kubectl(home, &format!("create rolebinding admin --clusterrole=admin --group={group}"));
+    kubectl(home, "create serviceaccount reader");
+
+    let config = kubectl(home, "config view --minify --flatten -o=json");
+    let mut config: Value = serde_json::from_str(&config).unwrap();
+    let token = kubectl(home, "create token reader --duration=2h");
+    config["users"][0]["user"] = json!({"token": token.trim()});
+
+    // The context's namespace is not the reader's, so a command without -n fails.
+    config["contexts"][0]["context"]["namespace"] = json!("default");
+    fs::write(terminal.path("kubeconfig"), config.to_string()).unwrap();
+}
+
+/// Starts an object store that Pods can reach, and writes the file `s3.env`.
+fn start_store(home: &TestNamespace, terminal: &Terminal) -> Cloud {
+    // Find this machine's address in the Pod network. Connecting a UDP socket sends no packet.
+    let operators = kubectl(home, "get pods --namespace=quorate-system -o=jsonpath={.items[*].status.podIP}");
+    let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
+    socket.connect((operators.split_whitespace().next().unwrap(), 9180)).unwrap();
+    let address = socket.local_addr().unwrap().ip().to_string();
+
+    fs::create_dir_all(terminal.path("buckets/my-bucket")).unwrap();
+    let store = Cloud::versitygw(&address, &terminal.path("buckets"));
+
+    let lines = Vec::from_iter(store.settings().iter().map(|(name, value)| format!("{name}={value}\n")));
+    fs::write(terminal.path("s3.env"), lines.concat()).unwrap();
+    store
+}
+
+fn kubectl(home: &TestNamespace, line: &str) -> String {
+    home.kubectl.must(&Vec::from_iter(line.split(' ')), "")
 }
