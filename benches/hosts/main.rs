@@ -1,6 +1,6 @@
 //! Measures a cluster on hosts: bootstrap, planned changes under 200 puts per second, a power loss compared
 //! with bare etcd, and the agents' footprint compared with `quorate up`. It requires
-//! root, `scripts/hosts` and `scripts/systemd-hosts`.
+//! root, `scripts/testbed/manage-hosts` and `scripts/testbed/manage-systemd-hosts`.
 //!
 //! The hosts share this machine's CPUs and keep their disks in memory. `QUORATE_BENCH_PROGRAM` selects the
 //! binary to measure. The argument `reboot` selects only the reboots under systemd.

@@ -10,7 +10,7 @@
 //! QUORATE_BENCH_REPORT=report.md                         # also append the output to this file
 //! QUORATE_TEST_ETCD=/path/etcd:/other/etcd               # etcd binaries; `make bench` passes one per version
 //! QUORATE_BENCH_PROGRAM=/path/quorate                    # the binary to measure, such as the image's
-//! QUORATE_BENCH_BESIDE=/path/quorate                     # the other build for `beside` and `replay`; see scripts/beside
+//! QUORATE_BENCH_BESIDE=/path/quorate                     # the other build for `beside` and `replay`; see scripts/check/performance
 //! ```
 //!
 //! How to read the results:

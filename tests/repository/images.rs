@@ -8,7 +8,6 @@ fn build(arch: &str, machine: &str) -> Result<String, String> {
         "scripts/build/images",
         "scripts/check/image-arch",
         "scripts/build/image-archive",
-        
         "scripts/build/binaries",
         "scripts/release/print-version",
     ]);

@@ -50,7 +50,12 @@ const EVERY_TEST: &str = "short audit one two three with_kubernetes";
 const PASSED: &str = "main passed, e2e passed, first passed, second passed";
 
 fn checkout() -> Checkout {
-    let checkout = Checkout::new(&["scripts/testbed/track-results", "scripts/test", "scripts/testbed/clean-up", "Makefile"]);
+    let checkout = Checkout::new(&[
+        "scripts/testbed/track-results",
+        "scripts/test",
+        "scripts/testbed/clean-up",
+        "Makefile",
+    ]);
     checkout.write(".config/nextest.toml", PROFILES);
     checkout.write("scripts/lib/capabilities.bash", CAPABILITIES);
     checkout.write("scripts/lib/setups.bash", SETUPS);

@@ -1,4 +1,4 @@
-//! A cluster on test hosts, which `scripts/hosts` creates from namespaces of this machine. Each test has its own network.
+//! A cluster on test hosts, which `scripts/testbed/manage-hosts` creates from namespaces of this machine. Each test has its own network.
 
 use std::{
     cell::RefCell,
@@ -32,7 +32,7 @@ use crate::{
 };
 
 pub const MEMBERS: &str = "/var/lib/quorate/members";
-const HOSTS: &str = "scripts/hosts";
+const HOSTS: &str = "scripts/testbed/manage-hosts";
 /// The third bytes of the networks that any test may use.
 const NETS: Range<u8> = 140..200;
 const POLL_INTERVAL: Duration = Duration::from_millis(250);

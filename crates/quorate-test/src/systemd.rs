@@ -1,4 +1,4 @@
-//! Test hosts that boot Debian with systemd, which `scripts/systemd-hosts` creates.
+//! Test hosts that boot Debian with systemd, which `scripts/testbed/manage-systemd-hosts` creates.
 
 use std::{
     fs::File,
@@ -23,7 +23,8 @@ impl Hosts {
 
     /// Like `with_systemd`, for the release `12` or `13`.
     pub fn with_debian(release: &str, count: usize) -> Self {
-        let mut hosts = Self::create("scripts/systemd-hosts", &[("DEBIAN", release)], 140..200, count);
+        let mut hosts =
+            Self::create("scripts/testbed/manage-systemd-hosts", &[("DEBIAN", release)], 140..200, count);
         if let Some(package) = package() {
             let files = hosts.temp_dir.path().join("package");
             let output = Command::new("dpkg-deb").arg("--extract").args([&package, &files]).output();

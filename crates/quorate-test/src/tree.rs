@@ -44,9 +44,9 @@ pub fn output_text(output: &Output) -> Result<String, String> {
     }
 }
 
-/// Returns the path of a developer tool, which `scripts/tool` installs if necessary.
+/// Returns the path of a developer tool, which `scripts/install-tool` installs if necessary.
 pub fn tool(name: &str) -> PathBuf {
-    let found = output_text(&run(&path("scripts/tool"), &[name]));
+    let found = output_text(&run(&path("scripts/install-tool"), &[name]));
     PathBuf::from(found.unwrap_or_else(|error| panic!("this test needs {name}: {error}")).trim())
 }
 

@@ -1,4 +1,4 @@
-//! Runs a program without root, through `scripts/workstation`.
+//! Runs a program without root, through `scripts/testbed/run-as-workstation`.
 
 use std::{
     path::{Path, PathBuf},
@@ -9,14 +9,14 @@ use crate::{slow::Fault, tree};
 
 /// Returns a script that runs `quorate` in `dir` as the user of `home`, which contains `dir`.
 pub(crate) fn wrap(quorate: &Path, home: &Path, dir: &Path) -> PathBuf {
-    let workstation = tree::path("scripts/workstation");
+    let workstation = tree::path("scripts/testbed/run-as-workstation");
     write_wrapper(dir, &format!("{workstation:?} {home:?} env -C {dir:?} {quorate:?}"))
 }
 
 /// Like [`wrap`], for local mode. Commands find the members in `/proc`, which works only within one user namespace.
 /// The script enters that namespace until the second value is dropped.
 pub(crate) fn wrap_shared(quorate: &Path, home: &Path) -> (PathBuf, Fault) {
-    let mut shell = Command::new(tree::path("scripts/workstation"));
+    let mut shell = Command::new(tree::path("scripts/testbed/run-as-workstation"));
     shell.arg(home).arg("sh");
     let login = Fault::between(shell, "printf %s $$ >login.pid", ":");
 

@@ -1,7 +1,7 @@
 //! Supplies pregenerated etcd gRPC code to etcd-client, so that it compiles without `protoc`.
 //!
 //! This crate implements only the part of tonic-prost-build that the build script of etcd-client calls.
-//! `scripts/protocol` generates the code.
+//! `scripts/generate/protocol` generates the code.
 
 use std::{env, fs, io, path::PathBuf};
 
@@ -43,7 +43,7 @@ impl Builder {
         if self.server || release != wanted {
             return Err(io::Error::other(format!(
                 "only client code for etcd-client {release} is pregenerated, but {wanted} is being built; \
-                 run scripts/protocol"
+                 run scripts/generate/protocol"
             )));
         }
         let folder = PathBuf::from(variable("OUT_DIR")?);

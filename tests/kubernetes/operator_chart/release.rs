@@ -41,7 +41,9 @@ impl OlderChart {
     /// nodes need that build's image, `quorate:BUILD`.
     pub fn find() -> Self {
         let released = std::env::var_os("QUORATE_RELEASED");
-        let dir = PathBuf::from(released.expect("set QUORATE_RELEASED to the output of scripts/build/earlier-release"));
+        let dir = PathBuf::from(
+            released.expect("set QUORATE_RELEASED to the output of scripts/build/earlier-release"),
+        );
         let build = dir
             .file_name()
             .and_then(|name| name.to_str())
