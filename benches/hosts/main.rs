@@ -149,7 +149,7 @@ fn footprint(report: &mut Report, hosts: &Hosts) {
     up.write_spec(&format!("{{size: 3, version: {}}}", hosts.binary.version));
     up.run();
     up.wait_ready(3);
-    let engine = hosts.engine();
+    let engine = hosts.leading_agent();
     let name = |host| {
         if host == engine {
             "the leading agent"

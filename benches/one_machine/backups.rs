@@ -280,7 +280,7 @@ fn guard_memory(binary: &Binary, store: &Path) -> u64 {
         Some(Source { own: "demo".into(), url: text(store), cluster: None, at: None, seen: None });
     guard.start();
     guard.request_start(&admission(ClusterState::New, std::slice::from_ref(&guard)));
-    wait_until("the member is ready", || guard.ready());
+    wait_until("the member is ready", || guard.is_ready());
     peak_kib(guard.pid())
 }
 

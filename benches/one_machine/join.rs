@@ -67,7 +67,7 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
     row("no change", at_old(), &mut || sleep(Duration::from_secs(15)));
 
     let (etcdctl, mut learner, mut id) =
-        (Etcdctl::at(binary, &urls, ""), old.prepare("learner"), String::new());
+        (Etcdctl::new(binary, &urls, ""), old.prepare("learner"), String::new());
     let until_done = |command: String| {
         wait_until(&command, || {
             sleep(Duration::from_millis(500));

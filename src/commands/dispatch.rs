@@ -37,7 +37,7 @@ use super::{
 pub async fn main(build: Build) -> process::ExitCode {
     let result = match become_etcdctl(args_os()) {
         Ok(()) => {
-            let cli = Cli::of(args_os()).unwrap_or_else(|error| error.exit());
+            let cli = Cli::parse_words(args_os()).unwrap_or_else(|error| error.exit());
             Box::pin(run(cli, build)).await
         }
         Err(error) => Err(error),
@@ -143,8 +143,8 @@ pub(crate) async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
         Command::Report(args) => Box::pin(report::run(&args, build)).await,
         Command::Inspect(args) => Box::pin(inspect::run(&args)).await,
         Command::Export { which: cluster_args, to } => match cluster_args.target.location() {
-            Local(dir) => Box::pin(export::of_local(existing(&dir)?)).await?.write(&to),
-            Hosts(dir) => Box::pin(export::of_hosts(&Admin::open(dir)?)).await?.write(&to),
+            Local(dir) => Box::pin(export::for_local(existing(&dir)?)).await?.write(&to),
+            Hosts(dir) => Box::pin(export::for_hosts(&Admin::open(dir)?)).await?.write(&to),
             Kubernetes => Box::pin(kubernetes::export(&cluster_args.target, cluster_args.cluster.as_deref()))
                 .await?
                 .write(&to),

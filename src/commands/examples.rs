@@ -401,7 +401,7 @@ mod tests {
     /// Parses a command line up to the first pipe or redirection.
     fn assert_parses(line: &str) {
         let args = line.split(' ').take_while(|arg| !["|", "<", ">"].contains(arg));
-        if let Err(error) = Cli::of(args.map(OsString::from)) {
+        if let Err(error) = Cli::parse_words(args.map(OsString::from)) {
             panic!("{line}: {error}");
         }
     }

@@ -28,7 +28,7 @@ use super::{
 };
 
 pub(super) async fn run(cluster: &impl Direct, output: ExplainOutput) -> Result<(), CommandError> {
-    let explanation = of(cluster).await?;
+    let explanation = observe(cluster).await?;
     if let Some(reason) = cluster.missing_reconciler().await {
         exit::warn(&reason);
     }
@@ -36,7 +36,7 @@ pub(super) async fn run(cluster: &impl Direct, output: ExplainOutput) -> Result<
 }
 
 /// Observes a cluster and explains the decision that follows.
-pub(super) async fn of(cluster: &impl Direct) -> Result<Explanation, CommandError> {
+pub(super) async fn observe(cluster: &impl Direct) -> Result<Explanation, CommandError> {
     let (observed, reported) = cluster.observed_and_shown().await?;
     let comparison = reported.as_ref().map(last_comparison);
     let generation = observed.generation;
@@ -64,7 +64,7 @@ pub(super) async fn of(cluster: &impl Direct) -> Result<Explanation, CommandErro
     let now = Timestamp::now();
     let ruling = plan::apply_rules(&world, now);
     let status = plan::status::describe(&world, &ruling.decision, None, None, now);
-    let explanation = Explanation::new(name, &status, DecisionStatus::of(&ruling), members);
+    let explanation = Explanation::new(name, &status, DecisionStatus::from_ruling(&ruling), members);
 
     // Having nothing to do does not mean that the spec is applied, which only the status tells.
     if ruling.decision == plan::Decision::Settled {

@@ -138,14 +138,14 @@ fn steps_header(status: &ClusterStatus) -> String {
 }
 
 /// Builds the export of a cluster in local mode.
-pub(super) async fn of_local(dir: &ClusterDir) -> Result<Export, CommandError> {
+pub(super) async fn for_local(dir: &ClusterDir) -> Result<Export, CommandError> {
     let authorities =
         Sides { peer: read_authorities(dir, Side::Peer)?, client: read_authorities(dir, Side::Client)? };
     build(dir, dir, authorities, BTreeMap::new(), false).await
 }
 
 /// Builds the export of a cluster on hosts.
-pub(super) async fn of_hosts(admin: &Admin) -> Result<Export, CommandError> {
+pub(super) async fn for_hosts(admin: &Admin) -> Result<Export, CommandError> {
     let replica = admin.survey().await?.replica;
     let state = &replica.register;
 

@@ -107,7 +107,7 @@ mod tests {
             ("quorate host list", Some("on a Linux machine")),
             ("quorate operator --image quorate", Some("container image")),
         ] {
-            let command = Cli::of(line.split(' ').map(OsString::from)).unwrap().command;
+            let command = Cli::parse_words(line.split(' ').map(OsString::from)).unwrap().command;
             assert!(require_for(&command, "linux").is_ok(), "{line}");
             let refusal = require_for(&command, "macos").err();
             let is_expected = match (&refusal, advice) {

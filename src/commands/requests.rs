@@ -22,7 +22,7 @@ impl Target {
         Ok(match self.location() {
             Location::Local(dir) => Box::new(dir),
             Location::Hosts(dir) => Box::new(Admin::open(dir)?),
-            Location::Kubernetes => Box::new(KubernetesClient::of(self, name).await?),
+            Location::Kubernetes => Box::new(KubernetesClient::new(self, name).await?),
         })
     }
 }
@@ -88,7 +88,7 @@ async fn check(
     match client.situation(request).await {
         Ok(situation) => {
             let warnings = situation.check(request).map_err(|error| CommandError::refused(&[error]))?;
-            let baseline = Baseline::of(situation.spec.size, &situation.status);
+            let baseline = Baseline::new(situation.spec.size, &situation.status);
             Ok(Some(Accepted { warnings, rotated: situation.rotated(), baseline }))
         }
         Err(error) if matches!(request, Request::RotateCertificates) => Err(error),

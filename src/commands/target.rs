@@ -104,7 +104,7 @@ impl Cli {
     ///
     /// # Errors
     /// Returns an error if the command line is invalid, or if it requests help or the version.
-    pub fn of(words: impl IntoIterator<Item = OsString>) -> Result<Self, clap::Error> {
+    pub fn parse_words(words: impl IntoIterator<Item = OsString>) -> Result<Self, clap::Error> {
         let words = with_target_flags_last(words.into_iter().collect());
         let binary = words.first().and_then(|binary| Path::new(binary).file_stem());
         let is_plugin = binary.is_some_and(|name| name == PLUGIN);
@@ -270,7 +270,7 @@ mod tests {
     use super::*;
 
     fn parse(line: &str) -> Result<Cli, clap::Error> {
-        Cli::of(line.split_whitespace().map(OsString::from))
+        Cli::parse_words(line.split_whitespace().map(OsString::from))
     }
 
     fn target(line: &str) -> Target {

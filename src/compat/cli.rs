@@ -79,7 +79,7 @@ impl Cli {
     /// # Errors
     /// Returns an error if the command line is invalid, or if it requests help or the version.
     pub fn of(words: impl IntoIterator<Item = OsString>) -> Result<Self, clap::Error> {
-        Self::from_current(current::Cli::of(words)?)
+        Self::from_current(current::Cli::parse_words(words)?)
     }
 
     fn from_current(current::Cli { log_format, command }: current::Cli) -> Result<Self, clap::Error> {
@@ -299,7 +299,7 @@ mod tests {
         ] {
             let Cli { log_format, command } = parse(line).unwrap();
             let converted = current::Cli { log_format, command: current::Command::from_released(command) };
-            let direct = current::Cli::of(line.split(' ').map(OsString::from)).unwrap();
+            let direct = current::Cli::parse_words(line.split(' ').map(OsString::from)).unwrap();
             assert_eq!(format!("{converted:?}"), format!("{direct:?}"));
         }
         let rotation = Cli::try_parse_from(["quorate", "rotate-certificates"]).unwrap();

@@ -6,7 +6,7 @@ use futures::{StreamExt, stream};
 use hyper::{Request, header::CONTENT_TYPE};
 use kube::Client;
 use quorate_test::{
-    cases::{self, Case, Verdict},
+    cases::{self, Case, ValidationResult},
     kubectl::{Namespace, TIMEOUT_FLAG, WAIT_TIMEOUT},
     kubernetes::namespace::runtime,
 };
@@ -53,7 +53,7 @@ async fn check_case(
     }
     let response = match case.verdict {
         // kubectl drops these fields before the server sees them, so the case must go through kubectl.
-        Verdict::Dropped(_) => {
+        ValidationResult::Dropped(_) => {
             let output =
                 namespace.run(&["apply", "--dry-run=server", "--filename", "-"], &case.manifest(&case.after));
             if output.ok { Ok(()) } else { Err(output.err) }
@@ -61,9 +61,9 @@ async fn check_case(
         _ => apply(client, namespace, &case, &case.after, "&dryRun=All").await,
     };
     let right = match (&response, case.verdict) {
-        (Ok(()), Verdict::Accepted | Verdict::Dropped(_)) => true,
-        (Err(error), Verdict::Refused(words)) => error.contains(words),
-        (Err(error), Verdict::Malformed(_)) => {
+        (Ok(()), ValidationResult::Accepted | ValidationResult::Dropped(_)) => true,
+        (Err(error), ValidationResult::Refused(words)) => error.contains(words),
+        (Err(error), ValidationResult::Malformed(_)) => {
             let messages =
                 ["is invalid", "unknown field", "failed to create typed patch object", "BadRequest"];
             messages.iter().any(|message| error.contains(message))

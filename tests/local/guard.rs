@@ -360,7 +360,7 @@ fn invalid_and_late_requests_are_rejected() {
     assert_eq!(guard.request_start(&alone).0, 200);
     wait_until("the guard to be ready", || {
         let (code, _) = guard.request("GET /ready", &[], "").unwrap();
-        assert!(code != 200 || guard.ready(), "the guard reported ready before etcd did");
+        assert!(code != 200 || guard.is_ready(), "the guard reported ready before etcd did");
         code == 200
     });
     assert_eq!(guard.request_start(&alone), (200, String::new()), "a repeated start request is accepted");

@@ -56,7 +56,7 @@ quorate_test::test_each_version!(clients_write_watch_and_hold_leases_all_the_tim
 
 fn clients_write_watch_and_hold_leases_all_the_time(minor: Minor) {
     let mut old = Cluster::start(&binary(minor), 3, &[]);
-    let (watcher, only_old) = (Watcher::start(Etcdctl::at(&old.binary, &urls(&old), "")), urls(&old));
+    let (watcher, only_old) = (Watcher::start(Etcdctl::new(&old.binary, &urls(&old), "")), urls(&old));
     let load = Load::at(Arc::new(move || only_old.clone()), RATE);
     let up = join(&old, "");
     let status = up.status();
@@ -77,7 +77,7 @@ fn clients_write_watch_and_hold_leases_all_the_time(minor: Minor) {
     // The status lists the source members too, which clients must have left by now.
     let only_new = Vec::from_iter(endpoints(&up.dir()).into_iter().filter(|url| !urls(&old).contains(url)));
     let (load, watcher) =
-        (Load::start(&up.dir(), RATE), Watcher::start(Etcdctl::at(&old.binary, &only_new, "")));
+        (Load::start(&up.dir(), RATE), Watcher::start(Etcdctl::new(&old.binary, &only_new, "")));
     finish_migration(&up, "finish");
     up.wait_ready(3);
     assert_undisturbed(load);
@@ -106,14 +106,14 @@ fn an_unsuitable_source_cluster_is_rejected_and_unchanged() {
 
     fs::write(keys.path().join("password"), "sesame").unwrap();
     for expected in ["user add root:sesame", "auth enable"] {
-        Etcdctl::at(&old.binary, &urls(&other), "").run(expected);
+        Etcdctl::new(&old.binary, &urls(&other), "").run(expected);
     }
     refused(
         &joiner(&other, &urls(&other), &format!("login: {{folder: {}}}", keys.path().display())),
         "JSON Web Tokens",
     );
 
-    let etcdctl = Etcdctl::at(&old.binary, &all, "");
+    let etcdctl = Etcdctl::new(&old.binary, &all, "");
     let mut added = String::new();
     wait_until("etcd accepts a learner", || {
         let words = format!("member add late --learner --peer-urls=http://127.0.0.1:{}", free_port());
@@ -139,7 +139,7 @@ fn an_unsuitable_source_cluster_is_rejected_and_unchanged() {
     old.members[0].wait_ready();
     refused(&joiner(&old, &all[..1], ""), "member \"m2\" is unreachable");
     assert!(
-        Etcdctl::at(&old.binary, &all[..1], "")
+        Etcdctl::new(&old.binary, &all[..1], "")
             .run("get none -w json")
             .contains("\"revision\":1,")
     );
@@ -164,7 +164,7 @@ fn the_source_ca_signs_until_it_is_rotated_and_the_cluster_is_exported() {
     old.members.iter_mut().for_each(|one| _ = one.wait_ready());
     let files = format!("--cacert={0}/ca.crt --cert={0}/tls.crt --key={0}/tls.key", keys.path().display());
     for expected in ["user add root --no-password", "auth enable"] {
-        Etcdctl::at(&old.binary, &urls(&old), &files).run(expected);
+        Etcdctl::new(&old.binary, &urls(&old), &files).run(expected);
     }
     let inspect = format!("inspect {} {files}", urls(&old)[0]);
     assert_refused(
@@ -210,7 +210,7 @@ fn the_source_ca_signs_until_it_is_rotated_and_the_cluster_is_exported() {
         read("username"),
         read("password")
     );
-    let found = Etcdctl::at(&old.binary, &[read("endpoints")], &flags)
+    let found = Etcdctl::new(&old.binary, &[read("endpoints")], &flags)
         .command("get --prefix load/")
         .current_dir(&out)
         .output();

@@ -7,7 +7,7 @@ use proptest::{prelude::*, sample::select};
 use quorate_api::{manifest, validate};
 use quorate_plan::options::REFUSED_FLAGS;
 use quorate_test::{
-    cases::{self, Case, Verdict},
+    cases::{self, Case, ValidationResult},
     crd::Crd,
 };
 use quorate_util::yaml;
@@ -24,7 +24,10 @@ fn quorates_validation_gives_the_expected_verdicts() {
 #[test]
 fn the_crd_gives_the_expected_verdicts() {
     let crd = Crd::new();
-    check_all_cases(|case| crd_verdict(&crd, case), |verdict| matches!(verdict, Verdict::Refused(_)));
+    check_all_cases(
+        |case| crd_verdict(&crd, case),
+        |verdict| matches!(verdict, ValidationResult::Refused(_)),
+    );
 }
 
 #[test]
@@ -128,7 +131,7 @@ proptest! {
                 name: "demo".into(),
                 before: old.cloned(),
                 after: new.clone(),
-                verdict: Verdict::Accepted,
+                verdict: ValidationResult::Accepted,
             };
             // Skip updates of a spec that could not have been created.
             if let Some(old) = old && !quorate_verdict(&Case { before: None, after: old.clone(), ..sample_case() }).is_empty() {
@@ -181,13 +184,15 @@ fn any_spec() -> impl Strategy<Value = String> {
 }
 
 /// Validates every case with `judge`, and panics with the results that differ from the table.
-fn check_all_cases(judge: impl Fn(&Case) -> Errors, checks_message: impl Fn(Verdict) -> bool) {
+fn check_all_cases(judge: impl Fn(&Case) -> Errors, checks_message: impl Fn(ValidationResult) -> bool) {
     let mut wrong = Vec::new();
     for case in cases::all() {
         let error = judge(&case).join("\n");
         let right = match case.verdict {
-            Verdict::Accepted => error.is_empty(),
-            Verdict::Refused(words) | Verdict::Malformed(words) | Verdict::Dropped(words) => {
+            ValidationResult::Accepted => error.is_empty(),
+            ValidationResult::Refused(words)
+            | ValidationResult::Malformed(words)
+            | ValidationResult::Dropped(words) => {
                 !error.is_empty() && (error.contains(words) || !checks_message(case.verdict))
             }
         };
@@ -244,7 +249,7 @@ fn collect_messages(schema: &Value, messages: &mut BTreeSet<String>) {
 }
 
 fn sample_case() -> Case {
-    Case { name: "demo".into(), before: None, after: String::new(), verdict: Verdict::Accepted }
+    Case { name: "demo".into(), before: None, after: String::new(), verdict: ValidationResult::Accepted }
 }
 
 fn sample(name: &str, spec: &str) -> String {

@@ -12,7 +12,7 @@ use quorate_plan::{
 use super::rules::{list, rule};
 
 /// Returns the rule for the value of one option, or `None` if the option's type is the only constraint.
-pub(super) fn of_option(option: &EtcdOption) -> Option<Rule> {
+pub(super) fn allowed_values(option: &EtcdOption) -> Option<Rule> {
     let expression = match option.takes {
         AllowedValues::Numbers(from, to, others) => number_expression(from, to, others),
         AllowedValues::Words(words) => format!("self in {}", list(words)),

@@ -41,7 +41,7 @@ impl JsonSchema for EtcdSpec {
             if is_string {
                 add(&pointer, "maxLength", json!(rules::WORD_LENGTH));
             }
-            if let Some(rule) = option_rules::of_option(option) {
+            if let Some(rule) = option_rules::allowed_values(option) {
                 add(&pointer, RULES, json!([rule]));
             }
         }

@@ -246,7 +246,7 @@ fn describe_loss(
         .flat_map(|own| &own.backups)
         .filter(|backup| backup.is_verified());
 
-    let directory = store.named(&owner_directory(store.prefix(), owner));
+    let directory = store.url_for(&owner_directory(store.prefix(), owner));
     let is_in_this_store = path.starts_with(&format!("{directory}/"));
     if !is_in_this_store {
         return match verified.next() {

@@ -48,7 +48,7 @@ pub(super) enum SettingsError {
 
 impl Cloud {
     /// Returns the API that a URL scheme selects.
-    pub(super) fn of(scheme: &str) -> Option<Self> {
+    pub(super) fn from_scheme(scheme: &str) -> Option<Self> {
         match scheme {
             "s3" | "s3a" => Some(Self::S3),
             "gs" => Some(Self::Google),

@@ -66,14 +66,14 @@ impl Flusher {
         self.ticket()
     }
 
-    pub(crate) fn served(&self, ticket: Ticket) {
+    pub(crate) fn mark_served(&self, ticket: Ticket) {
         self.0.send_modify(|requests| {
             requests.completed = ticket;
             requests.succeeded = true;
         });
     }
 
-    pub(crate) fn failed(&self) {
+    pub(crate) fn mark_failed(&self) {
         self.0.send_modify(|requests| {
             requests.completed = requests.requested;
             requests.succeeded = false;

@@ -451,7 +451,7 @@ impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::File(path) | Self::Folder(path) => path.display().fmt(f),
-            Self::Object(store, _) => f.write_str(&store.named(store.prefix())),
+            Self::Object(store, _) => f.write_str(&store.url_for(store.prefix())),
             Self::Survivor(name, _) => write!(f, "the data of member {name}"),
             Self::Backup(store, found, _) => f.write_str(&describe(store, found)),
         }

@@ -372,7 +372,7 @@ impl<'s> Session<'s> {
                 due = Instant::now() + INTERVAL;
 
                 if let Some((_, ticket)) = reached {
-                    self.flusher.served(ticket);
+                    self.flusher.mark_served(ticket);
                 }
                 report(RecorderProgress::Recorded(buffer.done));
 

@@ -142,13 +142,13 @@ async fn replay_in_rounds(
     let mut reached = Replayed { revision: begin, time: None };
     let total = u64::try_from(until - begin).unwrap_or_default();
 
-    let mut pipeline = Pipeline::to(etcd.client()).await?;
+    let mut pipeline = Pipeline::connect(etcd.client()).await?;
     while let Some(segment) = segments.next().await? {
         if budget == 0 {
             drop(pipeline);
             finish_round(etcd, reached.revision, file, work).await?;
             (etcd, budget) = begin_round(binaries, file, work).await?;
-            pipeline = Pipeline::to(etcd.client()).await?;
+            pipeline = Pipeline::connect(etcd.client()).await?;
         }
 
         on_progress("replaying", u64::try_from(reached.revision - begin).unwrap_or_default(), total);

@@ -123,7 +123,7 @@ pub(super) async fn after_backup(
     };
     let timeline = store.timeline(directory, usize::MAX).await?;
 
-    let written = store.written(&verified.manifest()).await?;
+    let written = store.modified_at(&verified.manifest()).await?;
     let now = written.unwrap_or(Timestamp::MAX).min(verified.time);
     let confirmed = confirmed_present(&timeline, verified, now);
     apply(store, timeline, keep, now, confirmed).await

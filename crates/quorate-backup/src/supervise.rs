@@ -105,7 +105,7 @@ pub async fn supervise<E: Display>(
             // A backup deletes what has expired.
             Ok(Err(RecordError::Store(error))) if error.is_full() => {
                 report_failure(state, error.to_string());
-                flusher.failed();
+                flusher.mark_failed();
 
                 let outcome = tokio::select! {
                     outcome = back_up() => outcome,
@@ -138,7 +138,7 @@ pub async fn supervise<E: Display>(
             report_failure(state, reason);
         }
 
-        flusher.failed();
+        flusher.mark_failed();
         tokio::select! {
             () = tokio::time::sleep(delay) => {}
             _ = flusher.requested() => {}
@@ -146,7 +146,7 @@ pub async fn supervise<E: Display>(
     }
 
     loop {
-        flusher.failed();
+        flusher.mark_failed();
         flusher.requested().await;
     }
 }

@@ -91,7 +91,7 @@ impl From<&crate::Pass> for Pass {
 
         Self {
             status: pass.status.released.clone(),
-            decision: (&crate::shown(&pass.decision, &pass.outcomes, pass.rest)).into(),
+            decision: (&crate::decision_for_status(&pass.decision, &pass.outcomes, pass.rest)).into(),
             outcomes: outcomes.collect(),
             rest: pass.rest,
         }

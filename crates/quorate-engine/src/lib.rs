@@ -135,7 +135,7 @@ pub struct Pass {
 }
 
 /// Returns the decision as the status shows it: a wait with the error, if a step failed.
-fn shown(decision: &Decision, outcomes: &[Outcome], delay: Duration) -> Decision {
+fn decision_for_status(decision: &Decision, outcomes: &[Outcome], delay: Duration) -> Decision {
     match outcomes.iter().find_map(|outcome| outcome.error.as_ref()) {
         Some(error) => decision.after_failure(error, delay),
         None => decision.clone(),
@@ -259,11 +259,11 @@ impl<P: Platform> Engine<P> {
         let (outcomes, idle_time) = self.act(&world, &ruling.decision).await;
         let has_drained = routing::add_drains(&mut world, &outcomes, now);
 
-        let shown = shown(&ruling.decision, &outcomes, idle_time);
+        let shown = decision_for_status(&ruling.decision, &outcomes, idle_time);
         let previous = self.status();
         let mut released = plan::status::describe(&world, &shown, generation, previous, now);
         plan::status::add_failures(&mut released, &self.platform.optional_failures(), previous, now);
-        let mut status = Status { released, added: AddedStatus::of(&world, &ruling, now) };
+        let mut status = Status { released, added: AddedStatus::new(&world, &ruling, now) };
 
         self.route(&world, &status).await?;
         if let Some(store) = &world.auth {

@@ -121,7 +121,7 @@ impl MemberClient {
         // and learners do not serve that call.
         let has_alarm = is_serving && status.errors().iter().any(|error| error.contains("alarm"));
 
-        let check_readiness = async { is_serving && (known_ready || self.ready().await) };
+        let check_readiness = async { is_serving && (known_ready || self.is_ready().await) };
         let read_alarms = async {
             if has_alarm {
                 self.alarms().await.unwrap_or_default()
@@ -356,8 +356,8 @@ impl MemberClient {
                 let failure = match tokio::time::timeout(self.deadline(call), work(connection.clone())).await
                 {
                     Ok(Ok(response)) => return Ok(response),
-                    Ok(Err(error)) => Failure::of_client(call, member, &error),
-                    Err(_) => Failure::unanswered(call, member, self.deadline(call)),
+                    Ok(Err(error)) => Failure::from_client_error(call, member, &error),
+                    Err(_) => Failure::timed_out_after(call, member, self.deadline(call)),
                 };
 
                 let Some(same_work) = retry.take() else {

@@ -50,11 +50,11 @@ impl Failure {
 
     /// Creates the failure for a call that exceeded its deadline.
     pub(super) fn timed_out(call: Call, member: &str) -> Self {
-        Self::unanswered(call, member, call.deadline())
+        Self::timed_out_after(call, member, call.deadline())
     }
 
     /// Like [`Self::timed_out`], for a call that waited for `deadline`.
-    pub(super) fn unanswered(call: Call, member: &str, deadline: std::time::Duration) -> Self {
+    pub(super) fn timed_out_after(call: Call, member: &str, deadline: std::time::Duration) -> Self {
         let message = format!("no response within {} s", deadline.as_secs_f64());
         Self::new(call, member, RawError::NoAnswer, message)
     }
@@ -65,10 +65,10 @@ impl Failure {
     }
 
     /// Converts the error of an HTTP request.
-    pub(super) fn of_http(call: Call, url: &str, error: &HttpError) -> Self {
+    pub(super) fn from_http_error(call: Call, url: &str, error: &HttpError) -> Self {
         let response = match error {
             HttpError::NotSent(_) => RawError::NotSent,
-            HttpError::NoAnswer(deadline) => return Self::unanswered(call, url, *deadline),
+            HttpError::NoAnswer(deadline) => return Self::timed_out_after(call, url, *deadline),
             HttpError::TooLarge | HttpError::Url(_) => RawError::Nonsense,
             HttpError::Lost(_) => RawError::Lost,
         };
@@ -83,7 +83,7 @@ impl Failure {
     }
 
     /// Converts an error of etcd-client.
-    pub(super) fn of_client(call: Call, member: &str, error: &etcd_client::Error) -> Self {
+    pub(super) fn from_client_error(call: Call, member: &str, error: &etcd_client::Error) -> Self {
         let etcd_client::Error::GRpcStatus(status) = error else {
             return Self::new(call, member, RawError::Lost, chain(error));
         };

@@ -58,7 +58,7 @@ impl MemberClient {
     /// Fails if the watch cannot be created.
     pub async fn history(&self, from: i64) -> Result<History> {
         let member = self.inner.endpoint.client_url.clone();
-        let to_failure = |error| Failure::of_client(Call::Watch, &member, &error);
+        let to_failure = |error| Failure::from_client_error(Call::Watch, &member, &error);
         let connection = Connection::logged_in(&member, self.inner.http.credentials())
             .await
             .map_err(to_failure)?;
@@ -111,7 +111,7 @@ impl History {
     /// Fails if the connection is broken.
     pub async fn request_progress(&mut self) -> Result<()> {
         let result = self.stream.request_progress().await;
-        result.map_err(|error| Failure::of_client(Call::Watch, &self.member, &error))
+        result.map_err(|error| Failure::from_client_error(Call::Watch, &self.member, &error))
     }
 
     /// Returns the next message. This method is cancel safe.
@@ -123,7 +123,8 @@ impl History {
             let deadline = self.last_message + Call::Watch.deadline();
             let response = timeout_at(deadline, self.stream.message()).await;
             let response = response.map_err(|_| Failure::timed_out(Call::Watch, &self.member))?;
-            let response = response.map_err(|error| Failure::of_client(Call::Watch, &self.member, &error))?;
+            let response =
+                response.map_err(|error| Failure::from_client_error(Call::Watch, &self.member, &error))?;
 
             self.last_message = Instant::now();
             let Some(response) = response else {

@@ -23,8 +23,8 @@ impl MemberClient {
 
         self.observed(call, async {
             let result = self.inner.http.get_as(Side::Client, &url, self.deadline(call)).await;
-            let reply = result.map_err(|error| Failure::of_http(call, &url, &error))?;
-            Ok(read(Metrics::read(&reply.body)))
+            let reply = result.map_err(|error| Failure::from_http_error(call, &url, &error))?;
+            Ok(read(Metrics::parse(&reply.body)))
         })
         .await
     }
@@ -40,14 +40,14 @@ pub async fn active_peers(client: &MemberClient) -> Result<BTreeSet<MemberId>, F
 
 /// Returns the report in the response of a member's `/metrics`. It lacks the cluster ID, the alarms and the readiness.
 pub fn report_in_metrics(body: &[u8]) -> Option<Report> {
-    Metrics::read(body).report()
+    Metrics::parse(body).report()
 }
 
 /// Metrics in the Prometheus text format, with one `name{label="value"} number` on each line.
 pub(super) struct Metrics<'a>(Cow<'a, str>);
 
 impl<'a> Metrics<'a> {
-    pub(super) fn read(body: &'a [u8]) -> Self {
+    pub(super) fn parse(body: &'a [u8]) -> Self {
         Self(String::from_utf8_lossy(body))
     }
 
@@ -132,12 +132,12 @@ fn parse_active_peer(line: &str) -> Option<MemberId> {
 #[test]
 fn a_metric_is_matched_by_its_full_name() {
     let text = b"# TYPE etcd_a gauge\netcd_a_total 7\netcd_a{id=\"9\"} 1\netcd_a 2.1266432e+07\n";
-    assert_eq!(Metrics::read(text).value("etcd_a"), Some(21_266_432.0));
-    assert_eq!(Metrics::read(text).value("etcd"), None);
+    assert_eq!(Metrics::parse(text).value("etcd_a"), Some(21_266_432.0));
+    assert_eq!(Metrics::parse(text).value("etcd"), None);
 }
 
 #[test]
 fn a_peer_that_has_disconnected_is_not_active() {
     let text = b"etcd_network_active_peers{Local=\"1\",Remote=\"2a\"} 1\netcd_network_active_peers{Local=\"1\",Remote=\"3\"} 0\n";
-    assert_eq!(Metrics::read(text).active_peers(), [MemberId(0x2a)].into());
+    assert_eq!(Metrics::parse(text).active_peers(), [MemberId(0x2a)].into());
 }

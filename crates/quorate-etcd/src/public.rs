@@ -53,7 +53,7 @@ impl MemberClient {
     /// Fails if the metric is unavailable.
     pub async fn raft_snapshots(&self) -> Result<u64> {
         let read = |reply: &Reply| {
-            let count = Metrics::read(&reply.body).value(RAFT_SNAPSHOTS);
+            let count = Metrics::parse(&reply.body).value(RAFT_SNAPSHOTS);
             count
                 .map(|count| count as u64)
                 .ok_or_else(|| format!("metric {RAFT_SNAPSHOTS} is missing"))
@@ -111,7 +111,7 @@ impl MemberClient {
     pub async fn has_reached(&self, peer: MemberId) -> Result<bool> {
         let read = |reply: &Reply| {
             require_ok(reply)?;
-            let round_trip_time = Metrics::read(&reply.body)
+            let round_trip_time = Metrics::parse(&reply.body)
                 .sum("etcd_network_peer_round_trip_time_seconds_sum", &format!("To=\"{peer}\""));
             Ok(round_trip_time > 0.0)
         };
@@ -125,7 +125,7 @@ impl MemberClient {
     /// Fails if the metrics are unavailable.
     pub async fn traffic(&self) -> Result<(u64, u64)> {
         let read = |reply: &Reply| {
-            let metrics = Metrics::read(&reply.body);
+            let metrics = Metrics::parse(&reply.body);
             let received = |service| metrics.sum("grpc_server_msg_received_total", service) as u64;
             let watches = metrics
                 .value("etcd_debugging_mvcc_watcher_total")
@@ -138,7 +138,7 @@ impl MemberClient {
 
     async fn values<const N: usize>(&self, names: [&'static str; N]) -> Result<[f64; N]> {
         let read = |reply: &Reply| {
-            let metrics = Metrics::read(&reply.body);
+            let metrics = Metrics::parse(&reply.body);
             let mut values = [0.0; N];
             for (value, name) in values.iter_mut().zip(names) {
                 *value = metrics.value(name).ok_or_else(|| format!("metric {name} is missing"))?;
@@ -157,14 +157,14 @@ impl MemberClient {
     /// Fails if the metrics or the cluster ID are unavailable.
     pub(super) async fn public_report(&self, known_ready: bool) -> Result<Report> {
         let read = |reply: &Reply| {
-            Metrics::read(&reply.body)
+            Metrics::parse(&reply.body)
                 .report()
                 .ok_or_else(|| "the metrics do not identify the member".to_owned())
         };
         let (report, cluster_id, ready, alarm) = tokio::join!(
             self.get(Call::Metrics, Side::Client, self.metrics_url(), "metrics", read),
             self.cluster_id(),
-            async { known_ready || self.ready().await },
+            async { known_ready || self.is_ready().await },
             self.alarm(),
         );
 
@@ -204,7 +204,7 @@ impl MemberClient {
     ///
     /// The corruption check is excluded. One member's CORRUPT alarm would make every member unready, and the
     /// corrupt member could then never be replaced.
-    pub(super) async fn ready(&self) -> bool {
+    pub(super) async fn is_ready(&self) -> bool {
         let path = "readyz?exclude=data_corruption";
         let status = self
             .get(Call::Ready, Side::Client, self.metrics_url(), path, |reply| Ok(reply.status))
@@ -239,7 +239,7 @@ impl MemberClient {
         let url = format!("{}/{path}", base_url.trim_end_matches('/'));
         self.observed(call, async {
             let result = self.inner.http.get_as(side, &url, self.deadline(call)).await;
-            let reply = result.map_err(|error| Failure::of_http(call, &url, &error))?;
+            let reply = result.map_err(|error| Failure::from_http_error(call, &url, &error))?;
             read(&reply).map_err(|error| Failure::unexpected_response(call, &url, error))
         })
         .await

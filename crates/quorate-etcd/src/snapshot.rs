@@ -88,7 +88,7 @@ impl MemberClient {
 
 impl Snapshot {
     async fn begin(client_url: &str, credentials: &Credentials) -> Result<Self, Failure> {
-        let to_failure = |error| Failure::of_client(Call::Snapshot, client_url, &error);
+        let to_failure = |error| Failure::from_client_error(Call::Snapshot, client_url, &error);
         let mut connection = Connection::logged_in(client_url, credentials).await.map_err(to_failure)?;
         let result = tokio::time::timeout(Call::Snapshot.deadline(), connection.maintenance.snapshot()).await;
         let stream = result
@@ -149,7 +149,7 @@ impl Snapshot {
         // The deadline applies to each chunk.
         let received = tokio::time::timeout(Call::Snapshot.deadline(), self.stream.message()).await;
         let received = received.map_err(|_| Failure::timed_out(Call::Snapshot, &self.member))?;
-        received.map_err(|error| Failure::of_client(Call::Snapshot, &self.member, &error))
+        received.map_err(|error| Failure::from_client_error(Call::Snapshot, &self.member, &error))
     }
 }
 

@@ -211,7 +211,7 @@ impl Driver<ProcessPlatform> for LocalDriver<'_> {
 
 /// Returns a shell `export` command with the variables that etcdctl needs to reach the cluster.
 pub fn etcdctl(status: &ClusterStatus, dir: &ClusterDir) -> String {
-    EtcdctlAccess::of(status, dir).export(dir)
+    EtcdctlAccess::new(status, dir).export(dir)
 }
 
 /// How etcdctl connects to a cluster.
@@ -226,7 +226,7 @@ pub struct EtcdctlAccess {
 
 impl EtcdctlAccess {
     /// Returns the access to the ready members.
-    pub fn of(status: &ClusterStatus, dir: &ClusterDir) -> Self {
+    pub fn new(status: &ClusterStatus, dir: &ClusterDir) -> Self {
         let urls: Vec<_> = status
             .members
             .iter()

@@ -131,7 +131,7 @@ impl Access {
 
     /// Returns credentials with short-lived certificates like those that the new members and the operator
     /// will get. A certificate is omitted if its CA cannot sign.
-    pub(super) fn signed(&self) -> Credentials {
+    pub(super) fn issue_credentials(&self) -> Credentials {
         Credentials {
             client: self.issue_tls_config(Side::Client),
             peer: self.issue_tls_config(Side::Peer),
@@ -168,7 +168,7 @@ impl Access {
                     .map_err(|error| JoinError(format!("ca.crt, tls.crt, tls.key: {error}")))?;
                 Some(Arc::new(config))
             }
-            _ => self.signed().client.or_else(|| self.anonymous()),
+            _ => self.issue_credentials().client.or_else(|| self.anonymous()),
         };
 
         let [user, password, bitnami_password] = LOGIN.map(|name| self.0.get(name));

@@ -216,7 +216,7 @@ impl Joiner<'_> {
             source.client.change_auth(add_user, password.clone()).await?;
         }
 
-        let http = Http::with(access.signed().with_password(password));
+        let http = Http::with(access.issue_credentials().with_password(password));
         let admin = MemberClient::new(source.client.endpoint().clone(), http, None);
         if source.auth.enabled {
             let source_uses_jwt = admin.signs_tokens().await.ok_or_else(|| login_error(source))?;

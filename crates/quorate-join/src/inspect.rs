@@ -250,7 +250,7 @@ async fn access_obstacles(members: &[Inspected], tls: Sides<bool>, access: &Acce
         }
     }
 
-    let http = Http::with(access.signed());
+    let http = Http::with(access.issue_credentials());
     let failures = join_all(members.iter().map(|member| check_connectivity(member, &http))).await;
     obstacles.extend(failures.into_iter().flatten());
 

@@ -106,7 +106,7 @@ impl Members {
     ) -> Result<(i64, Page), KeysError> {
         match self.call(async |client| client.page(range, revision, limit).await).await {
             Ok((id, current, page)) => {
-                self.check(id)?;
+                self.check_cluster_id(id)?;
                 Ok((current, page))
             }
             Err(KeysError::Etcd(failure)) if failure.is_compacted() => Err(KeysError::Compacted(revision)),
@@ -115,7 +115,7 @@ impl Members {
     }
 
     /// Fails if a response came from another cluster. A restored cluster can have the same addresses.
-    pub(crate) fn check(&self, id: ClusterId) -> Result<(), KeysError> {
+    pub(crate) fn check_cluster_id(&self, id: ClusterId) -> Result<(), KeysError> {
         if id == self.id {
             Ok(())
         } else {

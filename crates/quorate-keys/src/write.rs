@@ -70,7 +70,7 @@ async fn apply_batch(members: &Members, batch: &[GuardedChange]) -> Result<Vec<W
 async fn apply_transaction(members: &Members, writes: &[GuardedChange]) -> Result<Written, KeysError> {
     match members.call(async |client| client.apply_guarded(writes).await).await {
         Ok((id, has_succeeded)) => {
-            members.check(id)?;
+            members.check_cluster_id(id)?;
             Ok(if has_succeeded { Written::Done } else { Written::Changed })
         }
         Err(KeysError::Etcd(failure)) if failure.is_too_large() => Ok(Written::TooLarge),

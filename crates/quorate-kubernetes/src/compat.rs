@@ -83,7 +83,7 @@ pub async fn ensure(platform: &KubernetesPlatform) -> Result<Vec<String>, Kubern
     let lacks_role = cluster.status.as_ref().is_some_and(reports_missing_role);
     platform.set_missing_role(lacks_role.then_some(MissingRole { user: None }));
 
-    if !cluster.spec.paused && RestoreRequest::of(&*cluster).is_some() {
+    if !cluster.spec.paused && RestoreRequest::from_cluster(&*cluster).is_some() {
         withdraw_refused_restore(platform).await?;
     }
 
@@ -122,7 +122,7 @@ async fn withdraw_refused_restore(platform: &KubernetesPlatform) -> Result<(), K
 
 /// Parses the request to replace a cluster's data, if there is one.
 pub fn data_request(cluster: &EtcdCluster) -> Option<Result<DataRequest, serde_json::Error>> {
-    let request = RestoreRequest::of(cluster)?;
+    let request = RestoreRequest::from_cluster(cluster)?;
     Some(request.map(|request| DataRequest { asked: request.asked, from: request.from.released }))
 }
 

@@ -73,7 +73,7 @@ impl KubernetesError {
         match self {
             Self::Gone(_) => true,
             Self::Call(error) => {
-                error.namespace_terminating() || (error.not_found() && error.kind == quorate_api::KIND)
+                error.is_namespace_terminating() || (error.not_found() && error.kind == quorate_api::KIND)
             }
             _ => false,
         }
@@ -171,12 +171,12 @@ impl CallError {
     }
 
     /// Returns whether the request is not permitted.
-    pub(crate) fn forbidden(&self) -> bool {
+    pub(crate) fn is_forbidden(&self) -> bool {
         self.status().is_some_and(|status| status.code == 403)
     }
 
     /// Returns whether the request was rejected because the namespace is terminating.
-    pub(crate) fn namespace_terminating(&self) -> bool {
+    pub(crate) fn is_namespace_terminating(&self) -> bool {
         self.has_cause(NAMESPACE_TERMINATING)
     }
 

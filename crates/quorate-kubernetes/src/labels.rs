@@ -182,7 +182,7 @@ pub const SOLE_VOLUME: &str = "quorate.dev/alone";
 pub(crate) const VELERO: [&str; 2] = ["velero.io/backup-name", "velero.io/restore-name"];
 
 /// Returns the names of the Velero backup and restore that created an object with these labels.
-pub(crate) fn restore_of(labels: &BTreeMap<String, String>) -> Option<String> {
+pub(crate) fn velero_restore(labels: &BTreeMap<String, String>) -> Option<String> {
     let [backup, restore] = VELERO.map(|name| labels.get(name));
     Some(format!("{}/{}", backup?, restore?))
 }

@@ -336,7 +336,7 @@ async fn a_restored_cluster_adopts_only_its_own_volumes_and_never_starts_empty()
         match expected {
             Ok(adopts) => {
                 assert!(ensured.is_ok(), "{case}: {ensured:?}");
-                assert_eq!(ParsedCluster::of(&objects).unwrap().desired.adopt, adopts, "{case}");
+                assert_eq!(ParsedCluster::from_cache(&objects).unwrap().desired.adopt, adopts, "{case}");
             }
             Err(words) => assert!(ensured.unwrap_err().to_string().contains(words), "{case}"),
         }

@@ -130,18 +130,18 @@ pub struct Closing<'d> {
 impl<'d> Closing<'d> {
     /// Records whether the database in `data` is locked. Call this before signaling etcd to stop.
     pub fn of(data: &'d Path) -> Self {
-        Self { data, locked: matches!(database_open(data), Ok(true)) }
+        Self { data, locked: matches!(is_database_open(data), Ok(true)) }
     }
 
     /// Returns whether etcd has released the lock. Always returns `false` if the database was not locked at
     /// first, because a missing lock then proves nothing.
     pub fn done(&self) -> bool {
-        self.locked && matches!(database_open(self.data), Ok(false))
+        self.locked && matches!(is_database_open(self.data), Ok(false))
     }
 }
 
 /// Returns whether a process has locked the database.
-pub(crate) fn database_open(data: &Path) -> std::io::Result<bool> {
+pub(crate) fn is_database_open(data: &Path) -> std::io::Result<bool> {
     match File::open(data.join(DATABASE))?.try_lock_shared() {
         Ok(()) => Ok(false),
         Err(TryLockError::WouldBlock) => Ok(true),
@@ -158,7 +158,7 @@ mod tests {
     #[test]
     fn a_database_is_open_as_long_as_it_is_locked() {
         let dir = tempfile::tempdir().unwrap();
-        let database_open = |data: &Path| database_open(data).unwrap();
+        let database_open = |data: &Path| is_database_open(data).unwrap();
         let snap = dir.path().join("member/snap");
         fs::create_dir_all(&snap).unwrap();
         let database = File::create(snap.join("db")).unwrap();

@@ -234,6 +234,6 @@ fn lacks_memory() -> bool {
 }
 
 fn available_memory() -> Option<u64> {
-    let cgroup = Cgroup::of(std::process::id())?;
+    let cgroup = Cgroup::for_process(std::process::id())?;
     Some(cgroup.memory_limit()?.saturating_sub(cgroup.unreclaimable_memory()?))
 }

@@ -66,7 +66,7 @@ impl Authority {
             return Err(PkiError::NoAuthority);
         }
 
-        let signer = Signer::of(&key).ok_or(PkiError::NoKey)?;
+        let signer = Signer::from_key(&key).ok_or(PkiError::NoKey)?;
         if signer.subject_public_key_info() != facts.public_key {
             return Err(PkiError::Mismatch);
         }
@@ -105,7 +105,7 @@ impl Authority {
     /// # Errors
     /// Returns an error if a name is neither a DNS name nor an IP address, or if signing fails.
     pub fn issue(&self, request: &Request, now: Timestamp, lifetime: Duration) -> Result<Issued, PkiError> {
-        let signer = Signer::of(&self.key).ok_or(PkiError::NoKey)?;
+        let signer = Signer::from_key(&self.key).ok_or(PkiError::NoKey)?;
 
         let ca_lifetime = Duration::try_from(self.facts.until.duration_since(now)).unwrap_or_default();
         let mut params = params(&request.common_name, now, lifetime.min(ca_lifetime));

@@ -133,7 +133,7 @@ fn is_out_of_service(world: &World, entry: &ListedMember<'_>) -> bool {
     };
 
     let is_defragmenting = world.findings.defragmenting.as_ref() == Some(&member.name);
-    !is_defragmenting && (!entry.healthy(world) || member.closed.is_some())
+    !is_defragmenting && (!entry.is_healthy(world) || member.closed.is_some())
 }
 
 fn is_overdue(view: &View<'_>, member: &Incarnation) -> bool {

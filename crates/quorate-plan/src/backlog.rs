@@ -27,7 +27,7 @@ pub struct Base {
 
 impl Base {
     /// Returns `None` if the backup's time is malformed.
-    pub fn of(backup: &VerifiedBackup) -> Option<Self> {
+    pub fn from_backup(backup: &VerifiedBackup) -> Option<Self> {
         Some(Self {
             revision: backup.revision,
             time: backup.time.parse().ok()?,

@@ -14,7 +14,7 @@ use super::{
     name::MemberId,
     policy::Policy,
     step::Step,
-    view::{ListedMember, View, view_of},
+    view::{ListedMember, View, confirmed_view},
     world::{Incarnation, Membership, Process, World, waited},
 };
 
@@ -25,7 +25,7 @@ const ROLLING_UPDATE_PAUSE: Duration = Duration::from_secs(30);
 
 /// Returns the comparison to start alongside `decision`, if any.
 pub fn next(world: &World, decision: &Decision, now: Timestamp) -> Option<Comparison> {
-    let view = view_of(world, now)?;
+    let view = confirmed_view(world, now)?;
     let stops_a_voter = decision.steps().iter().any(|step| takes_down_healthy_voter(&view, step));
     if world.is_comparing || stops_a_voter {
         return None;
@@ -39,7 +39,7 @@ pub fn next(world: &World, decision: &Decision, now: Timestamp) -> Option<Compar
 /// Returns `None` while any voter is drained or unresponsive. Two comparisons do not wait for such voters, because
 /// removals wait for them: the first one, and the one that finds out whether the operator still lacks its role.
 pub fn due(world: &World, now: Timestamp) -> Option<Comparison> {
-    let view = view_of(world, now)?;
+    let view = confirmed_view(world, now)?;
     let voters: BTreeSet<_> = compared_voters(&view).map(|entry| entry.listed.id).collect();
 
     let last = world.divergence.as_ref();
@@ -51,7 +51,7 @@ pub fn due(world: &World, now: Timestamp) -> Option<Comparison> {
     let mut members = Vec::new();
     for entry in compared_voters(&view) {
         let is_leaving = entry.incarnation.is_some_and(|member| is_in_planned_stop(&view, member));
-        if is_leaving && !(is_awaited && entry.serving(world)) {
+        if is_leaving && !(is_awaited && entry.is_serving(world)) {
             return None;
         }
 
@@ -74,7 +74,7 @@ pub fn due(world: &World, now: Timestamp) -> Option<Comparison> {
 }
 
 fn compared_voters<'v>(view: &'v View<'v>) -> impl Iterator<Item = &'v ListedMember<'v>> {
-    view.managed_voters().filter(|entry| !entry.awaits_verdict(view.world))
+    view.managed_voters().filter(|entry| !entry.awaits_comparison(view.world))
 }
 
 fn takes_down_healthy_voter(view: &View<'_>, step: &Step) -> bool {
@@ -124,7 +124,7 @@ fn have_voters_changed(view: &View<'_>, last: &Divergence, voters: &BTreeSet<Mem
         return false;
     }
 
-    let awaits_verdict = view.voters.iter().any(|entry| entry.awaits_verdict(view.world));
+    let awaits_verdict = view.voters.iter().any(|entry| entry.awaits_comparison(view.world));
     if awaits_verdict || last.outcome != Outcome::Agree {
         return true;
     }

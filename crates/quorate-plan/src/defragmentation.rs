@@ -32,7 +32,7 @@ pub(crate) fn is_fragmented(world: &World, member: &Incarnation, report: &Report
 
     world.desired.maintenance.defragment
         && report.db_size >= MIN_FILE_SIZE
-        && free(report) >= MIN_FREE_PERCENT
+        && unused_percent(report) >= MIN_FREE_PERCENT
         && is_pause_over
 }
 
@@ -47,14 +47,14 @@ pub(crate) fn may_reclaim_space(
         // etcd counts pages as free only after a later write, and writes are blocked, so defragment regardless.
         None => true,
         Some((at, Some(_failure))) => waited(*at, now) >= PAUSE,
-        Some((_, None)) => free(report) >= MIN_FREE_PERCENT_WHEN_FULL,
+        Some((_, None)) => unused_percent(report) >= MIN_FREE_PERCENT_WHEN_FULL,
     };
 
     world.desired.maintenance.make_space && world.is_full() && is_near_quota(member, report) && may_help
 }
 
 /// Returns the percentage of the database file that is not in use.
-pub(crate) fn free(report: &Report) -> i64 {
+pub(crate) fn unused_percent(report: &Report) -> i64 {
     let unused = report.db_size - report.db_size_in_use;
     (unused * 100).checked_div(report.db_size).unwrap_or_default()
 }

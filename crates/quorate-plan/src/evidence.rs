@@ -31,7 +31,7 @@ pub const V2_DATA: &str = "etcd 3.6 cannot start on v2 data; to discard it, run 
 
 /// Describes the proven damage to the data of a crash-looping member. etcd crashes in the same ways on damage and on an I/O
 /// error or a full disk, so the proof comes from the files. `integrity` is `None` if the observer is too old to inspect them.
-pub(crate) fn of_damage(is_truncated: bool, integrity: Option<Integrity>, log: &str) -> Option<String> {
+pub(crate) fn describe_damage(is_truncated: bool, integrity: Option<Integrity>, log: &str) -> Option<String> {
     match damage_in_files(is_truncated, integrity) {
         Some(damage) => {
             let last_line = shorten(exit_cause(log).unwrap_or("none"));
@@ -84,7 +84,7 @@ pub(crate) fn reports_io_error(text: &str) -> bool {
 }
 
 /// Returns whether etcd 3.6 exited because of v2 data.
-pub(crate) fn of_v2_data(log: &str) -> bool {
+pub(crate) fn reports_v2_data(log: &str) -> bool {
     match fatal_line(log) {
         Some(line) => {
             line.contains("disallowed v2 WAL") || line.contains("disallowed custom content in v2store")
@@ -97,7 +97,7 @@ pub(crate) fn of_v2_data(log: &str) -> bool {
 /// Returns the log line that best explains an exit: the last panic, fatal error or usage error, or else the
 /// last line. If etcd 3.6 rejected v2 data, returns the cause and the remedy instead.
 pub fn exit_cause(log: &str) -> Option<&str> {
-    if of_v2_data(log) {
+    if reports_v2_data(log) {
         Some(V2_DATA)
     } else {
         last_relevant_line(log)
@@ -257,8 +257,8 @@ mod tests {
     #[test]
     fn a_bus_error_is_evidence_only_with_a_truncated_file() {
         let log = "fatal error: fault\n[signal SIGBUS: bus error code=0x2]\n\ngoroutine 1";
-        assert_eq!(of_damage(false, None, log), None);
-        assert!(of_damage(true, None, log).unwrap().contains("SIGBUS"));
+        assert_eq!(describe_damage(false, None, log), None);
+        assert!(describe_damage(true, None, log).unwrap().contains("SIGBUS"));
     }
 
     #[test]
@@ -273,7 +273,7 @@ mod tests {
             (Some(Integrity::Intact), lost, true),
             (Some(Integrity::Intact), r#"{"level":"warn","key":"is out of range [lastIndex("}"#, false),
         ] {
-            assert_eq!(of_damage(false, integrity, log).is_some(), is_damaged, "{integrity:?}: {log}");
+            assert_eq!(describe_damage(false, integrity, log).is_some(), is_damaged, "{integrity:?}: {log}");
         }
     }
 

@@ -21,7 +21,7 @@ use crate::{
     decision::{Decision, WaitingOn},
     name::{MemberId, MemberName},
     step::Step,
-    view::{ListedMember, View, view_of},
+    view::{ListedMember, View, confirmed_view},
     world::{Deferral, Process, World, waited},
 };
 
@@ -32,7 +32,7 @@ const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Returns the members whose [`crate::Incarnation::active_peers`] the next decision needs.
 pub fn due(world: &World, now: Timestamp) -> Vec<MemberName> {
-    let Some(view) = view_of(world, now) else {
+    let Some(view) = confirmed_view(world, now) else {
         return Vec::new();
     };
 
@@ -40,7 +40,7 @@ pub fn due(world: &World, now: Timestamp) -> Vec<MemberName> {
     let has_returning_voter = view
         .voters
         .iter()
-        .any(|entry| entry.serving(world) && is_returning(&view, entry));
+        .any(|entry| entry.is_serving(world) && is_returning(&view, entry));
     if !is_leader_leaving && !has_returning_voter {
         return Vec::new();
     }
@@ -52,14 +52,14 @@ pub fn due(world: &World, now: Timestamp) -> Vec<MemberName> {
 
 /// Returns the voters that do not enter service yet.
 pub fn withheld(world: &World, now: Timestamp) -> Vec<MemberName> {
-    let Some(view) = view_of(world, now) else {
+    let Some(view) = confirmed_view(world, now) else {
         return Vec::new();
     };
 
     view.voters
         .iter()
         .filter(|entry| is_returning(&view, entry))
-        .filter(|entry| !entry.serving(world) || missing(&view, entry).is_some())
+        .filter(|entry| !entry.is_serving(world) || missing(&view, entry).is_some())
         .filter_map(|entry| Some(entry.incarnation?.name.clone()))
         .collect()
 }
@@ -71,7 +71,7 @@ pub const RECONNECT: &str = "reconnect";
 /// inactive. The leader is never reconnected, because that would interrupt the replication.
 pub fn reconnection(world: &World, now: Timestamp) -> Option<Step> {
     let Deferral { by, active_peers } = world.deferral.as_ref()?;
-    let view = view_of(world, now)?;
+    let view = confirmed_view(world, now)?;
 
     let inactive = followers(&view)
         .filter(|entry| entry.listed.id != *by && !active_peers.contains(&entry.listed.id))
@@ -96,7 +96,7 @@ pub(crate) fn reconnect(view: &View<'_>, decision: &Decision) -> Option<Decision
 
 /// Returns why a voter that is serving does not enter service yet.
 pub(crate) fn hold(view: &View<'_>, entry: &ListedMember<'_>) -> Option<String> {
-    if entry.serving(view.world) && is_returning(view, entry) {
+    if entry.is_serving(view.world) && is_returning(view, entry) {
         missing(view, entry)
     } else {
         None
@@ -197,7 +197,7 @@ fn is_leader(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
 fn followers<'v, 'a>(view: &'v View<'a>) -> impl Iterator<Item = &'v ListedMember<'a>> {
     view.voters
         .iter()
-        .filter(|entry| entry.serving(view.world) && !is_leader(view, entry))
+        .filter(|entry| entry.is_serving(view.world) && !is_leader(view, entry))
 }
 
 /// Returns whether a voter is about to enter service while both its address and that of another voter may be new.

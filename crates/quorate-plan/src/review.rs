@@ -12,7 +12,7 @@ use crate::{
         last_failure, recorded_candidate, standing,
     },
     step::Step,
-    view::view_of,
+    view::confirmed_view,
     world::{
         Blocker, Candidate, CandidateFailure, Change, Configuration, ConfigurationRecord, FailureKind,
         Incarnation, PlatformKind, Process, TrialError, World, waited,
@@ -136,7 +136,7 @@ fn member_failure(world: &World, member: &Incarnation, now: Timestamp) -> Option
 
 /// A failed learner is replaced, and its successor would fail with the same configuration.
 fn learner_failure(world: &World, member: &Incarnation, now: Timestamp) -> Option<String> {
-    let view = view_of(world, now)?;
+    let view = confirmed_view(world, now)?;
     if !is_unproven(world) || !view.learners.iter().any(|entry| entry.is(&member.name)) {
         return None;
     }

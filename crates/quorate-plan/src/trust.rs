@@ -16,13 +16,13 @@ pub struct Obstacle {
     /// The problem and how to fix it.
     pub message: String,
     /// Whether the problem resolves without intervention.
-    pub passes: bool,
+    pub is_transient: bool,
 }
 
 impl Obstacle {
     /// Creates an obstacle that stays until an administrator removes it.
     fn lasting(reason: Reason, message: String) -> Self {
-        Self { reason, message, passes: false }
+        Self { reason, message, is_transient: false }
     }
 }
 
@@ -77,7 +77,7 @@ fn missing_ca(world: &World, side: Side, source: Source) -> Obstacle {
     let trusted = trust(world, side);
     if trusted.is_empty() {
         let message = format!("waiting for the {side} CA to be created");
-        return Obstacle { reason: Reason::Waiting, message, passes: true };
+        return Obstacle { reason: Reason::Waiting, message, is_transient: true };
     }
 
     let message = format!(

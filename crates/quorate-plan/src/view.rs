@@ -28,7 +28,7 @@ pub(super) struct ListedMember<'a> {
     /// neither its name nor a peer URL.
     pub(super) unmanaged: bool,
     /// The source member that responded for this entry during a migration.
-    pub(super) old: Option<&'a OldMember>,
+    pub(super) source_member: Option<&'a OldMember>,
 }
 
 impl<'a> View<'a> {
@@ -61,19 +61,19 @@ impl<'a> View<'a> {
     }
 
     /// Returns the source members of a migration in progress.
-    pub(super) fn old(&self) -> impl Iterator<Item = &ListedMember<'a>> {
+    pub(super) fn source_members(&self) -> impl Iterator<Item = &ListedMember<'a>> {
         let is_migrating = self.world.record.open_join().is_some();
         self.listed_members().filter(move |entry| is_migrating && entry.unmanaged)
     }
 
     /// Returns the voters that are serving and have their data.
     pub(super) fn healthy(&self) -> impl Iterator<Item = &ListedMember<'a>> {
-        self.voters.iter().filter(|entry| entry.healthy(self.world))
+        self.voters.iter().filter(|entry| entry.is_healthy(self.world))
     }
 
     /// Returns the voters that Quorate manages and that are not healthy.
     pub(super) fn unhealthy_managed(&self) -> impl Iterator<Item = &ListedMember<'a>> {
-        self.managed_voters().filter(|entry| !entry.healthy(self.world))
+        self.managed_voters().filter(|entry| !entry.is_healthy(self.world))
     }
 
     /// The quorum check for a step that takes one voter down.
@@ -145,14 +145,14 @@ impl<'a> ListedMember<'a> {
             None
         };
 
-        Self { listed, incarnation, unmanaged, old: source_member }
+        Self { listed, incarnation, unmanaged, source_member }
     }
 
     /// Returns the status that the member reported in this pass.
     pub(super) fn report(&self) -> Option<&'a Report> {
         match self.incarnation {
             Some(member) => member.report.as_ref(),
-            None => self.old?.report.as_ref(),
+            None => self.source_member?.report.as_ref(),
         }
     }
 
@@ -178,7 +178,7 @@ impl<'a> ListedMember<'a> {
 
     /// Returns whether the member serves linearizable reads as a voter, with the expected member ID and
     /// cluster ID.
-    pub(super) fn serving(&self, world: &World) -> bool {
+    pub(super) fn is_serving(&self, world: &World) -> bool {
         let Some(report) = self.report() else {
             return false;
         };
@@ -190,18 +190,18 @@ impl<'a> ListedMember<'a> {
     }
 
     /// Returns whether the member is serving and has its data.
-    pub(super) fn healthy(&self, world: &World) -> bool {
-        self.serving(world) && self.data_loss_evidence().is_none()
+    pub(super) fn is_healthy(&self, world: &World) -> bool {
+        self.is_serving(world) && self.data_loss_evidence().is_none()
     }
 
     /// Returns whether the member is healthy and can be expected to stay so.
     fn is_dependable(&self, world: &World) -> bool {
-        self.healthy(world) && self.incarnation.is_none_or(|member| world.lost_node(member).is_none())
+        self.is_healthy(world) && self.incarnation.is_none_or(|member| world.lost_node(member).is_none())
     }
 
     /// Returns whether the member keeps failing etcd's initial corruption check, and may be replaced if the
     /// other voters agree on their data.
-    pub(super) fn awaits_verdict(&self, world: &World) -> bool {
+    pub(super) fn awaits_comparison(&self, world: &World) -> bool {
         let crash_log = self.incarnation.and_then(Incarnation::crash_loop_log);
         world.may_outvote() && crash_log.is_some_and(evidence::reports_divergence)
     }
@@ -228,7 +228,7 @@ impl<'a> ListedMember<'a> {
 }
 
 /// Returns the confirmed member list of a cluster that has formed.
-pub(super) fn view_of(world: &World, now: Timestamp) -> Option<View<'_>> {
+pub(super) fn confirmed_view(world: &World, now: Timestamp) -> Option<View<'_>> {
     let Membership::Known(list) = &world.membership else {
         return None;
     };

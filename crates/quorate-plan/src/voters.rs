@@ -10,7 +10,7 @@ pub struct Voters<'a> {
     /// The number of voters in the unconfirmed member list or, without a list, on the platform.
     pub count: usize,
     /// Whether a member has returned its member list.
-    pub listed: bool,
+    pub has_member_list: bool,
     /// The voters that lost their data, each with the evidence.
     pub lost: Vec<(&'a Incarnation, String)>,
     /// The number of voters that are known to be running with intact data.
@@ -43,7 +43,7 @@ pub fn voters<'a>(world: &'a World, unconfirmed_members: &[Listed]) -> Voters<'a
         |presence| intact.iter().copied().filter(move |member| world.presence(member) == presence);
     Voters {
         count: if listed_count > 0 { listed_count } else { members.len() },
-        listed: listed_count > 0,
+        has_member_list: listed_count > 0,
         lost,
         running: with_presence(Presence::Running).count(),
         unobserved: with_presence(Presence::Unobserved).collect(),

@@ -159,7 +159,7 @@ fn best_mapped_binding<'a>(
 }
 
 fn binding_family(binding: &Binding) -> Family {
-    Family::of(&binding.ip).unwrap_or(Family::V4)
+    Family::from_address(&binding.ip).unwrap_or(Family::V4)
 }
 
 /// Returns whether a binding is limited to addresses other than that of `-ip`.
@@ -184,12 +184,12 @@ fn routed_address<'a>(
         .iter()
         .filter(|binding| binding.is_routed())
         .filter_map(|binding| unambiguous_address(container, binding, rules))
-        .min_by_key(|ip| Family::of(ip) != Some(preferred))
+        .min_by_key(|ip| Family::from_address(ip) != Some(preferred))
 }
 
 /// Returns the container's address that matches a routed binding, if exactly one does.
 fn unambiguous_address<'a>(container: &'a Container, binding: &Binding, rules: &Rules) -> Option<&'a str> {
-    let family = Family::of(&binding.ip)?;
+    let family = Family::from_address(&binding.ip)?;
     if !rules.allows(family) {
         return None;
     }
@@ -218,7 +218,7 @@ fn label<'a>(container: &'a Container, rules: &Rules) -> Option<(&'a String, &'a
 ///
 /// # Errors
 /// Returns a message with the cause and the fix if there is no usable address.
-pub(super) fn at(
+pub(super) fn client_address(
     container: &Container,
     reach: &ReachablePort,
     rules: &Rules,
@@ -269,7 +269,7 @@ fn missing_address(rules: &Rules) -> String {
 
 /// Returns the address at which clients reach a port that is bound to the host address `bound`.
 fn host_address<'a>(bound: &'a str, rules: &'a Rules, host: &'a Host) -> Result<&'a str, String> {
-    let family = Family::of(bound);
+    let family = Family::from_address(bound);
     if let (Some(family), Some(desired)) = (family, rules.family())
         && family != desired
     {

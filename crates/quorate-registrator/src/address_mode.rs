@@ -26,7 +26,7 @@ impl AddressMode {
     ///
     /// # Errors
     /// Returns the reason to skip the container if a label is invalid or names a network that it lacks.
-    pub(super) fn of(
+    pub(super) fn for_container(
         container: &Container,
         attached: &Container,
         rules: &Rules,

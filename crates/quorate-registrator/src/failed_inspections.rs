@@ -67,7 +67,7 @@ impl FailedInspections {
     ///
     /// The sync never completes while every inspection fails, because that would delete all keys. After the
     /// first success, the failing containers are retried once more.
-    pub(super) fn is_enough(&self, known: usize) -> bool {
+    pub(super) fn may_complete_sync(&self, known: usize) -> bool {
         if self.errors.is_empty() {
             return true;
         }
@@ -127,9 +127,9 @@ mod tests {
                 unread.take_due(u64::MAX);
                 unread.insert("a".into(), "it hangs".into());
             }
-            assert_eq!(unread.is_enough(known), enough, "{tries} tries, {known} known");
+            assert_eq!(unread.may_complete_sync(known), enough, "{tries} tries, {known} known");
             unread.plan(0);
-            assert!(tries == 0 || !unread.is_enough(1), "a pending retry must run first");
+            assert!(tries == 0 || !unread.may_complete_sync(1), "a pending retry must run first");
         }
     }
 

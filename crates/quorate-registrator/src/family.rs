@@ -14,7 +14,7 @@ pub(super) enum Family {
 
 impl Family {
     /// Returns the family of an IP address, or `None` for any other text, such as a host name.
-    pub(super) fn of(text: &str) -> Option<Self> {
+    pub(super) fn from_address(text: &str) -> Option<Self> {
         ip(text).map(|ip| if ip.is_ipv4() { Self::V4 } else { Self::V6 })
     }
 }

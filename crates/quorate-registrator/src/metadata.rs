@@ -48,7 +48,7 @@ const PROTOCOLS: [&str; 3] = ["tcp", "udp", "sctp"];
 
 impl Metadata {
     /// Collects the entries that apply to one port of a container.
-    pub(super) fn of(container: &Container, port: &Port) -> Self {
+    pub(super) fn for_port(container: &Container, port: &Port) -> Self {
         let mut metadata = Self::default();
         for (key, text) in container.env.iter().filter_map(|entry| entry.split_once('=')) {
             metadata.add(key, text, port);
@@ -107,7 +107,7 @@ impl Metadata {
     }
 
     /// Returns whether `SERVICE_IGNORE` excludes the port.
-    pub(super) fn ignores(&self) -> bool {
+    pub(super) fn is_ignored(&self) -> bool {
         self.get("ignore").is_some_and(|text| !is_false(text))
     }
 
@@ -136,8 +136,8 @@ pub(super) fn named_ports(container: &Container) -> BTreeSet<Port> {
         .chain(labels)
         .filter_map(port_in_name_key)
         .filter(|port| {
-            let metadata = Metadata::of(container, port);
-            metadata.has_port_specific_name() && !metadata.ignores()
+            let metadata = Metadata::for_port(container, port);
+            metadata.has_port_specific_name() && !metadata.is_ignored()
         })
         .collect()
 }

@@ -108,7 +108,7 @@ impl Metrics {
     }
 
     /// Records whether the state of a container is unknown, because a list or an inspection failed.
-    pub(crate) fn uncertain(&self, is_uncertain: bool) {
+    pub(crate) fn set_uncertain(&self, is_uncertain: bool) {
         self.health.lock().is_uncertain = is_uncertain;
     }
 

@@ -30,7 +30,7 @@ impl Rules {
 
     /// Returns the address family of `-ip` or `-ip-family`.
     pub(super) fn family(&self) -> Option<Family> {
-        self.ip.as_deref().and_then(Family::of)
+        self.ip.as_deref().and_then(Family::from_address)
     }
 
     /// Returns whether `-ip-family` allows addresses of a family.

@@ -97,7 +97,7 @@ pub(crate) fn services(
         Owner::Known(owner) => owner,
         Owner::None | Owner::Missing => container,
     };
-    let mode = match AddressMode::of(container, attached, rules, published_only) {
+    let mode = match AddressMode::for_container(container, attached, rules, published_only) {
         Ok(mode) => mode,
         Err(reason) => return Ok(Services::skipped(reason)),
     };
@@ -168,8 +168,8 @@ pub(super) fn suffixed_host_port<'a>(container: &'a Container, rules: &Rules) ->
     }
 
     let port = container.exposed.iter().find(|port| {
-        let metadata = Metadata::of(container, port);
-        let is_registered = !metadata.ignores() && (!rules.explicit || metadata.get("name").is_some());
+        let metadata = Metadata::for_port(container, port);
+        let is_registered = !metadata.is_ignored() && (!rules.explicit || metadata.get("name").is_some());
         is_registered && !metadata.has_port_specific_name()
     })?;
     Some(&port.number)
@@ -218,8 +218,8 @@ fn service(
     rules: &Rules,
     host: &Host,
 ) -> Result<Service, Ignored> {
-    let metadata = Metadata::of(container, port);
-    if metadata.ignores() {
+    let metadata = Metadata::for_port(container, port);
+    if metadata.is_ignored() {
         return Err(Ignored::info(format!("service on port {}", port.number)));
     }
 
@@ -232,7 +232,7 @@ fn service(
         name = format!("{name}-{}", port.number);
     }
 
-    let ip = address::at(container, reach, rules, host)
+    let ip = address::client_address(container, reach, rules, host)
         .map_err(|error| Ignored::warning(format!("port {}: {error}", port.number)))?;
     let (Some(exposed_port), Some(public_port)) = (port_number(&port.number), port_number(&reach.port))
     else {

@@ -203,7 +203,7 @@ impl SyncLoop {
         changed |= self.apply_unconfirmed_exits(is_responding);
 
         let has_new_list = is_full && is_responding;
-        self.metrics.uncertain(!self.is_listed || self.failed_inspections.len() > 0);
+        self.metrics.set_uncertain(!self.is_listed || self.failed_inspections.len() > 0);
         self.publish_runs();
         self.metrics.passed(has_new_list);
 
@@ -271,7 +271,7 @@ impl SyncLoop {
             return false;
         }
         let (container_count, _) = self.containers.counts();
-        if !self.failed_inspections.is_enough(container_count) {
+        if !self.failed_inspections.may_complete_sync(container_count) {
             return false;
         }
 

@@ -129,7 +129,7 @@ impl Clusters {
 
 impl Cluster {
     /// Records a successful reconcile pass.
-    pub(super) fn pass(&self, desired: &Desired, status: &ClusterStatus, leader_changed: bool) {
+    pub(super) fn record_pass(&self, desired: &Desired, status: &ClusterStatus, leader_changed: bool) {
         let mut facts = self.facts.lock();
         let facts = facts.get_or_insert_default();
         let now = Timestamp::now();
@@ -149,7 +149,7 @@ impl Cluster {
     }
 
     /// Records the backlog of the change log.
-    pub(super) fn backlog(&self, backlog: Option<Backlog>) {
+    pub(super) fn record_backlog(&self, backlog: Option<Backlog>) {
         self.facts.lock().get_or_insert_default().backlog = backlog;
     }
 
@@ -159,7 +159,7 @@ impl Cluster {
     }
 
     /// Records the status of a failed reconcile pass.
-    pub(super) fn unobserved(&self, status: &ClusterStatus) {
+    pub(super) fn record_unobserved(&self, status: &ClusterStatus) {
         self.facts.lock().get_or_insert_default().set_status(status, Timestamp::now());
     }
 }

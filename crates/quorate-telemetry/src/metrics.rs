@@ -131,7 +131,7 @@ impl Metrics {
         registry.register("build", "Version of Quorate", Info::new([("version", env!("CARGO_PKG_VERSION"))]));
 
         let mut hidden = Registry::default();
-        let operator = OperatorMetrics::registered(if is_operator { &mut registry } else { &mut hidden });
+        let operator = OperatorMetrics::register(if is_operator { &mut registry } else { &mut hidden });
 
         let clusters = Clusters::default();
         registry.register_collector(Box::new(clusters.clone()));
@@ -190,14 +190,14 @@ impl Metrics {
         }
 
         if let Some(cluster) = &self.cluster {
-            cluster.pass(desired, status, leader_changed);
+            cluster.record_pass(desired, status, leader_changed);
         }
     }
 
     /// Records the backlog of the cluster's change log.
     pub fn record_backlog(&self, backlog: Option<Backlog>) {
         if let Some(cluster) = &self.cluster {
-            cluster.backlog(backlog);
+            cluster.record_backlog(backlog);
         }
     }
 
@@ -206,7 +206,7 @@ impl Metrics {
     pub fn unobserved(&self, status: &ClusterStatus) {
         self.set_health(&mut self.previous.lock(), status);
         if let Some(cluster) = &self.cluster {
-            cluster.unobserved(status);
+            cluster.record_unobserved(status);
         }
     }
 

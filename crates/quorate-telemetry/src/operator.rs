@@ -32,7 +32,7 @@ pub struct OperatorMetrics {
 }
 
 impl OperatorMetrics {
-    pub(super) fn registered(registry: &mut Registry) -> Self {
+    pub(super) fn register(registry: &mut Registry) -> Self {
         let waits = "Time that objects waited in the work queue after they were due";
         let calls = "Number of requests to the API server, by verb, resource and HTTP status";
         let events =

@@ -128,13 +128,13 @@ impl Guard {
     }
 
     /// Returns whether etcd is a ready voter.
-    pub fn ready(&self) -> bool {
+    pub fn is_ready(&self) -> bool {
         http_status(&format!("{}/readyz", self.metrics_url)) == Some(200)
     }
 
     /// Waits until etcd is a ready voter.
     pub fn wait_ready(&self) {
-        wait_until(&format!("{} to be ready", self.assignment.name), || self.ready());
+        wait_until(&format!("{} to be ready", self.assignment.name), || self.is_ready());
     }
 
     /// Sends an HTTP request to the guard and returns the status code and the body.

@@ -366,7 +366,7 @@ impl Hosts {
     }
 
     /// Returns the host of the leading agent.
-    pub fn engine(&self) -> usize {
+    pub fn leading_agent(&self) -> usize {
         self.wait_for_report("an agent is leading", |_| true).0
     }
 

@@ -59,7 +59,7 @@ pub struct Etcdctl {
 }
 
 impl Etcdctl {
-    pub fn at(binary: &Binary, endpoints: &[String], flags: &str) -> Self {
+    pub fn new(binary: &Binary, endpoints: &[String], flags: &str) -> Self {
         Self {
             binary: binary.path.with_file_name("etcdctl"),
             flags: format!(

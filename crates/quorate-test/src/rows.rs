@@ -23,7 +23,7 @@ impl RowCoverage {
     }
 
     /// Records a failed call and returns its class.
-    pub fn note(&mut self, failure: &Failure) -> Class {
+    pub fn record(&mut self, failure: &Failure) -> Class {
         let index = TABLE
             .iter()
             .position(|row| matches_row(failure, row))
@@ -54,11 +54,11 @@ impl RowCoverage {
         }
 
         let response = RawError::Said { code: status.code(), message: status.message() };
-        self.note(&Failure::new(call, FOREIGN, response, String::new()))
+        self.record(&Failure::new(call, FOREIGN, response, String::new()))
     }
 
     /// Prints the table and asserts that every missing row has a known reason.
-    pub fn settle(&self) {
+    pub fn assert_complete(&self) {
         let mut missing = Vec::new();
         for (index, row) in TABLE.iter().enumerate() {
             let name = format!("{:?} {:?}", row.scope, row.sign);

@@ -27,7 +27,7 @@ pub struct Throttling {
 
 impl Cgroup {
     /// Finds the cgroup of a running process.
-    pub fn of(pid: u32) -> Option<Self> {
+    pub fn for_process(pid: u32) -> Option<Self> {
         let membership = fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?;
         Self::locate(&membership, Path::new("/sys/fs/cgroup"))
     }

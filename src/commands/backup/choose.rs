@@ -68,15 +68,15 @@ impl ChooseArgs {
 }
 
 /// Records the choice in the store of a cluster in local mode or on hosts.
-pub async fn of_cluster(cluster: &impl ClusterAccess, args: &ChooseArgs) -> Result<(), CommandError> {
+pub async fn for_cluster(cluster: &impl ClusterAccess, args: &ChooseArgs) -> Result<(), CommandError> {
     let record = cluster.read_record().await?;
     let url = reachable_url(cluster, &args.store(record.spec.backup.as_ref())?).await?;
     let owner = args.of.as_ref().unwrap_or(&record.name);
-    of_store(&url, owner, record.record.cluster_id, args).await
+    for_store(&url, owner, record.record.cluster_id, args).await
 }
 
 /// Records the choice in a store.
-pub async fn of_store(
+pub async fn for_store(
     url: &str,
     owner: &str,
     cluster_id: Option<ClusterId>,

@@ -108,7 +108,7 @@ impl OneBackupArgs {
 }
 
 /// Sets or removes a hold in the store of a cluster in local mode or on hosts.
-pub async fn of_cluster(
+pub async fn for_cluster(
     cluster: &impl ClusterAccess,
     args: &OneBackupArgs,
     hold: Option<&Hold>,
@@ -116,11 +116,11 @@ pub async fn of_cluster(
     let record = cluster.read_record().await?;
     let url = reachable_url(cluster, &args.store(record.spec.backup.as_ref())?).await?;
     let owner = args.of.as_ref().unwrap_or(&record.name);
-    of_store(&url, Some(owner), record.record.cluster_id, args, hold).await
+    for_store(&url, Some(owner), record.record.cluster_id, args, hold).await
 }
 
 /// Sets or removes a hold in a store.
-pub async fn of_store(
+pub async fn for_store(
     url: &str,
     owner: Option<&str>,
     cluster_id: Option<ClusterId>,

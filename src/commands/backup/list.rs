@@ -59,15 +59,15 @@ impl ListArgs {
 }
 
 /// Lists the backups in the store of a cluster in local mode or on hosts.
-pub async fn of_cluster(cluster: &impl ClusterAccess, args: &ListArgs) -> Result<(), CommandError> {
+pub async fn for_cluster(cluster: &impl ClusterAccess, args: &ListArgs) -> Result<(), CommandError> {
     let record = cluster.read_record().await?;
     let url = reachable_url(cluster, &args.store(record.spec.backup.as_ref())?).await?;
     let owner = args.of.as_ref().unwrap_or(&record.name);
-    of_store(&url, Some(owner), args.output).await
+    for_store(&url, Some(owner), args.output).await
 }
 
 /// Lists the backups in a store.
-pub async fn of_store(url: &str, owner: Option<&str>, output: Format) -> Result<(), CommandError> {
+pub async fn for_store(url: &str, owner: Option<&str>, output: Format) -> Result<(), CommandError> {
     let store = Store::open(url, &pod::settings()?)?;
     let mut clusters = clusters_in(&store, url, owner).await?;
     clusters.values_mut().flatten().for_each(StoredTimeline::exclude_damaged);

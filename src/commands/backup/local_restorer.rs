@@ -89,7 +89,7 @@ impl Restorer for LocalRestorer<'_> {
         if self.file.is_none() && !is_new {
             return Ok(None);
         }
-        Bootstrap::of(&self.desired, self.file.unwrap_or(&self.dir.manifest()), is_new)
+        Bootstrap::from_manifest(&self.desired, self.file.unwrap_or(&self.dir.manifest()), is_new)
     }
 
     async fn find(&mut self, from: BackupSource) -> Result<(Data, String), CommandError> {
@@ -215,7 +215,7 @@ async fn replace_while_running(
         .ok_or_else(|| ProcessError::RecordMissing(dir.record().display().to_string()))?;
     let loaded = load(cluster(dir, &record, args), origin, purpose, deadline).await?;
     let announcement = loaded.announcement.clone();
-    let (mut restored, handover) = loaded.transfer_lease(dir)?;
+    let (mut restored, handover) = loaded.hand_over(dir)?;
 
     let poll = async || match handover.answer()? {
         Answer::Refused(reason) => Err(CommandError::new(

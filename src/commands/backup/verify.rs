@@ -114,7 +114,7 @@ impl VerifyArgs {
 }
 
 /// Checks the store of a cluster in local mode or on hosts.
-pub async fn of_cluster(cluster: &impl ClusterAccess, args: &VerifyArgs) -> Result<(), CommandError> {
+pub async fn for_cluster(cluster: &impl ClusterAccess, args: &VerifyArgs) -> Result<(), CommandError> {
     let record = cluster.read_record().await?;
     let url = reachable_url(cluster, &args.store(record.spec.backup.as_ref())?).await?;
 
@@ -133,7 +133,7 @@ pub async fn of_cluster(cluster: &impl ClusterAccess, args: &VerifyArgs) -> Resu
 }
 
 /// Checks a store. In a Pod, `cluster_id` is the ID of its cluster, and the etcd binary is that of the members.
-pub async fn of_store(
+pub async fn for_store(
     url: &str,
     cluster_id: Option<ClusterId>,
     args: &VerifyArgs,

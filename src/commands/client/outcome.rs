@@ -45,7 +45,7 @@ pub(in crate::commands) struct Baseline {
 
 impl Baseline {
     /// Returns the baseline from the status before a request.
-    pub fn of(size: i64, status: &ClusterStatus) -> Self {
+    pub fn new(size: i64, status: &ClusterStatus) -> Self {
         let down = status.members.iter().filter(|member| !member.ready);
         Self { size, down: down.map(|member| member.name.clone()).collect() }
     }

@@ -100,7 +100,7 @@ pub(in crate::commands) struct Bootstrap {
 }
 
 impl Bootstrap {
-    pub fn of(
+    pub fn from_manifest(
         (text, manifest): &(String, Manifest),
         file: &Path,
         is_new: bool,

@@ -23,9 +23,9 @@ pub(super) async fn run(args: &BackupArgs, format: LogFormat) -> Result<(), Comm
     match (&args.command, args.which.target.location()) {
         (Some(BackupCommand::List(args)), _) => Box::pin(list_backups(args)).await,
         (Some(BackupCommand::Verify(check)), _) => match (check.direct(), check.which.target.location()) {
-            (Some(url), _) => Box::pin(verify::of_store(url, pod::own_cluster_id(), check)).await,
-            (None, Local(dir)) => Box::pin(verify::of_cluster(existing(&dir)?, check)).await,
-            (None, Hosts(dir)) => Box::pin(verify::of_cluster(&Admin::open(dir)?, check)).await,
+            (Some(url), _) => Box::pin(verify::for_store(url, pod::own_cluster_id(), check)).await,
+            (None, Local(dir)) => Box::pin(verify::for_cluster(existing(&dir)?, check)).await,
+            (None, Hosts(dir)) => Box::pin(verify::for_cluster(&Admin::open(dir)?, check)).await,
             (None, Kubernetes) => Box::pin(kubernetes::verify_backups(check)).await,
         },
         (Some(BackupCommand::Keep(KeepArgs { reason, backup })), _) => {
@@ -33,9 +33,9 @@ pub(super) async fn run(args: &BackupArgs, format: LogFormat) -> Result<(), Comm
         }
         (Some(BackupCommand::Release(backup)), _) => Box::pin(set_hold(backup, None)).await,
         (Some(BackupCommand::Choose(args)), _) => match (args.direct(), args.which.target.location()) {
-            (Some((url, of)), _) => Box::pin(choose::of_store(url, of, pod::own_cluster_id(), args)).await,
-            (None, Local(dir)) => Box::pin(choose::of_cluster(existing(&dir)?, args)).await,
-            (None, Hosts(dir)) => Box::pin(choose::of_cluster(&Admin::open(dir)?, args)).await,
+            (Some((url, of)), _) => Box::pin(choose::for_store(url, of, pod::own_cluster_id(), args)).await,
+            (None, Local(dir)) => Box::pin(choose::for_cluster(existing(&dir)?, args)).await,
+            (None, Hosts(dir)) => Box::pin(choose::for_cluster(&Admin::open(dir)?, args)).await,
             (None, Kubernetes) => Box::pin(kubernetes::choose_timeline(args)).await,
         },
         (Some(BackupCommand::Credentials(args)), _) => Box::pin(credentials::run(args)).await,
@@ -55,9 +55,9 @@ pub(super) async fn run(args: &BackupArgs, format: LogFormat) -> Result<(), Comm
 /// Runs `quorate backup list`.
 async fn list_backups(args: &ListArgs) -> Result<(), CommandError> {
     match (args.direct(), args.which.target.location()) {
-        (Some(url), _) => list::of_store(url, args.of.as_deref(), args.output).await,
-        (None, Local(dir)) => list::of_cluster(existing(&dir)?, args).await,
-        (None, Hosts(dir)) => list::of_cluster(&Admin::open(dir)?, args).await,
+        (Some(url), _) => list::for_store(url, args.of.as_deref(), args.output).await,
+        (None, Local(dir)) => list::for_cluster(existing(&dir)?, args).await,
+        (None, Hosts(dir)) => list::for_cluster(&Admin::open(dir)?, args).await,
         (None, Kubernetes) => kubernetes::list_backups(args).await,
     }
 }
@@ -65,9 +65,9 @@ async fn list_backups(args: &ListArgs) -> Result<(), CommandError> {
 /// Runs `quorate backup keep` or, without a hold, `quorate backup release`.
 async fn set_hold(args: &OneBackupArgs, hold: Option<&Hold>) -> Result<(), CommandError> {
     match (args.direct(), args.which.target.location()) {
-        (Some(url), _) => keep::of_store(url, args.of.as_deref(), pod::own_cluster_id(), args, hold).await,
-        (None, Local(dir)) => keep::of_cluster(existing(&dir)?, args, hold).await,
-        (None, Hosts(dir)) => keep::of_cluster(&Admin::open(dir)?, args, hold).await,
+        (Some(url), _) => keep::for_store(url, args.of.as_deref(), pod::own_cluster_id(), args, hold).await,
+        (None, Local(dir)) => keep::for_cluster(existing(&dir)?, args, hold).await,
+        (None, Hosts(dir)) => keep::for_cluster(&Admin::open(dir)?, args, hold).await,
         (None, Kubernetes) => kubernetes::set_hold(args, hold).await,
     }
 }

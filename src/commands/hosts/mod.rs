@@ -166,7 +166,7 @@ async fn remove_host(
     is_dead: bool,
 ) -> Result<(), CommandError> {
     let survey = admin.survey().await?;
-    let baseline = Baseline::of(survey.replica.register.cluster.spec.size, &admin.status(&survey).await?);
+    let baseline = Baseline::new(survey.replica.register.cluster.spec.size, &admin.status(&survey).await?);
     let replica = survey.replica;
     let host = replica.register.host(name)?;
 

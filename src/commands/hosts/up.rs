@@ -138,7 +138,7 @@ async fn create(
 /// Prints the cluster's health and the variables with which etcdctl connects.
 fn print_access(admin: &Admin, state: &StoredState, status: &ClusterStatus) -> Result<(), CommandError> {
     let spec = &state.cluster.spec;
-    let mut access = EtcdctlAccess::of(status, &admin.folder);
+    let mut access = EtcdctlAccess::new(status, &admin.folder);
     let by_certificate =
         access.uses_tls && !state.has_optional_client_certificates() && !Tls::server_only(spec.tls.as_ref());
     // If authentication was enabled before the adoption, no etcd user has the name in the certificate.
@@ -293,7 +293,7 @@ pub async fn restore_with_manifest(
 
         let replica = update.into_restored_state().await?;
         let cluster = Cluster::new(&inspected.installation.admin, replica, &args.place.etcd);
-        let bootstrap = Bootstrap::of(desired, file, false)?;
+        let bootstrap = Bootstrap::from_manifest(desired, file, false)?;
         return Box::pin(restore::run(HostsRestorer { cluster, bootstrap }, args)).await;
     }
 
@@ -310,7 +310,7 @@ pub async fn restore_with_manifest(
         check_same_cluster(&inspected, file)?;
     }
 
-    let bootstrap = Bootstrap::of(desired, file, true)?;
+    let bootstrap = Bootstrap::from_manifest(desired, file, true)?;
     let (from, purpose) = args.request(&manifest.name, manifest.spec.backup.as_ref(), bootstrap.as_ref())?;
 
     let logins = Logins::of_manifest(text, &manifest.name).map_err(refused)?;

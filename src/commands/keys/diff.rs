@@ -83,7 +83,7 @@ impl DiffArgs {
         // With `latest` as one state, the store may be a snapshot file, which has no history for the other state.
         let has_latest = matches!(self.from, Point(None)) || matches!(self.to, Some(Point(None)));
 
-        match History::of_flags(names_history, self.cluster_id, names_store) {
+        match History::from_flags(names_history, self.cluster_id, names_store) {
             History::OfStore if has_latest => History::OfStoreOrSnapshot,
             history => history,
         }

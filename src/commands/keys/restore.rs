@@ -51,7 +51,7 @@ pub(super) async fn run(
     let past = PastStateRequest {
         at: args.at(),
         source: args.source(&cluster.owner, cluster.policy.as_ref()).ok(),
-        history: History::of_flags(flags.names_history, flags.cluster_id, args.names_store()),
+        history: History::from_flags(flags.names_history, flags.cluster_id, args.names_store()),
         etcd: &args.place.etcd,
     };
     let reader = Reader { access, cluster: &cluster, members: &members, prefix };

@@ -56,7 +56,7 @@ pub(in crate::commands) enum History {
 
 impl History {
     /// Returns the history that the flags select.
-    pub(super) fn of_flags(names_history: bool, cluster_id: Option<ClusterId>, names_store: bool) -> Self {
+    pub(super) fn from_flags(names_history: bool, cluster_id: Option<ClusterId>, names_store: bool) -> Self {
         if names_history {
             Self::Named
         } else if cluster_id.is_some() {

@@ -16,7 +16,7 @@ use serde_json::Value;
 use super::{
     POLL_INTERVAL,
     operator::OperatorWatch,
-    status::{current_status, with_operator},
+    status::{current_status, mark_outdated},
 };
 use crate::commands::{
     Target, WaitArgs,
@@ -57,7 +57,7 @@ impl Client for KubernetesClient {
     async fn status(&mut self) -> Result<ClusterStatus, CommandError> {
         let mut cluster = self.cluster().await?;
         current_status(&cluster)?;
-        with_operator(&self.server, [&mut cluster]).await;
+        mark_outdated(&self.server, [&mut cluster]).await;
         Ok(cluster.status.unwrap_or_default().released)
     }
 
@@ -135,7 +135,7 @@ impl Client for KubernetesClient {
 
 impl KubernetesClient {
     /// Returns a client for the cluster called `name`. Makes no API call.
-    pub(in crate::commands) async fn of(target: &Target, name: Option<&str>) -> Result<Self, CommandError> {
+    pub(in crate::commands) async fn new(target: &Target, name: Option<&str>) -> Result<Self, CommandError> {
         Ok(Self {
             server: target.server().await?,
             name: name.map(str::to_owned),

@@ -24,16 +24,16 @@ pub(in crate::commands) async fn explain(
     let server = target.server().await?;
     let cluster = server.cluster(name).await?;
 
-    let operator = OperatorHealth::of(&server).await;
+    let operator = OperatorHealth::read(&server).await;
     if let Some(warning) = operator.why_outdated(&cluster.metadata).or_else(|| operator.caveat()) {
         exit::warn(&warning);
     }
 
-    explained(&server, &cluster).await?.print(output)
+    read_explanation(&server, &cluster).await?.print(output)
 }
 
 /// Reads the members of a cluster and explains the operator's last decision.
-pub(in crate::commands) async fn explained(
+pub(in crate::commands) async fn read_explanation(
     server: &Server,
     cluster: &Cluster,
 ) -> Result<Explanation, CommandError> {
@@ -66,7 +66,7 @@ fn explanation(
         .map(|object| Member {
             name: object.name_any(),
             version: object.spec.version.to_string(),
-            flags: flags::of_member(object, status, pods.get(&object.name_any())),
+            flags: flags::for_member(object, status, pods.get(&object.name_any())),
         })
         .collect();
     members.sort_by(|a, b| a.name.cmp(&b.name));

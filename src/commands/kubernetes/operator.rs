@@ -37,7 +37,7 @@ impl OperatorWatch {
     /// Warns if no operator is running. A command that `waits` fails if the operator cannot start by itself, so that
     /// no request is left behind to take effect at an unexpected time.
     pub async fn before_request(&mut self, server: &Server, waits: bool) -> Result<(), CommandError> {
-        let health = OperatorHealth::of(server).await;
+        let health = OperatorHealth::read(server).await;
         self.health.clone_from(&health);
         let Some(problem) = health.warning() else {
             return Ok(());
@@ -64,7 +64,7 @@ impl OperatorWatch {
         }
         self.checked_at = Some(Instant::now());
 
-        self.check_health(&OperatorHealth::of(server).await)
+        self.check_health(&OperatorHealth::read(server).await)
     }
 
     fn check_health(&mut self, health: &OperatorHealth) -> Result<(), CommandError> {

@@ -16,8 +16,8 @@ use crate::commands::{
 /// Runs `quorate status -A`.
 pub(in crate::commands) async fn status_of_all(target: &Target, output: Output) -> Result<(), CommandError> {
     let server = target.server().await?;
-    let mut all = server.all().await?;
-    with_operator(&server, &mut all).await;
+    let mut all = server.all_clusters().await?;
+    mark_outdated(&server, &mut all).await;
     all.sort_by_key(|cluster| (cluster.namespace(), cluster.name_any()));
 
     let text = match output {
@@ -56,8 +56,8 @@ pub(super) fn current_status(cluster: &Cluster) -> Result<&ClusterStatus, Comman
 }
 
 /// Marks the statuses that no operator keeps up to date as unobserved, because they may still look healthy.
-pub(super) async fn with_operator(server: &Server, clusters: impl IntoIterator<Item = &mut Cluster>) {
-    let operator = OperatorHealth::of(server).await;
+pub(super) async fn mark_outdated(server: &Server, clusters: impl IntoIterator<Item = &mut Cluster>) {
+    let operator = OperatorHealth::read(server).await;
     for cluster in clusters {
         if let Some(status) = &mut cluster.status
             && let Some(reason) = operator.why_outdated(&cluster.metadata)

@@ -25,7 +25,7 @@ use crate::commands::{
 };
 
 /// Collects a report in local mode. Fails only if the directory has no trace of a cluster.
-pub(super) async fn of_local(mut dir: ClusterDir) -> Result<Vec<Part>, CommandError> {
+pub(super) async fn collect_local(mut dir: ClusterDir) -> Result<Vec<Part>, CommandError> {
     if ![dir.record(), dir.status(), dir.members()].iter().any(|path| path.exists()) {
         return Err(CommandError::no_cluster(&dir));
     }
@@ -46,7 +46,7 @@ pub(super) async fn of_local(mut dir: ClusterDir) -> Result<Vec<Part>, CommandEr
 }
 
 /// Collects a report on hosts.
-pub(super) async fn of_hosts(dir: HostDir) -> Vec<Part> {
+pub(super) async fn collect_hosts(dir: HostDir) -> Vec<Part> {
     let mut admin = match Admin::open(dir) {
         Ok(admin) => admin,
         Err(error) => return vec![Part::new("hosts", Err(error.into()))],
@@ -80,7 +80,8 @@ async fn collect_state(cluster: &mut (impl Direct + Client)) -> Vec<Part> {
         })
         .await,
         Part::collect("status.yaml", async { Content::object(cluster.status().await?) }).await,
-        Part::collect("explain.txt", async { explain::of(cluster).await.map(Content::Explanation) }).await,
+        Part::collect("explain.txt", async { explain::observe(cluster).await.map(Content::Explanation) })
+            .await,
     ]
 }
 

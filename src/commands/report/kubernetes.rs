@@ -17,7 +17,7 @@ use super::part::{Content, Part, with_deadline};
 use crate::commands::{
     ClusterArgs,
     exit::{CommandError, ExitCode},
-    kubernetes::explain::explained,
+    kubernetes::explain::read_explanation,
 };
 
 /// How many of the newest Events are kept.
@@ -43,7 +43,9 @@ pub(super) async fn collect(cluster_args: &ClusterArgs) -> Result<Vec<Part>, Com
         Part::collect("status.yaml", async {
             Content::object(cluster_args.target.client(Some(name)).await?.status().await?)
         }),
-        Part::collect("explain.txt", async { explained(server, found()?).await.map(Content::Explanation) }),
+        Part::collect("explain.txt", async {
+            read_explanation(server, found()?).await.map(Content::Explanation)
+        }),
         Part::collect("etcdmembers.yaml", async {
             Content::object(server.list::<EtcdMember>(namespace, &selector).await?)
         }),

@@ -46,8 +46,8 @@ pub(super) async fn run(
     archive::check_unused(&path)?;
 
     let (platform, mut parts) = match cluster_args.target.location() {
-        Location::Local(dir) => ("local mode", Box::pin(direct::of_local(dir)).await?),
-        Location::Hosts(dir) => ("hosts", Box::pin(direct::of_hosts(dir)).await),
+        Location::Local(dir) => ("local mode", Box::pin(direct::collect_local(dir)).await?),
+        Location::Hosts(dir) => ("hosts", Box::pin(direct::collect_hosts(dir)).await),
         Location::Kubernetes => ("Kubernetes", Box::pin(kubernetes::collect(cluster_args)).await?),
     };
     let about =

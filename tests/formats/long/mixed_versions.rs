@@ -54,7 +54,7 @@ fn assert_agents_cooperate(old: &Path) {
             others.for_each(|host| _ = hosts.sh(host, &format!("kill -{signal} {AGENT}")));
         };
         signal_others("STOP");
-        wait_until("the remaining agent leads", || hosts.engine() == leading);
+        wait_until("the remaining agent leads", || hosts.leading_agent() == leading);
         signal_others("CONT");
         hosts.wait_healthy();
 

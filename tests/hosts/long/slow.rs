@@ -43,7 +43,7 @@ fn messages(status: &ClusterStatus) -> String {
 fn begin_operation(hosts: &Hosts) -> (Vec<String>, usize) {
     let names = hosts.wait_healthy();
     hosts.succeed(&["restart", "--all"]);
-    (names, hosts.engine())
+    (names, hosts.leading_agent())
 }
 
 fn finish_operation(hosts: &Hosts, names: &[String]) {
@@ -66,7 +66,7 @@ fn a_leading_agent_that_cannot_be_reached_steps_down() {
         assert_contains_all(&shown, &[&socket]);
 
         hosts.wait("another agent leads and names the port", |status| messages(status).contains(&socket));
-        assert_ne!(hosts.engine(), leader, "{rule}");
+        assert_ne!(hosts.leading_agent(), leader, "{rule}");
         hosts.sh(leader, "nft delete table ip wall");
         finish_operation(&hosts, &names);
     }
@@ -91,7 +91,7 @@ fn a_frozen_disk_is_named_and_the_other_hosts_continue() {
     hosts.wait("another agent leads", |status| {
         status.is("Available") && messages(status).contains("hung disk")
     });
-    assert_ne!(hosts.engine(), leader);
+    assert_ne!(hosts.leading_agent(), leader);
     drop(frozen);
     finish_operation(&hosts, &names);
     hosts.finish_load("frozen disks");

@@ -52,7 +52,7 @@ fn a_member_bootstraps_from_a_backup() {
     assert!(!guard.data().exists(), "partial data must not be in etcd's data directory");
     guard.kill();
     guard.start();
-    wait_until("the member is serving", || guard.ready());
+    wait_until("the member is serving", || guard.is_ready());
     let held = |guard: &Guard| {
         let url = guard.assignment.client_url.clone();
         runtime().block_on(async {

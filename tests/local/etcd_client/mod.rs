@@ -41,7 +41,7 @@ fn every_call_and_every_row(minor: Minor) {
         outages(&mut seen).await;
         users::alarms_and_users(&mut seen).await;
     });
-    seen.settle();
+    seen.assert_complete();
 }
 
 // Clients.
@@ -74,7 +74,7 @@ where
     let start = Instant::now();
     loop {
         match call().await {
-            Err(failure) => match seen.note(&failure) {
+            Err(failure) => match seen.record(&failure) {
                 Class::RetryAfter(_) if start.elapsed() < limit => sleep(Duration::from_millis(50)).await,
                 _ => return Err(failure),
             },
@@ -87,7 +87,7 @@ where
 #[track_caller]
 fn fails_as<T>(result: Result<T, Failure>, class: Class, seen: &mut RowCoverage) -> Failure {
     let failure = result.err().expect("the call fails");
-    assert_eq!(seen.note(&failure), class, "{failure}");
+    assert_eq!(seen.record(&failure), class, "{failure}");
     failure
 }
 
@@ -166,7 +166,7 @@ async fn membership(seen: &mut RowCoverage) {
     // A compaction stores its own hash. Once stored, etcd returns it for all revisions up to the compaction.
     match lead.hash_kv(1).await {
         Ok((_, compacted)) => println!("etcd {}: got the hash of the compaction at {compacted}", seen.minor),
-        Err(failure) => assert_eq!(seen.note(&failure), Class::RetryAfter(MILLIS(200))),
+        Err(failure) => assert_eq!(seen.record(&failure), Class::RetryAfter(MILLIS(200))),
     }
     kv.put("key", "later", None).await.unwrap();
     assert_eq!(lead.hash_kv(revision + 1).await.unwrap().1, revision);
@@ -256,14 +256,14 @@ async fn membership(seen: &mut RowCoverage) {
         match lead.add_learner("http://127.0.0.1:1").await {
             Ok(id) => lead.remove(id).await.unwrap(),
             // The call can time out on a busy machine. The member list shows whether it was applied.
-            Err(failure) if seen.note(&failure) == Class::Ambiguous => {
+            Err(failure) if seen.record(&failure) == Class::Ambiguous => {
                 let (_, list) = lead.members().await.unwrap();
                 for left in list.iter().filter(|entry| entry.learner) {
                     lead.remove(left.id).await.unwrap();
                 }
             }
             Err(failure) => {
-                assert_eq!(seen.note(&failure), Class::RetryAfter(SECONDS(1)), "{failure}");
+                assert_eq!(seen.record(&failure), Class::RetryAfter(SECONDS(1)), "{failure}");
                 break;
             }
         }
@@ -311,7 +311,7 @@ async fn outages(seen: &mut RowCoverage) {
     fails_as(moved, Class::Ambiguous, seen);
     assert_eq!(seen.record_raw(Call::Remove, &dropped.unwrap_err()), Class::Ambiguous);
     if let Err(failure) = alarms {
-        seen.note(&failure);
+        seen.record(&failure);
     }
     cluster.members[first].thaw();
     recovers(&clients[first], "thawed").await;

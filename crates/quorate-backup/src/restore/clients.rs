@@ -56,17 +56,17 @@ pub struct ClientAccess {
 
 impl ClientAccess {
     /// Describes the clients of a cluster with this spec and admin password.
-    pub fn of(desired: &Desired, admin: Option<Password>) -> Self {
+    pub fn new(desired: &Desired, admin: Option<Password>) -> Self {
         Self {
             admin,
             needs_admin: !desired.knows_clients(),
             uses_passwords: desired.needs_password(),
-            ..Self::of_options(&desired.options)
+            ..Self::from_options(&desired.options)
         }
     }
 
     /// Describes only the kind of tokens that members with these options issue.
-    pub fn of_options(options: &EtcdOptions) -> Self {
+    pub fn from_options(options: &EtcdOptions) -> Self {
         let signs_tokens = options.extra_args.get("auth-token").is_some_and(|kind| kind.starts_with("jwt"));
         Self { signs_tokens, ..Self::default() }
     }

@@ -64,7 +64,7 @@ impl Store {
 
     fn is_foreign(&self, dir: &str) -> bool {
         self.base == DISK
-            && fs::read_dir(self.named(dir)).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
+            && fs::read_dir(self.url_for(dir)).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
     }
 
     /// Returns the directories of a cluster's timelines, as new backups would be written.
@@ -198,7 +198,7 @@ impl Store {
     /// Returns the keys of the directories immediately below `dir`.
     async fn directories(&self, dir: &str) -> Result<Vec<String>, StoreError> {
         let listed = self
-            .bounded(super::LISTING, dir, self.inner.list_with_delimiter(Some(&path(dir))))
+            .with_deadline(super::LISTING, dir, self.inner.list_with_delimiter(Some(&path(dir))))
             .await?;
         Ok(listed.common_prefixes.iter().map(ToString::to_string).collect())
     }

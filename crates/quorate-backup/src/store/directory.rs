@@ -25,7 +25,7 @@ impl Store {
     /// Creates a directory if the store is local. Object stores have no directories.
     pub(super) async fn create_dir(&self, dir: &str) -> Result<(), StoreError> {
         let work = |store: &Self, dir: &str| {
-            create(store.named(dir).as_ref()).map_err(|error| {
+            create(store.url_for(dir).as_ref()).map_err(|error| {
                 if is_full(&error) {
                     store.full(dir, &error.to_string())
                 } else {
@@ -38,7 +38,7 @@ impl Store {
 
     /// Returns when a file was written, which on a network share is the time of another machine. An object store needs
     /// no such comparison, because it rejects the requests of a machine whose clock is far off.
-    pub(crate) async fn written(&self, key: &str) -> Result<Option<Timestamp>, StoreError> {
+    pub(crate) async fn modified_at(&self, key: &str) -> Result<Option<Timestamp>, StoreError> {
         if self.base != DISK {
             return Ok(None);
         }
@@ -52,7 +52,7 @@ impl Store {
     /// Keeps a local store writable for a host's agent after root has taken a backup.
     pub(super) async fn inherit_owner(&self, key: &str) {
         let inherit = |store: &Self, key: &str| {
-            owner::inherit(store.named(key).as_ref());
+            owner::inherit(store.url_for(key).as_ref());
             Ok(())
         };
         // The object is intact even if this fails.
@@ -69,14 +69,14 @@ impl Store {
     }
 
     fn remove_parts(&self, timeline_dir: &str, before: Timestamp) -> Result<(), FileError> {
-        let names = files::names(self.named(timeline_dir).as_ref())?;
+        let names = files::names(self.url_for(timeline_dir).as_ref())?;
         let locations = names
             .iter()
             .filter_map(|name| BackupLocation::of_dir(&format!("{timeline_dir}/{name}")));
 
         for location in locations.filter(|location| location.time < before) {
             for key in location.contents().chain([location.manifest()]) {
-                files::remove(self.staged(&key).as_ref())?;
+                files::remove(self.staging_path(&key).as_ref())?;
             }
             // This fails, as intended, if the directory is not empty.
             let _ = fs::remove_dir(self.address(&location));
@@ -87,8 +87,8 @@ impl Store {
 
     /// Returns the temporary path at which `object_store` writes a local object. It neither lists nor deletes
     /// such files.
-    pub(super) fn staged(&self, key: &str) -> String {
-        format!("{}#1", self.named(key))
+    pub(super) fn staging_path(&self, key: &str) -> String {
+        format!("{}#1", self.url_for(key))
     }
 
     /// Runs `work` on another thread if the store is a directory.

@@ -59,7 +59,7 @@ impl Store {
             Ok(())
         };
 
-        self.bounded(LISTING, &dir, listed).await
+        self.with_deadline(LISTING, &dir, listed).await
     }
 
     /// Adds to a timeline its change log, at the cost of about one request for each backup.
@@ -106,7 +106,7 @@ impl Store {
             Ok(())
         };
 
-        self.bounded(LISTING, &dir, listed).await
+        self.with_deadline(LISTING, &dir, listed).await
     }
 
     /// Lists the keys at the start of a change log, at least up to the first segment that `is_needed`.
@@ -130,7 +130,7 @@ impl Store {
             Ok(keys)
         };
 
-        self.bounded(LISTING, &dir, listed).await
+        self.with_deadline(LISTING, &dir, listed).await
     }
 
     /// Lists the segments with changes after a revision, each with its size in the store.
@@ -144,7 +144,7 @@ impl Store {
         let sizes = self.listing(&dir, &offset).try_filter_map(async |object| {
             Ok(SegmentName::of(object.location.as_ref()).map(|name| (name, object.size)))
         });
-        self.bounded(LISTING, &dir, sizes.try_collect()).await
+        self.with_deadline(LISTING, &dir, sizes.try_collect()).await
     }
 
     fn listing(&self, dir: &str, offset: &str) -> BoxStream<'static, object_store::Result<ObjectMeta>> {

@@ -189,17 +189,17 @@ impl Store {
             Some(size) if size == manifest.size => None,
             Some(size) => Some(format!(
                 "{} is damaged: it has {size} bytes instead of {}",
-                self.named(&key),
+                self.url_for(&key),
                 manifest.size
             )),
-            None => Some(format!("{} is missing", self.named(&key))),
+            None => Some(format!("{} is missing", self.url_for(&key))),
         };
 
         let mut recent = Digests::from_iter(recent);
         if secrets_sha256.is_some() {
             recent = self.protection.mask(&manifest.sha256, recent);
             if self.size(&location.secrets()).await?.is_none() {
-                damage.get_or_insert_with(|| format!("{} is missing", self.named(&location.secrets())));
+                damage.get_or_insert_with(|| format!("{} is missing", self.url_for(&location.secrets())));
             }
         }
 

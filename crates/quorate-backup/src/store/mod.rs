@@ -177,7 +177,7 @@ impl Store {
 
     /// Returns whether the store is a directory that does not exist.
     pub fn is_missing(&self) -> bool {
-        self.base == DISK && !File::new(&self.named(self.prefix())).exists()
+        self.base == DISK && !File::new(&self.url_for(self.prefix())).exists()
     }
 
     /// Reads a small object, or returns `None` if it does not exist.
@@ -198,7 +198,7 @@ impl Store {
                 result => result.map(Some),
             }
         };
-        self.bounded("reading", key, found).await
+        self.with_deadline("reading", key, found).await
     }
 
     /// Decodes a small object. Its checksum must have been checked, because damage can look like a wrong key.
@@ -214,7 +214,8 @@ impl Store {
 
     /// Writes a small object atomically.
     async fn put(&self, key: &str, bytes: Vec<u8>) -> Result<(), StoreError> {
-        self.bounded("writing", key, self.inner.put(&path(key), bytes.into())).await?;
+        self.with_deadline("writing", key, self.inner.put(&path(key), bytes.into()))
+            .await?;
         self.inherit_owner(key).await;
         Ok(())
     }
@@ -228,7 +229,7 @@ impl Store {
     /// Lists the keys of all objects under a directory.
     async fn keys(&self, dir: &str) -> Result<BTreeSet<String>, StoreError> {
         let keys = self.inner.list(Some(&path(dir))).map_ok(|object| object.location.to_string());
-        self.bounded(LISTING, dir, keys.try_collect()).await
+        self.with_deadline(LISTING, dir, keys.try_collect()).await
     }
 
     /// Deletes objects under a directory, in no particular order.
@@ -239,7 +240,8 @@ impl Store {
         // Another backup may be deleting the same objects.
         let deleted =
             deleted.filter(|result| ready(!matches!(result, Err(object_store::Error::NotFound { .. }))));
-        self.bounded("deleting", dir, deleted.try_for_each(async |_| Ok(()))).await
+        self.with_deadline("deleting", dir, deleted.try_for_each(async |_| Ok(())))
+            .await
     }
 
     /// Deletes backups with all their objects.
@@ -262,13 +264,13 @@ impl Store {
     /// Returns the size of the object that the store's URL itself names, if there is such an object.
     pub(super) async fn object_size(&self) -> Option<u64> {
         let object = self
-            .bounded("reading", self.prefix(), self.inner.head(&self.prefix))
+            .with_deadline("reading", self.prefix(), self.inner.head(&self.prefix))
             .await
             .ok()?;
         (object.size > 0).then_some(object.size)
     }
 
-    async fn bounded<T>(
+    async fn with_deadline<T>(
         &self,
         action: &'static str,
         key: &str,
@@ -288,7 +290,7 @@ impl Store {
     }
 
     fn failed(&self, action: &'static str, key: &str, reason: String) -> StoreError {
-        StoreError::Failed { doing: action, place: self.named(key), why: reason }
+        StoreError::Failed { doing: action, place: self.url_for(key), why: reason }
     }
 
     fn full(&self, key: &str, reason: &str) -> StoreError {
@@ -296,7 +298,7 @@ impl Store {
     }
 
     fn damaged(&self, key: &str, reason: impl Into<String>) -> StoreError {
-        StoreError::Damaged { place: self.named(key), why: reason.into() }
+        StoreError::Damaged { place: self.url_for(key), why: reason.into() }
     }
 
     fn undecodable(&self, key: &str, error: DecodeError) -> StoreError {
@@ -322,7 +324,7 @@ impl Store {
     }
 
     /// Returns the URL or path of a key.
-    pub(super) fn named(&self, key: &str) -> String {
+    pub(super) fn url_for(&self, key: &str) -> String {
         format!("{}{key}", self.base)
     }
 }

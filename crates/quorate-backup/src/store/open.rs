@@ -58,7 +58,7 @@ impl Store {
             return Err(StoreError::Settings { url: "the URL".into(), why: reason });
         }
 
-        let cloud = Cloud::of(&scheme).ok_or_else(|| StoreError::Unknown(url.to_owned()))?;
+        let cloud = Cloud::from_scheme(&scheme).ok_or_else(|| StoreError::Unknown(url.to_owned()))?;
         let inner = cloud.open(url, bucket, settings).map_err(|error| unusable(error.to_string()))?;
         let prefix = Path::parse(prefix).map_err(|error| unusable(error.to_string()))?;
         Ok(Self::new(inner, prefix, format!("{scheme}://{bucket}/")))
@@ -134,7 +134,7 @@ pub(super) async fn detached<T: Send + 'static>(
 fn typing_error(url: &str, path: &str) -> Option<String> {
     let (first, rest) = path.split_once('/').unwrap_or((path, ""));
     let name = first.split(':').next().unwrap_or_default().to_ascii_lowercase();
-    let is_scheme = name == "file" || Cloud::of(&name).is_some();
+    let is_scheme = name == "file" || Cloud::from_scheme(&name).is_some();
     let has_separator = first.contains(':') || rest.starts_with('/');
     let is_file_url = url != path;
 

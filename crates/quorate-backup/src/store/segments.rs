@@ -101,7 +101,7 @@ impl Store {
             return None;
         }
 
-        names.iter().find(|name| self.named(&name.key()) == *place)
+        names.iter().find(|name| self.url_for(&name.key()) == *place)
     }
 
     /// Reads a segment without decoding it. Also returns whether it is encrypted.

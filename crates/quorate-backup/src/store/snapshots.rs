@@ -47,7 +47,9 @@ impl Store {
         let encoding = self.protection.encoding.names();
         let key = location.encoded_snapshot(&encoding);
         self.create_dir(&location.folder).await?;
-        let multipart = self.bounded("writing", &key, self.inner.put_multipart(&path(&key))).await?;
+        let multipart = self
+            .with_deadline("writing", &key, self.inner.put_multipart(&path(&key)))
+            .await?;
 
         // Encryption makes data that cannot be compressed slightly larger.
         let part_size = PART.max((size + size / 100).div_ceil(PARTS));
@@ -141,7 +143,7 @@ impl Store {
                 let range = done..size.min(done + length);
                 done = range.end;
 
-                let bytes = self.bounded("reading", key, self.inner.get_range(&path, range)).await?;
+                let bytes = self.with_deadline("reading", key, self.inner.get_range(&path, range)).await?;
                 for piece in bytes.chunks(CHUNK_SIZE) {
                     // A send fails only if the worker has failed, which reports the cause.
                     let _ = sender.send(piece.to_vec()).await;
@@ -165,7 +167,7 @@ impl Store {
     }
 
     async fn check_size(&self, key: &str, size: u64) -> Result<(), StoreError> {
-        let found = self.bounded("reading", key, self.inner.head(&path(key))).await?.size;
+        let found = self.with_deadline("reading", key, self.inner.head(&path(key))).await?.size;
         if found != size {
             return Err(self.damaged(key, format!("it has {found} bytes instead of {size}")));
         }
@@ -176,7 +178,7 @@ impl Store {
     /// Checks that an object has this size and is not archived.
     pub(crate) async fn check_available(&self, key: &str, size: u64) -> Result<(), StoreError> {
         self.check_size(key, size).await?;
-        self.bounded("reading", key, self.inner.get_range(&path(key), 0..1))
+        self.with_deadline("reading", key, self.inner.get_range(&path(key), 0..1))
             .await
             .map(drop)
     }
@@ -185,7 +187,9 @@ impl Store {
     pub(crate) async fn check_object_key(&self, size: u64) -> Result<(), StoreError> {
         let key = self.prefix();
         let range = 0..size.min(DISK_RANGE);
-        let start = self.bounded("reading", key, self.inner.get_range(&self.prefix, range)).await?;
+        let start = self
+            .with_deadline("reading", key, self.inner.get_range(&self.prefix, range))
+            .await?;
         if let Some(advice) = foreign_form(&start) {
             return Err(self.damaged(key, advice));
         }
@@ -313,21 +317,21 @@ impl Upload<'_> {
     /// Appends bytes. Waits while [`UPLOADS`] parts are in flight, which bounds the memory use.
     async fn write(&mut self, bytes: &[u8]) -> Result<(), StoreError> {
         let capacity = self.parts.wait_for_capacity(UPLOADS);
-        self.store.bounded("writing", &self.key, capacity).await?;
+        self.store.with_deadline("writing", &self.key, capacity).await?;
         self.parts.write(bytes);
 
         self.unflushed += bytes.len() as u64;
         if self.store.base == DISK && self.unflushed >= STEP {
             self.unflushed = 0;
             // Ignore errors here, because `finish` reports a disk failure.
-            let _ = flush(self.store.staged(&self.key).as_ref()).await;
+            let _ = flush(self.store.staging_path(&self.key).as_ref()).await;
         }
 
         Ok(())
     }
 
     async fn finish(self) -> Result<(), StoreError> {
-        self.store.bounded("writing", &self.key, self.parts.finish()).await?;
+        self.store.with_deadline("writing", &self.key, self.parts.finish()).await?;
         self.store.inherit_owner(&self.key).await;
         Ok(())
     }
@@ -336,6 +340,6 @@ impl Upload<'_> {
     async fn abort(self) {
         // Ignore a failure. The bucket's lifecycle rule, or retention for a local store, deletes the parts
         // later.
-        let _ = self.store.bounded("writing", &self.key, self.parts.abort()).await;
+        let _ = self.store.with_deadline("writing", &self.key, self.parts.abort()).await;
     }
 }

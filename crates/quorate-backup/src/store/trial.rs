@@ -21,7 +21,7 @@ pub async fn try_access(store: &Store, owner: &Owner) -> Result<(), StoreError> 
     let name = format!(".quorate-trial-{}", Timestamp::now().as_nanosecond());
 
     if store.base == DISK {
-        return detached(&store.named(&dir), move |dir| try_directory(dir, &name)).await;
+        return detached(&store.url_for(&dir), move |dir| try_directory(dir, &name)).await;
     }
 
     let key = format!("{dir}/{name}");
@@ -37,7 +37,7 @@ pub async fn try_access(store: &Store, owner: &Owner) -> Result<(), StoreError> 
             "it did not respond within {} s; check its endpoint and the network",
             TRIAL_TIMEOUT.as_secs()
         );
-        Err(StoreError::Settings { url: store.named(store.prefix()), why })
+        Err(StoreError::Settings { url: store.url_for(store.prefix()), why })
     })
 }
 

@@ -21,7 +21,7 @@ pub enum Intent {
 
 impl Intent {
     /// Returns the intent of `spec.bootstrap.from`.
-    pub fn of_bootstrap(drill: bool, backs_up_to_source: bool) -> Self {
+    pub fn for_bootstrap(drill: bool, backs_up_to_source: bool) -> Self {
         if drill {
             Self::Drill
         } else if backs_up_to_source {
@@ -73,7 +73,7 @@ pub struct Provenance {
 
 impl Provenance {
     /// Describes a restore whose user has declared nothing. `replaces` is the cluster ID before a restore in place.
-    pub fn of_restore(parent: Option<Branch>, replaces: Option<ClusterId>) -> Self {
+    pub fn for_restore(parent: Option<Branch>, replaces: Option<ClusterId>) -> Self {
         let intent = if replaces.is_some() {
             Intent::Successor
         } else {

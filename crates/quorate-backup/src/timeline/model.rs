@@ -130,7 +130,7 @@ impl Model {
         let mut trial = self.create(
             data,
             self.now * BUMP,
-            Provenance::of_restore(Some(parent), None).declaring(intent),
+            Provenance::for_restore(Some(parent), None).declaring(intent),
             false,
         );
         self.back_up(&mut trial);
@@ -298,7 +298,7 @@ impl Model {
             }
         }
         let (data, parent) = expected;
-        let successor = Provenance::of_restore(Some(parent), None).declaring(Some(Intent::Successor));
+        let successor = Provenance::for_restore(Some(parent), None).declaring(Some(Intent::Successor));
         Some(self.create(data, self.now * BUMP, successor, true))
     }
 
@@ -362,7 +362,7 @@ impl Model {
                     let intent = Intent::in_place_after(cluster.provenance.intent);
                     self.undeclared |= !cluster.production && !cluster.drill;
                     let provenance =
-                        Provenance::of_restore(Some(parent), Some(cluster.id)).declaring(Some(intent));
+                        Provenance::for_restore(Some(parent), Some(cluster.id)).declaring(Some(intent));
                     let mut restored =
                         self.create(data.clone(), self.now * BUMP, provenance, cluster.production);
                     restored.drill = cluster.drill;

@@ -50,7 +50,7 @@ impl Pipeline {
     ///
     /// # Errors
     /// Fails if the member's URL is invalid, or the client has no TLS credentials.
-    pub async fn to(member: &MemberClient) -> Result<Self, Failure> {
+    pub async fn connect(member: &MemberClient) -> Result<Self, Failure> {
         let member = MemberClient::new(member.endpoint().clone(), member.inner.http.clone(), None);
         let url = &member.endpoint().client_url;
         let connect = || Connection::coalescing(url, member.inner.http.credentials());

@@ -62,7 +62,7 @@ fn spec_fields(spec: &EtcdClusterSpec) -> BTreeMap<String, String> {
 }
 
 /// Returns the changes to the added fields.
-pub fn of_added(before: &added::Manifest, added: &added::Manifest) -> Vec<Change> {
+pub fn added_field_changes(before: &added::Manifest, added: &added::Manifest) -> Vec<Change> {
     field_changes(&added_fields(before), &added_fields(added))
 }
 

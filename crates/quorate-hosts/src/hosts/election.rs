@@ -55,7 +55,7 @@ pub(super) struct Lease {
 }
 
 impl Lease {
-    pub fn stands_in(&self) -> bool {
+    pub fn is_fallback(&self) -> bool {
         self.id == 0
     }
 
@@ -157,7 +157,7 @@ impl Election {
 
     /// Becomes a fallback leader if etcd is out of space, no agent holds the leader key, and the member at
     /// `own` is the Raft leader.
-    pub async fn stand_in(&self, own: &Endpoint) -> Option<Lease> {
+    pub async fn become_fallback_leader(&self, own: &Endpoint) -> Option<Lease> {
         let member = self.members.borrow().iter().find(|client| client.endpoint() == own)?.clone();
         let renewed = Cell::new(boot_time());
         let report = member.report_of_ready().await.ok()?;
@@ -171,7 +171,7 @@ impl Election {
     }
 
     async fn renew(&self, lease: &Lease) -> Result<()> {
-        if !lease.stands_in() {
+        if !lease.is_fallback() {
             self.call_any(async |member| member.keep_alive(lease.id).await).await?;
         } else if !self.is_full().await? {
             return Err(HostsError::NotLeading);
@@ -233,7 +233,7 @@ impl Election {
     /// Writes the signed cluster state and returns whether etcd stored it. etcd rejects writes while a
     /// NOSPACE or CORRUPT alarm is active.
     pub async fn write(&self, lease: &Lease, value: &[u8]) -> Result<bool> {
-        if lease.stands_in() {
+        if lease.is_fallback() {
             return Ok(false);
         }
 

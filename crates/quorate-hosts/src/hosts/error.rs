@@ -47,7 +47,7 @@ impl From<TrialError> for HostsError {
 
 impl HostsError {
     /// Returns what this response to a trial proves. An older agent reports every error as `Failed`.
-    pub(super) fn of_trial_on(&self, host: &str) -> TrialError {
+    pub(super) fn to_trial_error(&self, host: &str) -> TrialError {
         let cause = format!("{host}: {self}");
         if matches!(self, Self::Refused(_)) {
             TrialError::Rejected(cause)

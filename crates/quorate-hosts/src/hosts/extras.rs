@@ -32,7 +32,7 @@ pub(super) enum Amendment {
 }
 
 impl Amendment {
-    pub fn of(settings: &HostSettings) -> Self {
+    pub fn from_settings(settings: &HostSettings) -> Self {
         Self::Settings {
             require_client_certificates: settings.require_client_certificates,
             credential_groups: settings.credential_groups.clone(),
@@ -197,6 +197,6 @@ impl StoredState {
     /// # Errors
     /// Returns an error if a field cannot be applied.
     pub fn apply_settings(&mut self, settings: &HostSettings) -> Result<()> {
-        Amendment::of(settings).apply(self)
+        Amendment::from_settings(settings).apply(self)
     }
 }

@@ -69,7 +69,7 @@ impl HostDir {
         if self.is_of_agent() {
             Binaries::installed(Path::new(ETCD_BINARY_DIR))
         } else {
-            Binaries::installed(&self.links())
+            Binaries::installed(&self.binary_copies())
         }
     }
 
@@ -87,7 +87,7 @@ impl HostDir {
         self.root().join("register.json")
     }
 
-    pub(super) fn links(&self) -> PathBuf {
+    pub(super) fn binary_copies(&self) -> PathBuf {
         self.root().join("etcd")
     }
 

@@ -31,7 +31,7 @@ pub(super) struct ListenFile {
 }
 
 impl ListenFile {
-    pub fn of(host: &HostSpec) -> Self {
+    pub fn for_host(host: &HostSpec) -> Self {
         Self { port: host.port, addresses: network(host).shared_addresses() }
     }
 

@@ -106,7 +106,7 @@ fn backups(state: &StoredState, reports: &[ReportResult]) -> Backups {
     let BackupsFile { newest, failure, .. } = state.backups.clone();
     let failure = unusable_schedule(&state.cluster.spec)
         .or(failure)
-        .or_else(|| Share::of(state, reports)?.problem());
+        .or_else(|| Share::from_reports(state, reports)?.problem());
 
     Backups { newest, failure, recording: None }.checked(state.cluster.record.cluster_id, None)
 }

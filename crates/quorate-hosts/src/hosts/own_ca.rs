@@ -40,7 +40,12 @@ impl NewCas {
     ///
     /// # Errors
     /// Returns an error if a new CA is invalid, or if the cluster cannot change its CAs now.
-    pub fn of(access: &Access, state: &StoredState, now: Timestamp, note: &dyn Fn(&str)) -> Result<Self> {
+    pub fn from_access(
+        access: &Access,
+        state: &StoredState,
+        now: Timestamp,
+        note: &dyn Fn(&str),
+    ) -> Result<Self> {
         let mut new = Self::default();
         for side in Side::ALL.into_iter().filter(|side| access.has_ca(*side)) {
             if !access.has_key(side) {

@@ -430,7 +430,7 @@ impl Platform for &HostsPlatform {
 
         self.order(&member.name, Order::Try(Box::new(trial)))
             .await
-            .map_err(|error| error.of_trial_on(&member.node))
+            .map_err(|error| error.to_trial_error(&member.node))
     }
 
     async fn stop(&self, name: &MemberName) -> Result<()> {
@@ -535,7 +535,7 @@ impl Platform for &HostsPlatform {
             return Ok(());
         };
 
-        if lease.stands_in() {
+        if lease.is_fallback() {
             Box::pin(self.replicate(&self.replica())).await?;
         }
         election.confirm(lease).await
@@ -554,7 +554,7 @@ impl Platform for &HostsPlatform {
     /// The next pass stores the users in the cluster state, and the agents then write the files.
     fn distribute_credentials(&self, store: &Arc<AuthStore>, world: &World) {
         self.user_files
-            .replace(Some(UserFiles::of(store, world, self.replica().register.logins().clone())));
+            .replace(Some(UserFiles::new(store, world, self.replica().register.logins().clone())));
     }
 
     /// Keeps the status in memory, where commands query it. Storing it in etcd would cost a write on every

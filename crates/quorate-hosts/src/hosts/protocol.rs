@@ -233,7 +233,7 @@ pub(super) enum DataFault {
 }
 
 impl DataFault {
-    pub fn of(contents: Contents) -> Option<Self> {
+    pub fn from_contents(contents: Contents) -> Option<Self> {
         match contents {
             Contents::Unreadable(error) => Some(Self::Unreadable(error)),
             Contents::Truncated => Some(Self::Truncated),

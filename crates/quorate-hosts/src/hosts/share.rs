@@ -39,7 +39,7 @@ pub(crate) struct Share {
 }
 
 impl Share {
-    pub(super) fn of(state: &StoredState, reports: &[ReportResult]) -> Option<Self> {
+    pub(super) fn from_reports(state: &StoredState, reports: &[ReportResult]) -> Option<Self> {
         let mut share = Self { path: directory(state)?, hosts: BTreeMap::new() };
         for (host, response) in state.hosts.iter().zip(reports) {
             if let Ok((report, _)) = response

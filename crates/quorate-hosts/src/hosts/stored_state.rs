@@ -327,7 +327,7 @@ impl StoredState {
 
     /// Returns the names for the certificates that an agent issues.
     pub(super) fn names(&self, agent: &AgentId) -> Names {
-        let mut names = Names { admin: self.admin_name(), ..Names::of(&self.cluster.spec) };
+        let mut names = Names { admin: self.admin_name(), ..Names::from_spec(&self.cluster.spec) };
         names.for_clients.extend(self.extras.server_names.iter().cloned());
 
         if let Some(HostEntry { spec, .. }) = self.host_of(agent) {

@@ -7,7 +7,7 @@ use std::{
 };
 
 /// Returns every address that a connection from this host may originate from.
-pub(crate) fn of_this_host() -> BTreeSet<IpAddr> {
+pub(crate) fn on_this_host() -> BTreeSet<IpAddr> {
     let read = |name| fs::read_to_string(format!("/proc/net/{name}")).unwrap_or_default();
     listed(&read("fib_trie"), &read("if_inet6"))
 }

@@ -62,7 +62,7 @@ impl Members {
         let dir = self.dir.clone();
         let lifetime = self.policy.leaf_life;
         Some(move || {
-            if let Err(error) = files.keep(&dir, &authorities, lifetime) {
+            if let Err(error) = files.sync(&dir, &authorities, lifetime) {
                 tracing::warn!(%error, "failed to write user credentials");
             }
         })
@@ -221,7 +221,7 @@ impl Members {
                 continue;
             }
 
-            let site = Site::of(&dir, &file)?;
+            let site = Site::for_member(&dir, &file)?;
             let request = tls::leaf_request(&file, side, &issuer, &self.names.lock());
             let issued = issuer.issue(&request, Timestamp::now(), self.policy.leaf_life)?;
             let usages = tls::usages(side, site.network.optional_client_certificates);

@@ -44,7 +44,7 @@ pub struct ProcessId {
 
 impl ProcessId {
     /// Identifies a process that was just started or found. Returns `None` if no running process has this PID.
-    pub fn of(pid: i32, since: Timestamp) -> Result<Option<Self>, FileError> {
+    pub fn from_pid(pid: i32, since: Timestamp) -> Result<Option<Self>, FileError> {
         let Some(start_ticks) = start_ticks(pid)? else {
             return Ok(None);
         };
@@ -179,7 +179,7 @@ fn with_argument(is_match: impl Fn(&[u8]) -> bool) -> Result<Vec<ProcessId>, Fil
     let mut processes = Vec::new();
     for pid in files::names(Path::new("/proc"))?.iter().flat_map(|name| name.parse::<i32>()) {
         if command_line(pid)?.split(|byte| *byte == 0).any(&is_match) {
-            processes.extend(ProcessId::of(pid, Timestamp::now())?);
+            processes.extend(ProcessId::from_pid(pid, Timestamp::now())?);
         }
     }
     Ok(processes)
@@ -260,7 +260,7 @@ pub(super) mod tests {
     fn a_reused_pid_is_not_mistaken_for_the_process() {
         let mut child = Command::new("sleep").arg("60").spawn().unwrap();
         let pid = i32::try_from(child.id()).unwrap();
-        let process = ProcessId::of(pid, Timestamp::UNIX_EPOCH).unwrap().unwrap();
+        let process = ProcessId::from_pid(pid, Timestamp::UNIX_EPOCH).unwrap().unwrap();
         assert!(process.is_alive());
         let reused = ProcessId { start_ticks: process.start_ticks + 1, ..process.clone() };
         assert!(!reused.is_alive(), "another start time is another process");

@@ -79,7 +79,7 @@ impl ClusterDir {
     }
 
     /// Returns the work directory for the trial of a first member.
-    pub(crate) fn trying(&self) -> PathBuf {
+    pub(crate) fn trial_dir(&self) -> PathBuf {
         self.root.join(".trial")
     }
 

@@ -108,7 +108,7 @@ pub(crate) async fn try_template(
 ) -> Result<(), TrialError> {
     // A dry run does not create the cluster directory.
     let path = if files::exists(dir.root()).map_err(unknown)? {
-        dir.trying()
+        dir.trial_dir()
     } else {
         tempfile::tempdir().map_err(unknown)?.keep()
     };

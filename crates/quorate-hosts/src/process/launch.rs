@@ -98,7 +98,7 @@ impl Members {
             member => member?,
         };
 
-        let site = Site::of(&dir, &file)?;
+        let site = Site::for_member(&dir, &file)?;
         let Some(admission) = &file.admission else {
             return Ok(None);
         };
@@ -110,14 +110,16 @@ impl Members {
         let (dir, mut file) = self.member(name)?;
         if let Some(process) = running(name, &dir)? {
             tracing::info!(member = %name, pid = process.pid, "adopted running etcd process");
-            self.process_states.lock().insert(name.clone(), ProcessState::of(Some(process)));
+            self.process_states
+                .lock()
+                .insert(name.clone(), ProcessState::new(Some(process)));
             return Ok(());
         }
 
         let refuse = |reason: String| ProcessError::NotStarted { name: name.clone(), why: reason };
         let check = self.runs_initial_check(name, check);
         check_data_dir(&dir, &file).map_err(refuse)?;
-        let site = Site::of(&dir, &file)?;
+        let site = Site::for_member(&dir, &file)?;
         let command = self.start_command(&dir, &file, &site, check)?;
         let binary = command.as_std().get_program().to_owned();
         super::observe::refuse_copy(name, &dir)?;
@@ -209,7 +211,7 @@ impl Members {
             clippy::disallowed_methods,
             reason = "the next start adopts a process that was not identified"
         )]
-        let process = ProcessId::of(pid, Timestamp::now()).ok().flatten();
+        let process = ProcessId::from_pid(pid, Timestamp::now()).ok().flatten();
         if let Some(process) = &process {
             // Without the PID file, the process is found by its name and working directory.
             if let Err(error) = files::write_yaml(&member_dir.pid(), process) {
@@ -268,7 +270,7 @@ impl Members {
         let Ok((dir, file)) = self.member(name) else {
             return Ok(());
         };
-        let Ok(site) = Site::of(&dir, &file) else {
+        let Ok(site) = Site::for_member(&dir, &file) else {
             return Ok(());
         };
 
@@ -336,7 +338,7 @@ impl Members {
         let Ok((dir, file)) = self.member(name) else {
             return false;
         };
-        let Ok(site) = Site::of(&dir, &file) else {
+        let Ok(site) = Site::for_member(&dir, &file) else {
             return false;
         };
 

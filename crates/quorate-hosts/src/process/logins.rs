@@ -65,7 +65,7 @@ impl Logins<Password> {
     /// Returns a message if the manifest is invalid, or if a password cannot be read.
     pub fn of_manifest(text: &str, cluster: &str) -> Result<Self, String> {
         let users = read_users(text, cluster).map_err(|error| error.to_string())?;
-        let (logins, problems) = Self::of_users(&users);
+        let (logins, problems) = Self::from_users(&users);
 
         match problems.into_iter().next() {
             Some(problem) => Err(problem),
@@ -75,7 +75,7 @@ impl Logins<Password> {
 
     /// Returns the logins of `users`, with the current contents of their password files, and a message for each
     /// password that cannot be read. Such a password is left empty, which affects no other user.
-    pub(super) fn of_users(users: &BTreeMap<String, EtcdUserSpec>) -> (Self, Vec<String>) {
+    pub(super) fn from_users(users: &BTreeMap<String, EtcdUserSpec>) -> (Self, Vec<String>) {
         let mut logins = BTreeMap::new();
         let mut problems = Vec::new();
         for (user, spec) in users {

@@ -209,7 +209,7 @@ fn check_manifest(text: &str, record: &StoredRecord, cache: &ParseCache) -> Resu
         StoredRecord { file, added: added.clone(), ..record.clone() }
     });
 
-    let (logins, unreadable) = Logins::of_users(users);
+    let (logins, unreadable) = Logins::from_users(users);
     let problems = unreadable.iter().map(|reason| format!("cluster.yaml: {reason}")).collect();
     Ok(Accepted { problems, renewed, logins: Some(logins), stops_backups: None })
 }

@@ -127,7 +127,7 @@ impl Members {
     /// Starts taking the snapshot that precedes a minor version change.
     pub(crate) fn snapshot(&self, name: &MemberName, to: Minor) -> Result<(), ProcessError> {
         let (dir, file) = self.member(name)?;
-        let url = Site::of(&dir, &file)?.endpoint(&file.transport).client_url;
+        let url = Site::for_member(&dir, &file)?.endpoint(&file.transport).client_url;
         let precheck = self
             .program(name)
             .and_then(|etcd| Precheck::of(file.version, &file.options, &etcd, dir.data()));

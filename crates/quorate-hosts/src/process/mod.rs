@@ -66,7 +66,7 @@ use self::{
     state::StoredRecord,
     tls::TlsError,
 };
-pub(crate) use self::{certificates::Names, launch::InitialCheck, preparation::room_for};
+pub(crate) use self::{certificates::Names, launch::InitialCheck, preparation::required_space};
 pub use self::{error::ProcessError, failures::Failures, members::Members};
 use quorate_api::cluster::requires_initial_check;
 use quorate_backup::backlog::BacklogMeter;
@@ -273,7 +273,7 @@ impl Platform for ProcessPlatform {
         let renewed = self.accept_manifest(&record)?;
 
         let newest = renewed.as_ref().unwrap_or(&record);
-        self.members.set_names(Names::of(&newest.spec));
+        self.members.set_names(Names::from_spec(&newest.spec));
         self.ensure_admin_password(newest)?;
 
         self.members.renew_certificates();
@@ -447,7 +447,7 @@ impl Platform for ProcessPlatform {
             return;
         };
 
-        let files = tls::UserFiles::of(store, world, logins);
+        let files = tls::UserFiles::new(store, world, logins);
         if let Some(work) = self.members.distribute_credentials(&files) {
             work();
         }

@@ -73,7 +73,7 @@ pub(crate) struct Site {
 }
 
 impl Site {
-    pub fn of(member_dir: &MemberDir, file: &MemberFile) -> Result<Self, FileError> {
+    pub fn for_member(member_dir: &MemberDir, file: &MemberFile) -> Result<Self, FileError> {
         Ok(Self { ports: file.ports, network: Network::read(member_dir)? })
     }
 

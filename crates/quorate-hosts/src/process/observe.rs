@@ -129,7 +129,7 @@ impl Members {
         let mut process_states = self.process_states.lock();
         let process_state = match process_states.entry(file.name.clone()) {
             Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(new) => new.insert(ProcessState::of(running(&file.name, &member_dir)?)),
+            Entry::Vacant(new) => new.insert(ProcessState::new(running(&file.name, &member_dir)?)),
         };
 
         let contents = contents(&member_dir.data());

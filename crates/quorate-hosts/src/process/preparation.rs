@@ -27,7 +27,7 @@ use super::{
 const WAL_BYTES: u64 = 128_000_000;
 
 /// Returns the free space that a new member needs for a database of this size.
-pub(crate) fn room_for(database_bytes: u64) -> u64 {
+pub(crate) fn required_space(database_bytes: u64) -> u64 {
     database_bytes.saturating_add(WAL_BYTES)
 }
 
@@ -88,7 +88,7 @@ impl Members {
     ) -> Result<Command, ProcessError> {
         let (dir, current) = self.member(name)?;
         let MemberTemplate { version, options, transport } = template.clone();
-        let current_site = Site::of(&dir, &current)?;
+        let current_site = Site::for_member(&dir, &current)?;
         let own_sockets = current_site.sockets(&current.transport);
 
         let site = site.unwrap_or(current_site);
@@ -113,7 +113,7 @@ impl Members {
             return Err(failed(io::Error::other(binaries.missing(template.version))).into());
         }
 
-        Ok(check_disk_space(&dir, room_for(bytes)).map_err(failed)?)
+        Ok(check_disk_space(&dir, required_space(bytes)).map_err(failed)?)
     }
 }
 
@@ -197,7 +197,7 @@ pub(super) async fn check_restore(current: &Members, prepared: &Path) -> Result<
         check_files(&member_dir)?;
 
         if will_start {
-            let site = Site::of(&member_dir, &file)?;
+            let site = Site::for_member(&member_dir, &file)?;
             let command = current.start_command(&member_dir, &file, &site, true)?;
             Box::pin(current.trials.run_to_end(&command, Some(member_dir.root())))
                 .await

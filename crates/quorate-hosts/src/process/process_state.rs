@@ -68,7 +68,7 @@ pub(super) struct ProcessState {
 
 impl ProcessState {
     /// Creates the state for a member whose process was found, or that has no process.
-    pub(super) fn of(process: Option<ProcessId>) -> Self {
+    pub(super) fn new(process: Option<ProcessId>) -> Self {
         Self { process, ..Self::default() }
     }
 
@@ -82,7 +82,7 @@ impl ProcessState {
 
     /// Reads the number of out-of-memory kills that the running process has survived.
     pub(super) fn count_oom_kills(&mut self) {
-        if let Some(counter) = self.process.as_ref().and_then(OomCounter::of) {
+        if let Some(counter) = self.process.as_ref().and_then(OomCounter::for_process) {
             self.oom_counter = Some(counter);
         }
     }

@@ -150,7 +150,7 @@ pub(crate) async fn load_with(
     restored.notes.extend(credentials.as_ref().map(ClusterCredentials::note));
     restored.notes.extend(Lineage::replacing(record.record.cluster_id));
 
-    let lineage = Provenance::of_restore(parent, record.record.cluster_id);
+    let lineage = Provenance::for_restore(parent, record.record.cluster_id);
     engine.platform().record_seed(&name, &token, &restored, Some(lineage), record)?;
     Ok((work, restored))
 }
@@ -163,7 +163,7 @@ fn client_access(dir: &ClusterDir, record: &RecordFile) -> Result<ClientAccess, 
     } else {
         tls::read_password(dir)?
     };
-    Ok(ClientAccess::of(&desired, admin))
+    Ok(ClientAccess::new(&desired, admin))
 }
 
 /// Adds the raft indexes of the members that are being replaced, as far as they can be read.
@@ -195,7 +195,7 @@ pub(crate) async fn observe_with_spec(dir: &ClusterDir, record: &RecordFile) -> 
     let observe_in = |dir| {
         ProcessPlatform::new(dir, Binaries::default(), 0).observe_with(record.clone(), Accepted::default())
     };
-    let observed = observe_in(dir.clone()).or_else(|_| observe_in(ClusterDir::new(dir.trying())))?;
+    let observed = observe_in(dir.clone()).or_else(|_| observe_in(ClusterDir::new(dir.trial_dir())))?;
     Ok(Box::pin(observe_world(observed, &mut Clients::new(Arc::default()), Policy::default(), None)).await)
 }
 
@@ -250,7 +250,7 @@ pub fn first_port(dir: &ClusterDir, record: &RecordFile) -> Option<u16> {
 /// Ends the temporary etcd that a killed restore, recovery or backup has left, and deletes its data.
 pub fn clear_abandoned(dir: &ClusterDir) {
     WorkDir::clear_if_abandoned(dir.restoring());
-    WorkDir::clear_if_abandoned(dir.trying());
+    WorkDir::clear_if_abandoned(dir.trial_dir());
     super::work_dir::clear_scratch(dir.verifying());
 }
 

@@ -258,7 +258,7 @@ impl Loaded {
     ///
     /// # Errors
     /// Returns an error if the cluster directory is not writable.
-    pub fn transfer_lease(self, dir: &ClusterDir) -> Result<(Restored, Handover<'_>)> {
+    pub fn hand_over(self, dir: &ClusterDir) -> Result<(Restored, Handover<'_>)> {
         let handover = Handover::request(dir, self.work.path())?;
         self.work.keep();
         Ok((self.restored, handover))

@@ -58,7 +58,7 @@ impl Purpose {
             }
             Self::Bootstrap => {
                 let drill = record.added.spec.bootstrap.from.drill;
-                let intent = Intent::of_bootstrap(drill, record.spec.backs_up_to_source());
+                let intent = Intent::for_bootstrap(drill, record.spec.backs_up_to_source());
                 (Some(intent), None, None)
             }
         };

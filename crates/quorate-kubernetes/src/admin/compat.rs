@@ -30,7 +30,7 @@ pub fn added_status(cluster: &Cluster) -> AddedStatus {
         .get(labels::DECISION)
         .and_then(|text| serde_json::from_str(text).ok());
     if status.added.decision.is_some() {
-        let is_contradicted = annotated.is_some() && annotated != AnnotatedDecision::of(&status);
+        let is_contradicted = annotated.is_some() && annotated != AnnotatedDecision::from_status(&status);
         if !is_contradicted {
             return status.added;
         }
@@ -57,7 +57,7 @@ pub fn added_status(cluster: &Cluster) -> AddedStatus {
         let survivors = losses.survivors.into_iter().map(|(name, revision)| Survivor { name, revision });
         LossesStatus { survivors: survivors.collect(), lost: losses.lost }
     });
-    let restore = RestoreRequest::of(cluster)
+    let restore = RestoreRequest::from_cluster(cluster)
         .and_then(Result::ok)
         .map(|request| RestoreStatus::requested(&request.asked, status.cluster_id.clone(), refusal));
 
@@ -90,7 +90,7 @@ pub(super) fn losses(status: &ClusterStatus, named: Option<&str>) -> Option<Loss
 /// Returns `status.restore` for the request that was made at `asked`. If the status misses the end of that request,
 /// compares the annotations with those from `before` the request.
 pub(super) fn restore_status(asked: &str, before: &Cluster, now: &Cluster) -> RestoreStatus {
-    let is_still_requested = match RestoreRequest::of(now) {
+    let is_still_requested = match RestoreRequest::from_cluster(now) {
         Some(Ok(request)) => request.asked == asked,
         Some(Err(_)) => true,
         None => false,

@@ -39,7 +39,7 @@ convert!(Failed: CallError, ConnectError, CredentialsError, hyper::http::Error, 
 /// Returns the error for a failed API call.
 ///
 /// `description` starts the message and names the action and its object, as in `cannot read EtcdCluster x`.
-pub(super) fn of_call(server: &str, description: &str, error: &kube::Error) -> AdminError {
+pub(super) fn call_error(server: &str, description: &str, error: &kube::Error) -> AdminError {
     // Match on the status code, because the response for an unknown path has no reason.
     let (kind, reason): (fn(String) -> AdminError, _) = match error {
         kube::Error::Api(status) if status.code == 403 => (
@@ -123,7 +123,7 @@ mod tests {
                 "no response from https://h: ServiceError: refused",
             ),
         ] {
-            let error = of_call("https://h", "cannot read EtcdCluster a/demo", &error);
+            let error = call_error("https://h", "cannot read EtcdCluster a/demo", &error);
             assert_eq!(discriminant(&error), discriminant(&kind(String::new())), "{error}");
             assert!(error.to_string().starts_with("cannot read EtcdCluster a/demo: "), "{error}");
             assert!(error.to_string().contains(words), "{error}");

@@ -16,7 +16,7 @@ use crate::{labels, render};
 /// Builds a Deployment from the member's Pod, without the guard and without the fields that the API server
 /// and the scheduler added.
 pub fn deployment(member: &EtcdMember, status: &ClusterStatus, pod: Pod) -> Option<Value> {
-    let flags = flags::of_member(member, status, Some(&pod))?;
+    let flags = flags::for_member(member, status, Some(&pod))?;
     let name = member.name_any();
 
     let mut spec = pod.spec?;

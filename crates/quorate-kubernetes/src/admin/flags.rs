@@ -17,7 +17,7 @@ use crate::{cache::cached::MemberView, platform::incarnation, render};
 
 /// Returns the flags that a member's guard would pass to etcd at the next start, or `None` if the member is not
 /// admitted.
-pub fn of_member(object: &EtcdMember, status: &ClusterStatus, pod: Option<&Pod>) -> Option<Vec<String>> {
+pub fn for_member(object: &EtcdMember, status: &ClusterStatus, pod: Option<&Pod>) -> Option<Vec<String>> {
     if object.spec.discarded {
         return None;
     }

@@ -86,7 +86,7 @@ impl From<OperatorState> for OperatorHealth {
 impl OperatorHealth {
     /// Reads the operator's Deployments and their Leases. Without access to the Deployments, reads the Leases that the
     /// clusters name in their status.
-    pub async fn of(server: &Server) -> Self {
+    pub async fn read(server: &Server) -> Self {
         let deployments = server.deployments().await;
         let keys: BTreeSet<Option<String>> = match &deployments {
             Some(deployments) => deployments.iter().map(lease_key).collect(),

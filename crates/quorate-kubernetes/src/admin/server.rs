@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 
 use super::{
     cluster::Cluster,
-    error::{AdminError, of_call},
+    error::{AdminError, call_error},
 };
 use crate::{
     api_server::writes::ApiWriter, certificates::SecretView, labels, render::RestoreRequest,
@@ -56,11 +56,11 @@ impl Server {
     }
 
     fn failed(&self, description: &str) -> impl Fn(kube::Error) -> AdminError {
-        move |error| of_call(&self.url, description, &error)
+        move |error| call_error(&self.url, description, &error)
     }
 
     /// Lists the clusters in all namespaces.
-    pub async fn all(&self) -> Result<Vec<Cluster>, AdminError> {
+    pub async fn all_clusters(&self) -> Result<Vec<Cluster>, AdminError> {
         let api = Api::all_with(self.client.clone(), &ApiResource::erase::<EtcdCluster>(&()));
         let list = api.list(&ListParams::default()).await;
         Ok(list.map_err(self.failed("cannot list EtcdClusters in all namespaces"))?.items)

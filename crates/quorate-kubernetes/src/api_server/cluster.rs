@@ -141,7 +141,7 @@ impl ClusterObjects {
 
     /// Returns the default resources that the cluster was created with.
     pub(crate) fn resource_defaults(&self) -> ResourceDefaults {
-        ResourceDefaults::of(self.members().iter().map(|member| &member.object))
+        ResourceDefaults::from_members(self.members().iter().map(|member| &member.object))
     }
 
     /// Returns the member with this name.

@@ -12,7 +12,7 @@ use quorate_plan::{ClusterState, Transport};
 use tracing::warn;
 
 use super::{
-    managed_fields::{owned, owns_requested_size},
+    managed_fields::{owned_field_count, owns_requested_size},
     partial_types::{ContainerStatus, PersistentVolumeClaim, Pod, PodStatus},
     store::{Identity, View},
 };
@@ -107,7 +107,7 @@ impl PodView {
     }
 
     /// Builds the view of a Pod.
-    pub(crate) fn of(pod: Pod) -> Self {
+    pub(crate) fn from_pod(pod: Pod) -> Self {
         let annotation = |name: &str| pod.annotations().get(name).cloned();
         let condition = |kind: &str| pod.status.conditions.iter().find(|condition| condition.kind == kind);
 
@@ -235,7 +235,7 @@ impl PvcView {
     }
 
     /// Builds the view of a PVC.
-    pub(crate) fn of(mut pvc: PersistentVolumeClaim) -> Self {
+    pub(crate) fn from_pvc(mut pvc: PersistentVolumeClaim) -> Self {
         let annotation = |name: &str| pvc.annotations().get(name).cloned();
 
         Self {
@@ -284,7 +284,7 @@ impl ObjectView {
                 .as_ref()
                 .and_then(|annotations| annotations.get(labels::FINGERPRINT))
                 .cloned(),
-            owned: owned(&metadata),
+            owned: owned_field_count(&metadata),
         }
     }
 }
@@ -392,7 +392,7 @@ pub(crate) struct BackupView {
 
 impl BackupView {
     /// Builds the view from the result of parsing an EtcdBackup.
-    pub(crate) fn of(object: Result<EtcdBackup, InvalidObject>) -> Self {
+    pub(crate) fn from_parsed(object: Result<EtcdBackup, InvalidObject>) -> Self {
         match object {
             Ok(mut object) => {
                 object.metadata.managed_fields = None;

@@ -9,7 +9,7 @@ use crate::labels::MANAGER;
 
 /// Returns the number of spec fields that the operator owns, or `None` if `managedFields` has no record of
 /// the operator applying a spec.
-pub fn owned(meta: &ObjectMeta) -> Option<usize> {
+pub fn owned_field_count(meta: &ObjectMeta) -> Option<usize> {
     let entry = meta.managed_fields.iter().flatten().find(|entry| {
         entry.manager.as_deref() == Some(MANAGER)
             && entry.operation.as_deref() == Some("Apply")
@@ -33,7 +33,7 @@ pub fn owns_requested_size(meta: &ObjectMeta) -> bool {
 }
 
 /// Returns the number of spec fields that the operator owns right after it applies `object`.
-pub fn applied(object: &impl Serialize) -> Option<usize> {
+pub fn applied_field_count(object: &impl Serialize) -> Option<usize> {
     let object = serde_json::to_value(object).ok()?;
     Some(object.get("spec")?.as_object()?.values().map(count_applied).sum())
 }
@@ -84,16 +84,16 @@ mod tests {
         let port = json!({ "name": "client", "port": 2379, "targetPort": 2379 });
         let service =
             json!({ "spec": { "clusterIP": "None", "selector": { "a": "b", "c": "d" }, "ports": [port] } });
-        let all = applied(&service);
+        let all = applied_field_count(&service);
         assert_eq!(all, Some(5));
-        assert_eq!(owned(&managed_fields(&[])), all);
+        assert_eq!(owned_field_count(&managed_fields(&[])), all);
         for lost in ["/f:selector", "/f:ports", r#"/f:ports/k:{"port":2379,"protocol":"TCP"}/f:targetPort"#] {
             assert_eq!(
-                owned(&managed_fields(&[lost])),
+                owned_field_count(&managed_fields(&[lost])),
                 Some(if lost == "/f:ports" { 2 } else { 4 }),
                 "{lost}"
             );
         }
-        assert_eq!(owned(&ObjectMeta::default()), None, "no managedFields");
+        assert_eq!(owned_field_count(&ObjectMeta::default()), None, "no managedFields");
     }
 }

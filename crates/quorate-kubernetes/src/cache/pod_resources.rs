@@ -37,7 +37,7 @@ pub(crate) struct Resize {
 impl PodResources {
     /// Builds the cache entry of a Pod.
     pub fn entry(pod: Pod) -> Entry<PodView> {
-        Entry { added: erase::<PodView>(Self::new(&pod)), view: PodView::of(pod) }
+        Entry { added: erase::<PodView>(Self::new(&pod)), view: PodView::from_pod(pod) }
     }
 
     fn new(pod: &Pod) -> Self {

@@ -124,14 +124,14 @@ impl<V> From<V> for Entry<V> {
 
 impl<V: HasAdded> Entry<V> {
     /// Builds the entry of an object, with `view` for its released fields.
-    pub fn of<K>(object: Extended<K, V::Added>, view: impl FnOnce(K) -> V) -> Self {
+    pub fn new<K>(object: Extended<K, V::Added>, view: impl FnOnce(K) -> V) -> Self {
         Self { view: view(object.released), added: erase::<V>(object.added) }
     }
 
-    /// Like [`Self::of`], for a view that can also hold a parse error.
-    pub fn of_parsed<K, E>(object: Result<Extended<K, V::Added>, E>, view: fn(Result<K, E>) -> V) -> Self {
+    /// Like [`Self::new`], for a view that can also hold a parse error.
+    pub fn from_parsed<K, E>(object: Result<Extended<K, V::Added>, E>, view: fn(Result<K, E>) -> V) -> Self {
         match object {
-            Ok(object) => Self::of(object, |object| view(Ok(object))),
+            Ok(object) => Self::new(object, |object| view(Ok(object))),
             Err(error) => view(Err(error)).into(),
         }
     }

@@ -113,7 +113,7 @@ impl CredentialSpecs {
         view
     }
 
-    pub fn of(&self, user: &UserView) -> CredentialSpec {
+    pub fn get(&self, user: &UserView) -> CredentialSpec {
         self.0
             .lock()
             .get(&user.identity.uid)

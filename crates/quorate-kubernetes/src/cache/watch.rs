@@ -106,7 +106,8 @@ pub fn start(
         tasks.spawn(per_member().follow("EtcdMember", None, member_entry, |stores| &stores.members));
         tasks.spawn(per_member().follow("Pod", selector, PodResources::entry, |stores| &stores.pods));
         tasks.spawn(
-            per_member().follow("PersistentVolumeClaim", selector, PvcView::of, |stores| &stores.claims),
+            per_member()
+                .follow("PersistentVolumeClaim", selector, PvcView::from_pvc, |stores| &stores.claims),
         );
 
         let per_cluster = || scope(Watched::OfCluster, &listed);
@@ -127,11 +128,11 @@ pub fn start(
 }
 
 fn member_entry(object: DeserializeGuard<Extended<EtcdMember, added::Member>>) -> Entry<MemberEntry> {
-    Entry::of_parsed(object.0, MemberEntry::of)
+    Entry::from_parsed(object.0, MemberEntry::of)
 }
 
 fn cluster_entry(object: DeserializeGuard<Extended<EtcdCluster, added::Cluster>>) -> Entry<ClusterView> {
-    Entry::of_parsed(object.0, ClusterView::of)
+    Entry::from_parsed(object.0, ClusterView::of)
 }
 
 /// The inputs and outputs of one watch.

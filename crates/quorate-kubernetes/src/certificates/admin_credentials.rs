@@ -39,10 +39,10 @@ impl ClusterCertificates<'_> {
         password: Option<Password>,
     ) -> Result<String, KubernetesError> {
         let read = async |name: String, entries: EntryNames| {
-            Ok::<_, KubernetesError>(self.secret(&name).await?.and_then(|secret| entries.of(&secret.held)))
+            Ok::<_, KubernetesError>(self.secret(&name).await?.and_then(|secret| entries.read(&secret.held)))
         };
         let member_certificate =
-            read(labels::member_secret(member), EntryNames::of_member(Side::Client)).await?;
+            read(labels::member_secret(member), EntryNames::for_member(Side::Client)).await?;
         let stored = read(labels::client_secret(&self.cluster.name_any()), CLIENT_ENTRIES).await?;
         let identity = self.source(Side::Client).await.operator_identity(stored);
 

@@ -17,12 +17,12 @@ pub(super) struct EntryNames {
 
 impl EntryNames {
     /// Returns the names of the peer or client entries in a member's Secret.
-    pub(super) fn of_member(side: Side) -> Self {
+    pub(super) fn for_member(side: Side) -> Self {
         Self { certificate: certificate_file(side), key: key_file(side), authorities: authorities_file(side) }
     }
 
     /// Reads the three entries. Returns `None` if any is missing.
-    pub(super) fn of(self, data: &SecretData) -> Option<Identity> {
+    pub(super) fn read(self, data: &SecretData) -> Option<Identity> {
         Some(Identity {
             certificate: data.get(self.certificate)?.clone(),
             key: SecretKey::new(data.get(self.key)?.as_str()),

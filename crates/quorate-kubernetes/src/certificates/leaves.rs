@@ -31,7 +31,7 @@ pub(super) fn sides(member: &EtcdMember) -> impl Iterator<Item = Side> {
 ///
 /// The CA bundle depends only on the EtcdMember, so a container that restarts during a CA rotation finds
 /// the same bundle as before. The certificates of the sides in `kept` are not replaced.
-pub(super) fn of_member(
+pub(super) fn member_entries(
     member: &EtcdMember,
     data: &SecretData,
     sources: &Sides<CertificateSource>,
@@ -44,7 +44,7 @@ pub(super) fn of_member(
     let holder = member.metadata.name.clone().unwrap_or_default();
     for side in sides(member) {
         let source = sources.get(side);
-        let files = EntryNames::of_member(side);
+        let files = EntryNames::for_member(side);
         let trust = &member.spec.transport.get(side).trust;
 
         let bundle = bundle(side, trust, &source.authorities, data.get(files.authorities))?;
@@ -68,7 +68,7 @@ pub(super) fn of_member(
 }
 
 /// Returns the entries to write to the client Secret. The result is empty if the Secret is up to date.
-pub(super) fn of_clients(
+pub(super) fn client_entries(
     data: &SecretData,
     source: &CertificateSource,
     now: Timestamp,
@@ -260,7 +260,7 @@ pub(super) fn observe_member_leaf(
     side: Side,
     authorities: &Authorities,
 ) -> Option<Leaf> {
-    pki::in_use(&stored_certificate(data, EntryNames::of_member(side), authorities), holder)
+    pki::in_use(&stored_certificate(data, EntryNames::for_member(side), authorities), holder)
 }
 
 /// Returns the certificate in the client Secret as the planner sees it.

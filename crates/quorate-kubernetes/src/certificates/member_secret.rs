@@ -12,7 +12,7 @@ use serde_json::json;
 
 use super::{
     ClusterCertificates, EntryNames, is_of_member, leaves,
-    trial::{self, Inputs, Verdict},
+    trial::{self, Inputs, TrialDecision},
 };
 use crate::{
     cache::{cached::MemberView, partial_types::Pod},
@@ -42,10 +42,10 @@ impl ClusterCertificates<'_> {
         let mut delay = None;
         for side in leaves::sides(&member.object) {
             match Box::pin(self.trial(member, side, &inputs)).await? {
-                Verdict::Replace => continue,
-                Verdict::Keep => {}
-                Verdict::Wait => delay = Some(TRIAL_INTERVAL),
-                Verdict::Rejected(cause) => *rejected.get_mut(side) = Some(cause),
+                TrialDecision::Replace => continue,
+                TrialDecision::Keep => {}
+                TrialDecision::Wait => delay = Some(TRIAL_INTERVAL),
+                TrialDecision::Rejected(cause) => *rejected.get_mut(side) = Some(cause),
             }
             kept.push(side);
         }
@@ -58,7 +58,7 @@ impl ClusterCertificates<'_> {
         let entries = self.entries(&member.object, &inputs, &kept)?;
         let replaces_certificate = Side::ALL
             .into_iter()
-            .any(|side| entries.contains_key(EntryNames::of_member(side).certificate));
+            .any(|side| entries.contains_key(EntryNames::for_member(side).certificate));
         self.store(member, &inputs, entries).await?;
 
         if replaces_certificate && let Some(pod) = self.running_pod(member) {
@@ -96,7 +96,7 @@ impl ClusterCertificates<'_> {
 
         let mut deferred = Entries::new();
         for side in sides {
-            let files = EntryNames::of_member(side);
+            let files = EntryNames::for_member(side);
             let current_bundle = inputs.data.get(files.authorities);
             check_startable(side, &data, next, current_bundle, kept.contains(&side), now).map_err(
                 |cause| {
@@ -110,7 +110,7 @@ impl ClusterCertificates<'_> {
             }
         }
 
-        if let Some(secret) = &inputs.found
+        if let Some(secret) = &inputs.secret
             && !deferred.is_empty()
         {
             self.secrets.writer.try_secret(&secret.identity, &deferred).await?;
@@ -143,7 +143,12 @@ impl ClusterCertificates<'_> {
         }
 
         let data = found.as_ref().map(|secret| secret.held.clone()).unwrap_or_default();
-        Ok(Inputs { sources: Sides { peer, client }, outside: self.external_names().await?, found, data })
+        Ok(Inputs {
+            sources: Sides { peer, client },
+            external_names: self.external_names().await?,
+            secret: found,
+            data,
+        })
     }
 
     fn entries(
@@ -154,10 +159,10 @@ impl ClusterCertificates<'_> {
     ) -> Result<Entries, KubernetesError> {
         let holder = member.name_any();
         let lifetime = Policy::kubernetes().leaf_life;
-        let names = |side| self.request(&holder, side, &inputs.outside).names;
+        let names = |side| self.request(&holder, side, &inputs.external_names).names;
 
-        leaves::of_member(member, &inputs.data, &inputs.sources, names, kept, Timestamp::now(), lifetime)
-            .map_err(|error| match inputs.found {
+        leaves::member_entries(member, &inputs.data, &inputs.sources, names, kept, Timestamp::now(), lifetime)
+            .map_err(|error| match inputs.secret {
                 Some(_) => error.into(),
                 None => unworkable(format!("Secret {}", labels::member_secret(&holder)), error),
             })
@@ -169,14 +174,14 @@ impl ClusterCertificates<'_> {
         inputs: &Inputs,
         mut entries: Entries,
     ) -> Result<(), KubernetesError> {
-        if inputs.found.is_none() && member.object.spec.restores.is_some() && self.enables_authentication() {
+        if inputs.secret.is_none() && member.object.spec.restores.is_some() && self.enables_authentication() {
             let names = inputs.sources.client.administrators(self.cluster.spec.join().is_some());
             entries.insert(ADMINISTRATORS.to_owned(), Some(json!(names).to_string()));
         }
 
         let create =
             |data| render::member_secret(&member.object, labels::member_secret(&member.identity.name), data);
-        self.write(inputs.found.as_ref(), entries, create).await
+        self.write(inputs.secret.as_ref(), entries, create).await
     }
 
     /// Returns the spec's extra certificate names, and the addresses of the client Service's load balancer.
@@ -204,7 +209,7 @@ fn uses_tls(member: &MemberView, side: Side) -> bool {
 /// Returns whether the stored certificate works, and is not about to expire.
 fn has_lasting_certificate(inputs: &Inputs, side: Side, now: Timestamp) -> bool {
     let authorities = &inputs.sources.get(side).authorities;
-    let stored = leaves::stored_certificate(&inputs.data, EntryNames::of_member(side), authorities);
+    let stored = leaves::stored_certificate(&inputs.data, EntryNames::for_member(side), authorities);
     !trial::is_urgent(&stored, now)
 }
 
@@ -217,7 +222,7 @@ fn check_startable(
     keeps_certificate: bool,
     now: Timestamp,
 ) -> Result<(), String> {
-    let identity = EntryNames::of_member(side).of(data).ok_or("an entry is missing")?;
+    let identity = EntryNames::for_member(side).read(data).ok_or("an entry is missing")?;
     validate_certificate(&identity, &next.get(side).trust, now)?;
 
     let verify = |trusted: &String| pki::verify(&identity.certificate, trusted, leaves::usages(side), now);

@@ -157,7 +157,8 @@ impl ClusterCertificates<'_> {
         }
 
         let data = existing.as_ref().map(|secret| secret.held.clone()).unwrap_or_default();
-        let entries = leaves::of_clients(&data, &source, Timestamp::now(), Policy::kubernetes().leaf_life)?;
+        let entries =
+            leaves::client_entries(&data, &source, Timestamp::now(), Policy::kubernetes().leaf_life)?;
         if entries.contains_key(CLIENT_ENTRIES.certificate) && existing.is_some() {
             let result = Box::pin(self.try_client_certificate(&data, &entries)).await;
             result.map_err(|cause| unworkable(format!("the new certificate in Secret {name}"), cause))?;
@@ -254,7 +255,7 @@ impl ClusterCertificates<'_> {
             certificates.leaves.extend(leaf);
 
             if side == Side::Peer && stored_identity.is_none() {
-                stored_identity = EntryNames::of_member(side).of(&data);
+                stored_identity = EntryNames::for_member(side).read(&data);
             }
         }
 
@@ -302,7 +303,7 @@ impl ClusterCertificates<'_> {
         certificates
             .leaves
             .extend(leaves::observe_client_leaf(&secret.held, &source.authorities));
-        CLIENT_ENTRIES.of(&secret.held)
+        CLIENT_ENTRIES.read(&secret.held)
     }
 
     /// Returns the TLS credentials with which the operator connects to members.

@@ -34,7 +34,7 @@ pub(super) struct CertificateSource {
 
 impl CertificateSource {
     /// Returns a source that consists of managed CAs.
-    pub(super) fn of(authorities: Authorities) -> Self {
+    pub(super) fn from_authorities(authorities: Authorities) -> Self {
         Self { authorities, ..Self::default() }
     }
 
@@ -44,8 +44,8 @@ impl CertificateSource {
             return false;
         };
 
-        let has_copy = EntryNames::of_member(side)
-            .of(data)
+        let has_copy = EntryNames::for_member(side)
+            .read(data)
             .is_some_and(|current| current.certificate == issued.certificate);
         !has_copy && self.trust.all_accept(&facts.issuer)
     }
@@ -93,7 +93,7 @@ pub(super) struct MemberTrust {
 }
 
 impl MemberTrust {
-    pub fn of(members: &[Arc<MemberView>], side: Side) -> Self {
+    pub fn from_members(members: &[Arc<MemberView>], side: Side) -> Self {
         let trust_by_member = members
             .iter()
             .filter(|member| !member.object.spec.discarded)

@@ -79,7 +79,7 @@ impl ClusterCertificates<'_> {
     pub(super) async fn source(&self, side: Side) -> CertificateSource {
         let source = match Box::pin(self.resolve(side)).await {
             Ok(resolved) => resolved.source,
-            Err(error) => CertificateSource::of(Authorities::unusable(error.to_string())),
+            Err(error) => CertificateSource::from_authorities(Authorities::unusable(error.to_string())),
         };
         CertificateSource { trust: self.member_trust(side), ..source }
     }
@@ -280,8 +280,10 @@ impl ClusterCertificates<'_> {
         let is_trusted = managed.issuer().is_some_and(|ca| trust.by_any.contains(ca.id()));
         match record.and_then(|record| record.external.as_ref()) {
             Some(files) => files.source(now),
-            None if is_trusted || !self.requests_external(side) => CertificateSource::of(managed),
-            None => CertificateSource::of(Authorities::default()),
+            None if is_trusted || !self.requests_external(side) => {
+                CertificateSource::from_authorities(managed)
+            }
+            None => CertificateSource::from_authorities(Authorities::default()),
         }
     }
 
@@ -332,7 +334,7 @@ impl ClusterCertificates<'_> {
     }
 
     fn member_trust(&self, side: Side) -> MemberTrust {
-        MemberTrust::of(&self.members(), side)
+        MemberTrust::from_members(&self.members(), side)
     }
 
     /// Returns the CAs that all members trust, from the managed CAs and the members' Secrets.
@@ -345,7 +347,7 @@ impl ClusterCertificates<'_> {
         let mut bundles = vec![managed.bundle()];
         for member in self.members() {
             if let Some(mut secret) = self.secret(&labels::member_secret(&member.identity.name)).await? {
-                bundles.extend(secret.held.remove(EntryNames::of_member(side).authorities));
+                bundles.extend(secret.held.remove(EntryNames::for_member(side).authorities));
             }
         }
 

@@ -33,8 +33,8 @@ use crate::{
 pub(super) struct Inputs {
     pub sources: Sides<CertificateSource>,
     /// The names under which clients outside Kubernetes reach the members.
-    pub outside: Vec<String>,
-    pub found: Option<SecretView>,
+    pub external_names: Vec<String>,
+    pub secret: Option<SecretView>,
     pub data: SecretData,
 }
 
@@ -44,7 +44,7 @@ const URGENT_WITHIN: Duration = Duration::from_secs(300);
 
 /// What happens to one of a member's certificates.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum TrialDecision {
     /// It is not due.
     Keep,
     /// It is replaced if it is due.
@@ -101,16 +101,16 @@ pub(super) fn sample(
 }
 
 /// Decides for the member `name`, whose certificate is due.
-fn judge(name: &str, participants: &[Participant]) -> Verdict {
+fn judge(name: &str, participants: &[Participant]) -> TrialDecision {
     let is_proven = participants.iter().any(Participant::proves_new_certificate);
     let this_member = participants.iter().find(|member| member.name == name);
     if is_proven || this_member.is_some_and(Participant::has_failed) {
-        return Verdict::Replace;
+        return TrialDecision::Replace;
     }
 
     for Participant { name: first, handshake, .. } in participants.iter().filter(|member| member.is_updated) {
         if let Handshake::Failed(error) = handshake {
-            return Verdict::Rejected(format!(
+            return TrialDecision::Rejected(format!(
                 "the new certificate does not work on {first} ({error}), so the other members keep theirs; provide another \
                  certificate"
             ));
@@ -124,14 +124,14 @@ fn judge(name: &str, participants: &[Participant]) -> Verdict {
         .filter(|member| member.can_go_first())
         .min_by_key(|member| (!member.has_failed(), !member.is_ready, !member.is_updated, &member.name));
     match first {
-        Some(first) if first.name != name => Verdict::Wait,
-        None if participants.iter().any(|member| member.is_ready) => Verdict::Rejected(
+        Some(first) if first.name != name => TrialDecision::Wait,
+        None if participants.iter().any(|member| member.is_ready) => TrialDecision::Rejected(
             "the new certificate cannot be tried, because no member completes a TLS handshake with the operator; check \
              that NetworkPolicies allow the operator to reach all member ports"
                 .into(),
         ),
         // If no member serves, the new certificate may be the repair.
-        _ => Verdict::Replace,
+        _ => TrialDecision::Replace,
     }
 }
 
@@ -142,39 +142,41 @@ impl ClusterCertificates<'_> {
         member: &MemberView,
         side: Side,
         inputs: &Inputs,
-    ) -> Result<Verdict, KubernetesError> {
+    ) -> Result<TrialDecision, KubernetesError> {
         let source = inputs.sources.get(side);
-        let files = EntryNames::of_member(side);
+        let files = EntryNames::for_member(side);
         let now = Timestamp::now();
         let stored = leaves::stored_certificate(&inputs.data, files, &source.authorities);
-        let request = self.request(&member.identity.name, side, &inputs.outside);
+        let request = self.request(&member.identity.name, side, &inputs.external_names);
 
-        let Some(current) = files.of(&inputs.data) else {
-            return Ok(Verdict::Replace);
+        let Some(current) = files.read(&inputs.data) else {
+            return Ok(TrialDecision::Replace);
         };
         if is_urgent(&stored, now) {
-            return Ok(Verdict::Replace);
+            return Ok(TrialDecision::Replace);
         }
         if !leaves::is_due(side, &inputs.data, &stored, source, &request, now) {
-            return Ok(Verdict::Keep);
+            return Ok(TrialDecision::Keep);
         }
 
         let trusted = source.authorities.bundle();
         let verify = |certificate: &str| verify_strictly(certificate, &trusted, leaves::usages(side), now);
         if verify(&current.certificate).is_err() {
-            return Ok(Verdict::Replace);
+            return Ok(TrialDecision::Replace);
         }
 
         let replacement = sample(source.members.as_ref(), &source.authorities, &request, now);
         if let Err(rejection) = replacement.and_then(|certificate| verify(&certificate)) {
-            return Ok(Verdict::Rejected(format!(
+            return Ok(TrialDecision::Rejected(format!(
                 "the members keep their certificates, because a new one would fail: {rejection}"
             )));
         }
 
         // A member that is down may be down because of its certificate, and its Pod must not wait for handshakes.
         if self.running_pod(member).is_none() {
-            return Ok(self.rejection(member, side).map_or(Verdict::Replace, Verdict::Rejected));
+            return Ok(self
+                .rejection(member, side)
+                .map_or(TrialDecision::Replace, TrialDecision::Rejected));
         }
 
         let members = self.members();
@@ -192,7 +194,7 @@ impl ClusterCertificates<'_> {
     ) -> Result<Option<Participant>, KubernetesError> {
         let name = &member.identity.name;
         let source = inputs.sources.get(side);
-        let files = EntryNames::of_member(side);
+        let files = EntryNames::for_member(side);
 
         let Some(pod) = self.running_pod(member) else {
             return Ok(None);
@@ -202,7 +204,7 @@ impl ClusterCertificates<'_> {
             .await?
             .map(|secret| secret.held)
             .unwrap_or_default();
-        let (Some(address), Some(member_identity)) = (&pod.address, files.of(&data)) else {
+        let (Some(address), Some(member_identity)) = (&pod.address, files.read(&data)) else {
             return Ok(None);
         };
 
@@ -211,10 +213,10 @@ impl ClusterCertificates<'_> {
             Side::Peer => None,
             Side::Client => self.secret(&labels::client_secret(&self.cluster.name_any())).await?,
         };
-        let client = client.and_then(|secret| CLIENT_ENTRIES.of(&secret.held));
+        let client = client.and_then(|secret| CLIENT_ENTRIES.read(&secret.held));
 
         let stored = leaves::stored_certificate(&data, files, &source.authorities);
-        let request = self.request(name, side, &inputs.outside);
+        let request = self.request(name, side, &inputs.external_names);
         let is_updated = !leaves::is_due(side, &data, &stored, source, &request, Timestamp::now());
 
         let server_names = self.server_names();
@@ -239,7 +241,7 @@ impl ClusterCertificates<'_> {
             return Ok(());
         };
         let new_data = leaves::merged(data, entries);
-        let (Some(old), Some(new)) = (CLIENT_ENTRIES.of(data), CLIENT_ENTRIES.of(&new_data)) else {
+        let (Some(old), Some(new)) = (CLIENT_ENTRIES.read(data), CLIENT_ENTRIES.read(&new_data)) else {
             return Ok(());
         };
 
@@ -292,7 +294,7 @@ mod tests {
         ] {
             let all: Vec<_> = states.into_iter().enumerate().map(participant).collect();
             let verdict = |member: &Participant| match judge(&member.name, &all) {
-                Verdict::Rejected(_) => "Rejected".to_owned(),
+                TrialDecision::Rejected(_) => "Rejected".to_owned(),
                 other => format!("{other:?}"),
             };
             let verdicts: Vec<_> = all.iter().filter(|member| !member.is_updated).map(verdict).collect();

@@ -15,7 +15,7 @@ use quorate_plan::{Policy, Scheme, Side};
 use super::{ClusterCertificates, SecretView, Secrets};
 use crate::{
     cache::users::UserView,
-    labels::{self, restore_of},
+    labels::{self, velero_restore},
     render::{self, SecretData},
 };
 
@@ -82,7 +82,7 @@ impl UserSource {
             .as_ref()
             .is_some_and(|password| password.reveal() == entry("password"));
 
-        restore_of(secret.labels()).is_some()
+        velero_restore(secret.labels()).is_some()
             && secret.owner_references().is_empty()
             && entry("username") == user.name
             && (has_certificate || has_password)
@@ -108,7 +108,7 @@ impl UserSource {
 impl ClusterCertificates<'_> {
     /// Returns the inputs for user Secrets. Returns `None` if some member does not trust the signing CA yet,
     /// the password cannot be read, or the cluster has no status.
-    pub(crate) async fn of_users(&self, with_passwords: bool) -> Option<UserSource> {
+    pub(crate) async fn user_source(&self, with_passwords: bool) -> Option<UserSource> {
         let source = self.source(Side::Client).await;
         let password = if with_passwords {
             Some(self.password().await.ok()??)

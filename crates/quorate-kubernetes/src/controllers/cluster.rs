@@ -266,7 +266,7 @@ impl Driver<KubernetesPlatform> for TaskDriver {
                 return None;
             }
             // If the EtcdCluster still exists, it gets a new task, which waits for the namespace's backoff.
-            PassError::Platform(KubernetesError::Call(error)) if error.namespace_terminating() => {
+            PassError::Platform(KubernetesError::Call(error)) if error.is_namespace_terminating() => {
                 info!("the namespace is being deleted");
                 return None;
             }

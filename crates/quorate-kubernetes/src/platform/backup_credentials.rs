@@ -13,7 +13,7 @@ use quorate_backup::ClusterCredentials;
 use quorate_plan::{Desired, MemberName, Transport, configuration};
 use tracing::{info, warn};
 
-use super::{cluster::KubernetesPlatform, credentials_fetch::Fetch, formed::formed};
+use super::{cluster::KubernetesPlatform, credentials_fetch::CredentialsFetch, formed::formed};
 use crate::{
     cache::{
         partial_types::Pod,
@@ -43,14 +43,15 @@ impl KubernetesPlatform {
         };
 
         let is_done = previous.as_ref().is_some_and(|fetch| fetch.waiting.is_none());
-        let mut fetch = previous.unwrap_or_else(|| Box::new(Fetch { subject, ..Fetch::default() }));
+        let mut fetch =
+            previous.unwrap_or_else(|| Box::new(CredentialsFetch { subject, ..CredentialsFetch::default() }));
         if !is_done {
             fetch.waiting = self.import_credentials(&mut fetch, cluster, desired).await.err();
         }
         *self.backup_credentials.lock() = Some(fetch);
     }
 
-    /// Returns the value of [`Fetch::subject`], or `None` if there are no credentials to read.
+    /// Returns the value of [`CredentialsFetch::subject`], or `None` if there are no credentials to read.
     fn fetch_subject(&self, cluster: &EtcdCluster, desired: &Desired) -> Option<String> {
         let is_new = formed(cluster).is_none() && !desired.adopt && self.objects.members().is_empty();
         if !is_new {
@@ -70,7 +71,7 @@ impl KubernetesPlatform {
     /// Takes the next step. Returns the reason to wait as the error.
     async fn import_credentials(
         &self,
-        fetch: &mut Fetch,
+        fetch: &mut CredentialsFetch,
         cluster: &EtcdCluster,
         desired: &Desired,
     ) -> Result<(), String> {
@@ -95,7 +96,7 @@ impl KubernetesPlatform {
 
     async fn read_credentials(
         &self,
-        fetch: &mut Fetch,
+        fetch: &mut CredentialsFetch,
         cluster: &EtcdCluster,
         desired: &Desired,
     ) -> Result<ClusterCredentials, String> {
@@ -138,7 +139,7 @@ impl KubernetesPlatform {
 
     async fn create_credentials_pod(
         &self,
-        fetch: &Fetch,
+        fetch: &CredentialsFetch,
         cluster: &EtcdCluster,
         desired: &Desired,
     ) -> Result<Pod, String> {
@@ -158,7 +159,7 @@ impl KubernetesPlatform {
             .map_err(|error| error.to_string())
     }
 
-    async fn delete_credentials_pod(&self, fetch: &mut Fetch) {
+    async fn delete_credentials_pod(&self, fetch: &mut CredentialsFetch) {
         if let Some(pod) = fetch.pod.take()
             && let Err(error) = self.objects.writer.delete_of_backups(&pod).await
         {

@@ -18,7 +18,7 @@ use quorate_plan::{
 use tokio::sync::{Notify, mpsc};
 
 use super::{
-    credentials_fetch::Fetch,
+    credentials_fetch::CredentialsFetch,
     guards::Guards,
     idle::Idleness,
     nodes::Nodes,
@@ -165,18 +165,18 @@ pub struct KubernetesPlatform {
     pub(super) pod_waits: LookupCache<Option<PodWait>>,
     pub(super) restore_source: RestoreSource,
     /// The UIDs of the Pods whose tolerations are in order. A restarted operator examines each Pod once more.
-    pub(super) examined: Mutex<BTreeSet<String>>,
+    pub(super) examined_pods: Mutex<BTreeSet<String>>,
     /// When each member's data was first observed to be lost, or on a terminating PVC. An operator restart resets these times.
-    pub(super) lost: Mutex<BTreeMap<MemberName, (Contents, Timestamp)>>,
+    pub(super) data_lost_since: Mutex<BTreeMap<MemberName, (Contents, Timestamp)>>,
     /// When each Pod was first observed in its current readiness state, keyed by UID and that state.
-    pub(super) seen: Mutex<BTreeMap<(String, bool), Timestamp>>,
+    pub(super) readiness_since: Mutex<BTreeMap<(String, bool), Timestamp>>,
     /// The last report of each guard that has measured a problem, by member name.
     pub(super) resource_reports: Mutex<BTreeMap<String, (ContainerId, ResourceReport)>>,
     pub(super) credentials: OperatorCredentials,
     /// The admin password, if the cluster has one. The outer `None` means that it has not been read yet.
     pub(super) password: Mutex<Option<Option<Password>>>,
     /// The progress of reading the credentials from the backup that a new cluster starts from.
-    pub(super) backup_credentials: Mutex<Option<Box<Fetch>>>,
+    pub(super) backup_credentials: Mutex<Option<Box<CredentialsFetch>>>,
     /// The passwords of the users that have `spec.password`, as of the last observation.
     pub(super) user_passwords: Mutex<BTreeMap<String, Password>>,
     /// The UID of a Pod whose guard is too old to take a snapshot while authentication is enabled.
@@ -207,9 +207,9 @@ impl KubernetesPlatform {
             nodes: Nodes::default(),
             pod_waits: LookupCache::default(),
             restore_source: RestoreSource::default(),
-            examined: Mutex::default(),
-            lost: Mutex::default(),
-            seen: Mutex::default(),
+            examined_pods: Mutex::default(),
+            data_lost_since: Mutex::default(),
+            readiness_since: Mutex::default(),
             resource_reports: Mutex::default(),
             credentials: OperatorCredentials::default(),
             password: Mutex::default(),
@@ -230,7 +230,7 @@ impl KubernetesPlatform {
         self.observed
             .lock()
             .clone()
-            .map_or_else(|| ParsedCluster::of(&self.objects), Ok)
+            .map_or_else(|| ParsedCluster::from_cache(&self.objects), Ok)
     }
 
     /// Returns whether the observed spec replaces a member when its node is drained, instead of letting it be evicted.

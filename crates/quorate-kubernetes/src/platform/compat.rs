@@ -51,7 +51,7 @@ pub(crate) struct AnnotatedLosses {
 
 impl AnnotatedDecision {
     /// Returns `None` if no rule has decided.
-    pub fn of(status: &Status) -> Option<Self> {
+    pub fn from_status(status: &Status) -> Option<Self> {
         let added = status.added.clone();
         let decision = added.decision?;
         let refused = added.restore.filter(|restore| restore.phase() == RestorePhase::Refused);
@@ -85,7 +85,7 @@ pub(super) async fn annotate(objects: &ClusterObjects, status: &Status) -> Resul
     let decision = if is_being_created {
         None
     } else {
-        AnnotatedDecision::of(status)
+        AnnotatedDecision::from_status(status)
     };
     let desired = decision.map(|decision| json!(decision).to_string());
     if cluster.annotations().get(labels::DECISION) == desired.as_ref() {
@@ -123,7 +123,7 @@ impl super::cluster::KubernetesPlatform {
 
     /// Updates every Pod in place, for a reconciler whose released steps cannot express that.
     pub(crate) async fn update_all_in_place(&self) -> Result<(), KubernetesError> {
-        let cluster = super::effective::Effective::of(&self.objects)?.cluster;
+        let cluster = super::effective::EffectiveCluster::from_cache(&self.objects)?.cluster;
         let context = self.shared.render_context(&self.objects.namespace);
 
         for member in self.objects.members() {

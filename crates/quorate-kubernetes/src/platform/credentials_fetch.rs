@@ -8,7 +8,7 @@ use crate::cache::partial_types::Pod;
 
 /// The progress of reading the credentials.
 #[derive(Default)]
-pub(super) struct Fetch {
+pub(super) struct CredentialsFetch {
     /// The fingerprint of the spec and the restore request. A change starts over.
     pub subject: String,
     pub receiver: Receiver,
@@ -18,7 +18,7 @@ pub(super) struct Fetch {
     pub waiting: Option<String>,
 }
 
-impl Fetch {
+impl CredentialsFetch {
     /// Begins the back-off, and returns the message.
     pub fn fail(&mut self, error: &impl ToString) -> String {
         let message = error.to_string();

@@ -9,7 +9,7 @@ use quorate_member as member;
 use quorate_plan::{Admission, Desired, Record, Side, Sides, certificates::Source};
 
 use super::{
-    effective::{Effective, check_added_fields},
+    effective::{EffectiveCluster, check_added_fields},
     formed::{formed, parse_own_annotation, record},
     parsed::ParsedCluster,
 };
@@ -28,15 +28,15 @@ pub(super) fn annotation(cluster: &EtcdCluster, name: &str) -> Option<Timestamp>
 
 impl ParsedCluster {
     /// Parses the cached EtcdCluster.
-    pub fn of(objects: &ClusterObjects) -> Result<Arc<Self>, KubernetesError> {
-        Self::new(objects, Effective::of(objects)?)
+    pub fn from_cache(objects: &ClusterObjects) -> Result<Arc<Self>, KubernetesError> {
+        Self::new(objects, EffectiveCluster::from_cache(objects)?)
     }
 
     /// Fails if the spec in effect is invalid.
-    pub fn new(objects: &ClusterObjects, effective: Effective) -> Result<Arc<Self>, KubernetesError> {
+    pub fn new(objects: &ClusterObjects, effective: EffectiveCluster) -> Result<Arc<Self>, KubernetesError> {
         let cluster = Arc::clone(&effective.cluster);
         let record = record(&cluster);
-        let request = RestoreRequest::of(&*cluster).transpose();
+        let request = RestoreRequest::from_cluster(&*cluster).transpose();
 
         Ok(Arc::new(Self {
             desired: desired(objects, &effective, &record, request.as_ref().err())?,
@@ -53,7 +53,7 @@ impl ParsedCluster {
 /// Validates the spec in effect and returns the desired state. `request_error` is why the restore request is invalid.
 fn desired(
     objects: &ClusterObjects,
-    effective: &Effective,
+    effective: &EffectiveCluster,
     record: &Record,
     request_error: Option<&serde_json::Error>,
 ) -> Result<Desired, KubernetesError> {

@@ -19,7 +19,7 @@ use super::formed::{formed, record};
 use crate::{api_server::cluster::ClusterObjects, error::KubernetesError, render};
 
 /// An EtcdCluster with the spec that is in effect.
-pub(crate) struct Effective {
+pub(crate) struct EffectiveCluster {
     /// The EtcdCluster.
     pub cluster: Arc<EtcdCluster>,
     /// The added fields of the spec.
@@ -30,9 +30,9 @@ pub(crate) struct Effective {
     pub has_invalid_configuration: bool,
 }
 
-impl Effective {
+impl EffectiveCluster {
     /// Returns the cached EtcdCluster with the spec that is in effect.
-    pub fn of(objects: &ClusterObjects) -> Result<Self, KubernetesError> {
+    pub fn from_cache(objects: &ClusterObjects) -> Result<Self, KubernetesError> {
         let cluster = objects.cluster()?;
         let core = core_spec(objects, &cluster);
         let is_formed = formed(&cluster).is_some();
@@ -108,7 +108,7 @@ pub(super) fn core_spec(objects: &ClusterObjects, cluster: &EtcdCluster) -> Etcd
 /// Returns an error if any other added field is invalid.
 pub(super) fn check_added_fields(
     objects: &ClusterObjects,
-    Effective { cluster, added, .. }: &Effective,
+    EffectiveCluster { cluster, added, .. }: &EffectiveCluster,
 ) -> Result<Vec<String>, KubernetesError> {
     let mut messages = Vec::new();
     for problem in validate::added::check_cluster(&cluster.spec, added) {
@@ -159,7 +159,7 @@ mod tests {
         let core = cluster
             .spec
             .completed(PinnedDefaults::of_members("3.5.35", &Default::default()));
-        let effective = Effective::isolating(Arc::new(cluster), Default::default(), &core, is_formed);
+        let effective = EffectiveCluster::isolating(Arc::new(cluster), Default::default(), &core, is_formed);
         let is_changed = json!(effective.cluster.spec) != spec;
         assert!(!is_changed || !effective.not_applied.is_empty(), "{spec} was replaced silently");
         (json!(effective.cluster.spec), effective.has_invalid_configuration)

@@ -7,7 +7,7 @@ use quorate_api::EtcdCluster;
 use quorate_plan::{Desired, Side, transport::Listen};
 
 use super::{
-    cluster::KubernetesPlatform, desired::sources, effective::Effective, formed::formed,
+    cluster::KubernetesPlatform, desired::sources, effective::EffectiveCluster, formed::formed,
     parsed::ParsedCluster, velero,
 };
 use crate::{
@@ -44,7 +44,7 @@ impl KubernetesPlatform {
             }
         }
 
-        let effective = Effective::of(&self.objects)?;
+        let effective = EffectiveCluster::from_cache(&self.objects)?;
         let cluster = Arc::clone(&effective.cluster);
         self.adopt_former_secrets(&cluster).await?;
 

@@ -81,7 +81,7 @@ impl KubernetesPlatform {
             member.object.spec.restores.is_some() && formed_with(&parsed.cluster, &member.object).is_some()
         })?;
 
-        let pvc = self.restore_source.blocked(&self.objects, first_member).await?;
+        let pvc = self.restore_source.pvc_to_release(&self.objects, first_member).await?;
         Some((&first_member.identity.name, pvc))
     }
 

@@ -175,7 +175,7 @@ impl KubernetesPlatform {
         let ensured = self.ensured.lock().take();
         let parsed = match ensured {
             Some(parsed) if parsed.cluster.metadata.resource_version == *version => parsed,
-            _ => ParsedCluster::of(&self.objects)?,
+            _ => ParsedCluster::from_cache(&self.objects)?,
         };
 
         *self.observed.lock() = Some(Arc::clone(&parsed));

@@ -22,7 +22,7 @@ use super::{
     incarnation::{self, Facts},
     parsed::ParsedCluster,
     velero,
-    volumes::{VolumeLocation, fit},
+    volumes::{VolumeLocation, compare},
 };
 use crate::{
     cache::cached::{MemberView, PodView, PvcView},
@@ -109,7 +109,7 @@ fn changed_since_creation(member: &EtcdMember, cluster: &EtcdCluster) -> Option<
 }
 
 fn changed_storage(member: &EtcdMember, cluster: &EtcdCluster) -> Option<String> {
-    fit::volume_spec_differs(member.spec.storage.as_ref(), cluster.spec.storage.as_ref())
+    compare::volume_spec_differs(member.spec.storage.as_ref(), cluster.spec.storage.as_ref())
         .then(|| "spec.storage changed after the member was created".into())
 }
 
@@ -214,12 +214,12 @@ impl KubernetesPlatform {
             guard_contents,
             node_failed,
             clock_offset,
-            seen: pod.as_deref().and_then(|pod| self.readiness_observed_at(pod)),
+            readiness_observed_at: pod.as_deref().and_then(|pod| self.readiness_observed_at(pod)),
             formed: formed.is_some(),
             peers_placed: self.peers_placed(member),
             volume_gone: volume_gone.as_deref(),
             pod_wait,
-            setback: creation_error.as_deref(),
+            creation_error: creation_error.as_deref(),
             drift: self.drift(member, pod.as_deref(), parsed, &resource_report),
             restart_all: annotation(cluster, labels::RESTART_ALL),
             misplaced,
@@ -277,7 +277,7 @@ impl KubernetesPlatform {
             return Some(Drift::new(DriftCause::Pod(render::pod_fingerprint(&member.object)), message));
         }
 
-        if let Some(message) = self.in_place.unchangeable(&self.objects, member, pod?, &parsed.cluster) {
+        if let Some(message) = self.in_place.recreate_reason(&self.objects, member, pod?, &parsed.cluster) {
             return Some(Drift::new(DriftCause::InPlaceUpdate, message));
         }
         if resource_report.needs_restart {
@@ -368,7 +368,7 @@ impl KubernetesPlatform {
             .pods
             .of_cluster(&self.objects.namespace, &self.objects.name);
 
-        let mut seen = self.seen.lock();
+        let mut seen = self.readiness_since.lock();
         let previous = std::mem::take(&mut *seen);
         let now = Timestamp::now();
         for pod in &pods {
@@ -380,17 +380,18 @@ impl KubernetesPlatform {
 
     /// Returns whether a Pod existed when this pass began its observation. True if the caller has made no observation.
     pub(super) fn was_observed(&self, pod: &PodView) -> bool {
-        self.observed.lock().is_none() || self.seen.lock().keys().any(|(uid, _)| *uid == pod.identity.uid)
+        self.observed.lock().is_none()
+            || self.readiness_since.lock().keys().any(|(uid, _)| *uid == pod.identity.uid)
     }
 
     fn readiness_observed_at(&self, pod: &PodView) -> Option<Timestamp> {
-        let seen = self.seen.lock();
+        let seen = self.readiness_since.lock();
         seen.get(&(pod.identity.uid.clone(), pod.ready.is)).copied()
     }
 
     /// Records when each member's data was first observed to be lost, and sets `lost_since`.
     pub(crate) fn record_data_loss(&self, incarnations: &mut [Incarnation]) {
-        let mut lost = self.lost.lock();
+        let mut lost = self.data_lost_since.lock();
         for member in incarnations.iter_mut() {
             let contents = &member.data.contents;
             let previous = lost.remove(&member.name);

@@ -14,7 +14,7 @@ use quorate_plan::{Change, Incarnation, MemberName, PodSettings, TrialError};
 use super::{
     cluster::KubernetesPlatform,
     quota,
-    volumes::{self, fit},
+    volumes::{self, compare},
 };
 use crate::{
     cache::cached::MemberView,
@@ -127,7 +127,7 @@ impl KubernetesPlatform {
         let Some((pod, pvc)) = self.objects.pod(&name.0).zip(self.objects.pvc(&name.0)) else {
             return Ok(None);
         };
-        let Some(cause) = self.in_place.missing_room(&member, &pod, &parsed.cluster) else {
+        let Some(cause) = self.in_place.missing_capacity(&member, &pod, &parsed.cluster) else {
             return Ok(None);
         };
         if !volumes::is_local(&self.objects.writer, &pvc).await? {
@@ -207,7 +207,7 @@ fn altered_field(member: &EtcdMember, stored: &EtcdMemberSpec) -> Option<&'stati
     // The planner compares the version and the options only for a planned move.
     let is_planned_move = member.annotations().contains_key(labels::SUCCEEDS);
 
-    if fit::volume_spec_differs(stored.storage.as_ref(), sent.storage.as_ref()) {
+    if compare::volume_spec_differs(stored.storage.as_ref(), sent.storage.as_ref()) {
         Some("storage")
     } else if stored.transport != sent.transport {
         Some("transport")

@@ -71,7 +71,7 @@ fn intent(ParsedCluster { cluster, request, .. }: &ParsedCluster, drill: bool) -
             let last_intent = render::last_restore(&**cluster).and_then(|(_, last)| last.intent);
             Intent::in_place_after(last_intent)
         }),
-        _ => Intent::of_bootstrap(drill, cluster.spec.backs_up_to_source()),
+        _ => Intent::for_bootstrap(drill, cluster.spec.backs_up_to_source()),
     }
 }
 

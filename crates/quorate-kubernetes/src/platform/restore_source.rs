@@ -46,7 +46,11 @@ enum Mount {
 
 impl RestoreSource {
     /// Returns the PVC that a member was restored from, if the member's Pod has to release it.
-    pub async fn blocked<'m>(&self, objects: &ClusterObjects, member: &'m MemberView) -> Option<&'m String> {
+    pub async fn pvc_to_release<'m>(
+        &self,
+        objects: &ClusterObjects,
+        member: &'m MemberView,
+    ) -> Option<&'m String> {
         let pvc = member.object.spec.restores.as_ref()?.store.claim_name.as_ref()?;
         let pod = objects.pod(&member.identity.name).filter(|pod| !pod.identity.deleting)?;
 

@@ -43,7 +43,7 @@ impl KubernetesPlatform {
                 continue;
             }
 
-            let was_examined = self.examined.lock().contains(&pod.identity.uid);
+            let was_examined = self.examined_pods.lock().contains(&pod.identity.uid);
             if !was_examined {
                 match Box::pin(self.protect_from_eviction(&member, &pod)).await {
                     Err(error) if error.passes() || error.conflict() || error.not_found() => continue,
@@ -56,7 +56,7 @@ impl KubernetesPlatform {
             examined.insert(pod.identity.uid.clone());
         }
 
-        *self.examined.lock() = examined;
+        *self.examined_pods.lock() = examined;
     }
 
     async fn protect_from_eviction(&self, member: &MemberView, pod: &PodView) -> Result<(), CallError> {

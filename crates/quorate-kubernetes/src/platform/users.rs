@@ -17,7 +17,7 @@ impl KubernetesPlatform {
         let mut passwords = BTreeMap::new();
         for user in self.shared.users.all.of_cluster(&self.objects.namespace, &self.objects.name) {
             let name = user.name();
-            let Some(source) = self.shared.credential_specs.of(&user).password else {
+            let Some(source) = self.shared.credential_specs.get(&user).password else {
                 continue;
             };
             let Some(desired) = users.get_mut(&name) else {

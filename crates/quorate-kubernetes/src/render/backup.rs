@@ -16,7 +16,7 @@ use super::{
     names::{BINARY_VOLUME, CERTIFICATES_MODE, CERTIFICATES_VOLUME},
     peer_domain,
     pod::{binary_volume, container_security_context, etcd_path, guard, literal, pod_security_context},
-    requests::{ResourceDefaults, fit_into_limits},
+    requests::{ResourceDefaults, clamp_defaults},
     reserved,
     restore::{lineage, optional_secret, source_volumes, store_volumes, unmounted},
     secret::client_urls,
@@ -76,7 +76,8 @@ pub fn backup_pod_with_lineage(
     prefer_recorder_node(&mut pod, &spec.store, &spec.cluster);
     if !spec.skip_verification {
         request_scratch_space(&mut pod, status, template);
-        ResourceDefaults::of(members.iter().copied()).add_temporary_etcd(&mut pod, database_mib(status));
+        ResourceDefaults::from_members(members.iter().copied())
+            .add_temporary_etcd(&mut pod, database_mib(status));
     }
 
     let base = json!({
@@ -229,7 +230,7 @@ pub fn store_pod(
     let mut pod = base_pod(arguments, source_volumes(&source), member, context);
     prefer_recorder_node(&mut pod, store, cluster);
 
-    let owner = meta::waits::<EtcdCluster>(cluster.clone(), member.spec.cluster_uid.clone());
+    let owner = meta::blocking_reference::<EtcdCluster>(cluster.clone(), member.spec.cluster_uid.clone());
     let mut base = json!({
         "metadata": {
             "generateName": format!("{cluster}-{verb}-"),
@@ -247,7 +248,7 @@ pub fn store_pod(
             &json!({"spec": {"containers": [{"name": labels::BACKUP_CONTAINER, "env": env}]}}),
         );
         request_scratch_space(&mut pod, status, template);
-        ResourceDefaults::of([member]).add_temporary_etcd(&mut pod, database_mib(status));
+        ResourceDefaults::from_members([member]).add_temporary_etcd(&mut pod, database_mib(status));
 
         let task_fields = json!({
             "metadata": {"annotations": {pod::TASK: verb}},
@@ -303,7 +304,7 @@ fn apply_template(
 
     if let Some(desired) = desired {
         template::check(desired).map_err(invalid)?;
-        fit_into_limits(&mut pod, desired);
+        clamp_defaults(&mut pod, desired);
         merge::merge(&mut pod, &permitted_fields(desired));
     }
 
@@ -431,7 +432,7 @@ fn base_pod(
                 "image": member.spec.image,
                 "imagePullPolicy": member.spec.image_pull_policy,
                 "command": command,
-                "resources": ResourceDefaults::of([member]).of_backup(),
+                "resources": ResourceDefaults::from_members([member]).for_backup(),
                 "securityContext": container_security_context(),
                 "terminationMessagePolicy": "FallbackToLogsOnError",
                 "volumeMounts": mounts,
@@ -440,7 +441,7 @@ fn base_pod(
         },
     });
 
-    ImagePull::of(member).apply(&mut pod);
+    ImagePull::from_member(member).apply(&mut pod);
     merge::merge(&mut pod, &json!({"spec": inherited_fields(member.spec.pod_template.as_ref())}));
     pod
 }
@@ -545,8 +546,8 @@ pub fn scheduled_backup(cluster: &EtcdCluster, policy: &BackupPolicy, due: Times
 
     // The name depends only on the scheduled time, so a retry cannot create a duplicate.
     let mut backup = EtcdBackup::new(&format!("{name}-{}", due.strftime("%Y%m%d-%H%M")), spec);
-    backup.metadata = meta::of_cluster(backup.name_any(), cluster);
+    backup.metadata = meta::for_cluster(backup.name_any(), cluster);
     backup.labels_mut().insert(labels::SCHEDULED.to_owned(), "true".to_owned());
-    meta::mark(&mut backup.metadata, meta::fingerprint(&backup.spec));
+    meta::set_fingerprint(&mut backup.metadata, meta::fingerprint(&backup.spec));
     backup
 }

@@ -35,7 +35,7 @@ fn largest_size(cluster: &EtcdCluster, voters: usize) -> usize {
 fn budget_with_minimum(cluster: &EtcdCluster, available: usize) -> PodDisruptionBudget {
     let min_available = i32::try_from(available).unwrap_or(i32::MAX);
     let name = cluster.name_any();
-    let mut metadata = meta::of_cluster(name.clone(), cluster);
+    let mut metadata = meta::for_cluster(name.clone(), cluster);
 
     let spec = PodDisruptionBudgetSpec {
         min_available: Some(IntOrString::Int(min_available)),
@@ -52,7 +52,7 @@ fn budget_with_minimum(cluster: &EtcdCluster, available: usize) -> PodDisruption
     };
 
     let fingerprint = meta::fingerprint(&(&metadata.labels, &spec));
-    meta::mark(&mut metadata, fingerprint);
+    meta::set_fingerprint(&mut metadata, fingerprint);
     PodDisruptionBudget { metadata, spec: Some(spec), status: None }
 }
 

@@ -187,7 +187,7 @@ fn certificate(
     };
 
     let mut certificate =
-        FullCertificate::from(Certificate { metadata: meta::of_cluster(name, cluster), spec });
+        FullCertificate::from(Certificate { metadata: meta::for_cluster(name, cluster), spec });
     certificate.added.spec =
         Lifetime { duration: options.duration.clone(), renew_before: options.renew_before.clone() };
     certificate

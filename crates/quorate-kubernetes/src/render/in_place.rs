@@ -185,7 +185,7 @@ fn request(
         return request;
     }
 
-    amount(defaults.of_member().get("requests")?.get(kind)?)
+    amount(defaults.for_member().get("requests")?.get(kind)?)
 }
 
 /// Returns a template without the fields that can be changed in place. Any change to it needs a new Pod.

@@ -105,8 +105,8 @@ pub(crate) fn new_member(
         discarded: false,
     };
 
-    let mut metadata = meta::of_cluster(name.0.clone(), cluster);
-    metadata.owner_references = Some(vec![meta::waiting_owner(cluster)]);
+    let mut metadata = meta::for_cluster(name.0.clone(), cluster);
+    metadata.owner_references = Some(vec![meta::blocking_owner(cluster)]);
     if is_initial_member && let Some(request) = cluster.annotations().get(labels::REPLACE_DATA) {
         metadata.annotations = Some([(labels::REPLACE_DATA.to_owned(), request.clone())].into());
     }

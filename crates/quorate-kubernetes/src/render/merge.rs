@@ -9,7 +9,7 @@
 use serde_json::Value;
 
 /// Returns whether a template value is a deletion marker: null or `{$patch: delete}`.
-pub(super) fn deletes(value: &Value) -> bool {
+pub(super) fn is_deletion(value: &Value) -> bool {
     match value {
         Value::Null => true,
         Value::Object(fields) => fields.len() == 1 && fields.get("$patch") == Some(&"delete".into()),
@@ -26,7 +26,7 @@ fn merge_field(field: &str, base: &mut Value, overlay: &Value) {
     match (base, overlay) {
         (Value::Object(base), Value::Object(overlay)) => {
             for (name, value) in overlay {
-                if deletes(value) {
+                if is_deletion(value) {
                     base.remove(name);
                 } else if let Some(existing) = base.get_mut(name) {
                     merge_field(name, existing, value);
@@ -83,7 +83,7 @@ pub(super) fn without_nulls(value: &Value) -> Value {
     match value {
         Value::Object(fields) => fields
             .iter()
-            .filter(|(_, field)| !deletes(field))
+            .filter(|(_, field)| !is_deletion(field))
             .map(|(name, field)| (name.clone(), without_nulls(field)))
             .collect(),
         Value::Array(items) => items.iter().map(without_nulls).collect(),

@@ -36,7 +36,7 @@ pub(super) fn selector(cluster: &str) -> BTreeMap<String, String> {
 }
 
 /// Returns the metadata of an object that the cluster owns.
-pub(crate) fn of_cluster(name: String, cluster: &EtcdCluster) -> ObjectMeta {
+pub(crate) fn for_cluster(name: String, cluster: &EtcdCluster) -> ObjectMeta {
     ObjectMeta {
         name: Some(name),
         namespace: cluster.namespace(),
@@ -53,7 +53,7 @@ pub(super) fn uid(object: &impl ResourceExt) -> String {
 
 /// Returns a controller reference to `owner` that does not block `kubectl delete --cascade=foreground`.
 pub(crate) fn owner<K: Resource<DynamicType = ()>>(owner: &K) -> OwnerReference {
-    OwnerReference { block_owner_deletion: Some(false), ..waiting_owner(owner) }
+    OwnerReference { block_owner_deletion: Some(false), ..blocking_owner(owner) }
 }
 
 /// Returns a controller reference that blocks foreground deletion, for the objects that run or store a
@@ -61,12 +61,12 @@ pub(crate) fn owner<K: Resource<DynamicType = ()>>(owner: &K) -> OwnerReference 
 ///
 /// Use it only on objects that the operator may delete. With `OwnerReferencesPermissionEnforcement`, as on
 /// OpenShift, changing the owner references of an existing object requires that permission.
-pub(crate) fn waiting_owner<K: Resource<DynamicType = ()>>(owner: &K) -> OwnerReference {
-    waits::<K>(owner.name_any(), uid(owner))
+pub(crate) fn blocking_owner<K: Resource<DynamicType = ()>>(owner: &K) -> OwnerReference {
+    blocking_reference::<K>(owner.name_any(), uid(owner))
 }
 
-/// Like [`waiting_owner`], for an owner of which only the name and UID are known.
-pub(super) fn waits<K: Resource<DynamicType = ()>>(name: String, uid: String) -> OwnerReference {
+/// Like [`blocking_owner`], for an owner of which only the name and UID are known.
+pub(super) fn blocking_reference<K: Resource<DynamicType = ()>>(name: String, uid: String) -> OwnerReference {
     OwnerReference {
         api_version: K::api_version(&()).into_owned(),
         kind: K::kind(&()).into_owned(),
@@ -99,7 +99,7 @@ pub fn fingerprint(value: &impl Serialize) -> String {
 }
 
 /// Stores a fingerprint in an object's annotations.
-pub(super) fn mark(meta: &mut ObjectMeta, fingerprint: String) {
+pub(super) fn set_fingerprint(meta: &mut ObjectMeta, fingerprint: String) {
     meta.annotations
         .get_or_insert_default()
         .insert(labels::FINGERPRINT.to_owned(), fingerprint);

@@ -22,7 +22,7 @@ use super::{
         POD_IP, PORTS, is_reserved_variable,
     },
     peer_domain, placement, probes,
-    requests::{ResourceDefaults, fit_into_limits},
+    requests::{ResourceDefaults, clamp_defaults},
     reserved, restore,
     secret::client_urls,
     template,
@@ -70,13 +70,13 @@ pub fn pod(member: &EtcdMember, started: bool, context: &RenderContext) -> Resul
     let unwritable =
         |error: serde_json::Error| RenderError::Unwritable { object: object.clone(), why: error.to_string() };
     let mut pod = base_pod(member, started, selection, context).map_err(unwritable)?;
-    ImagePull::of(member).apply(&mut pod);
+    ImagePull::from_member(member).apply(&mut pod);
 
     let invalid =
         |reason| RenderError::Template { template: Template::Pod, object: object.clone(), why: reason };
     if let Some(desired) = &member.spec.pod_template {
         template::check(desired).map_err(invalid)?;
-        fit_into_limits(&mut pod, desired);
+        clamp_defaults(&mut pod, desired);
         merge::merge(&mut pod, &reserved::strip_pod(desired).0);
     }
     if let Some(predecessor) = member.annotations().get(labels::SUCCEEDS) {
@@ -84,8 +84,8 @@ pub fn pod(member: &EtcdMember, started: bool, context: &RenderContext) -> Resul
     }
 
     let mut pod: Pod = serde_json::from_value(pod).map_err(|error| invalid(error.to_string()))?;
-    pod.metadata.owner_references = Some(vec![meta::waiting_owner(member)]);
-    meta::mark(&mut pod.metadata, pod_fingerprint(member));
+    pod.metadata.owner_references = Some(vec![meta::blocking_owner(member)]);
+    meta::set_fingerprint(&mut pod.metadata, pod_fingerprint(member));
     if let Some(in_place) = InPlaceFields::of(member.spec.pod_template.as_ref()).written() {
         pod.annotations_mut().insert(labels::CHANGED_IN_PLACE.to_owned(), in_place);
     }
@@ -246,7 +246,7 @@ fn etcd_container(
         "command": command(member),
         "env": variables(member, &assignment(member, started, peers), selection)?,
         "ports": ports,
-        "resources": ResourceDefaults::of([member]).of_member(),
+        "resources": ResourceDefaults::from_members([member]).for_member(),
         "securityContext": container_security_context(),
         "livenessProbe": probes::liveness(),
         "readinessProbe": probes::readiness(),
@@ -331,7 +331,7 @@ fn variables(
     }
 
     let mut defaults = etcdctl_variables(member);
-    if let Some(percent) = ResourceDefaults::of([member]).go_memory_percent() {
+    if let Some(percent) = ResourceDefaults::from_members([member]).go_memory_percent() {
         defaults.push((GO_MEMORY_PERCENT, percent.to_owned()));
     }
 

@@ -36,7 +36,7 @@ impl ImagePull {
     }
 
     /// Reads a member's annotation. An invalid value counts as none, and the operator overwrites it.
-    pub(super) fn of(member: &EtcdMember) -> Self {
+    pub(super) fn from_member(member: &EtcdMember) -> Self {
         let text = member.annotations().get(labels::IMAGE_PULL);
         text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
     }

@@ -27,7 +27,10 @@ pub fn pvc(member: &EtcdMember) -> Option<PersistentVolumeClaim> {
     };
 
     let owner = is_delete_policy(member.spec.deletion_policy.as_deref()).then(|| {
-        vec![meta::waits::<EtcdCluster>(member.spec.cluster.clone(), member.spec.cluster_uid.clone())]
+        vec![meta::blocking_reference::<EtcdCluster>(
+            member.spec.cluster.clone(),
+            member.spec.cluster_uid.clone(),
+        )]
     });
 
     let mut labels = meta::member_labels(member);

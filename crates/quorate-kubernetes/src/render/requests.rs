@@ -35,7 +35,7 @@ pub(crate) enum ResourceDefaults {
 
 impl ResourceDefaults {
     /// Returns the defaults of the cluster that has these members. A cluster without members is new.
-    pub fn of<'m>(members: impl IntoIterator<Item = &'m EtcdMember>) -> Self {
+    pub fn from_members<'m>(members: impl IntoIterator<Item = &'m EtcdMember>) -> Self {
         let mut members = members.into_iter().peekable();
         let is_new = members.peek().is_none();
 
@@ -66,12 +66,12 @@ impl ResourceDefaults {
     }
 
     /// Returns the `resources` of a member's etcd container.
-    pub(super) fn of_member(self) -> Value {
+    pub(super) fn for_member(self) -> Value {
         self.resources(MEMBER)
     }
 
     /// Returns the `resources` of a container that works with backups.
-    pub(super) fn of_backup(self) -> Value {
+    pub(super) fn for_backup(self) -> Value {
         self.resources(BACKUP)
     }
 
@@ -110,7 +110,7 @@ impl ResourceDefaults {
 ///
 /// Kubernetes rejects a request above the container's limit, and a value above that of the Pod. A ResourceQuota charges
 /// the larger of the init container and the main container, so the former also stays within the latter.
-pub(super) fn fit_into_limits(pod: &mut Value, template: &Value) {
+pub(super) fn clamp_defaults(pod: &mut Value, template: &Value) {
     let resources = |list: &'static str| {
         let name = pod.pointer(&format!("/spec/{list}/0/name"))?.as_str()?;
         template::container(Some(template), list, name)?.get("resources")

@@ -172,7 +172,7 @@ impl Strip {
     }
 
     fn reject_deletion(&mut self, path: &str, fields: &mut Map<String, Value>, field: &str) {
-        if fields.get(field).is_some_and(merge::deletes) {
+        if fields.get(field).is_some_and(merge::is_deletion) {
             fields.remove(field);
             self.ignore(
                 &format!("{path}.{field}: null"),

@@ -39,7 +39,7 @@ pub struct RestoreRequest {
 
 impl RestoreRequest {
     /// Parses the request on an EtcdCluster, if there is one.
-    pub fn of(cluster: &impl ResourceExt) -> Option<Result<Self, serde_json::Error>> {
+    pub fn from_cluster(cluster: &impl ResourceExt) -> Option<Result<Self, serde_json::Error>> {
         cluster
             .annotations()
             .get(labels::REPLACE_DATA)
@@ -49,7 +49,7 @@ impl RestoreRequest {
 
 /// Returns the backup that the cluster's first member restores, or `None` if the cluster starts empty.
 pub fn first_data(cluster: &EtcdCluster) -> Option<BackupSource> {
-    match RestoreRequest::of(cluster) {
+    match RestoreRequest::from_cluster(cluster) {
         Some(Ok(request)) => Some(request.from.released),
         _ => cluster.spec.bootstrap.as_ref()?.from.clone(),
     }
@@ -57,7 +57,7 @@ pub fn first_data(cluster: &EtcdCluster) -> Option<BackupSource> {
 
 /// Returns the added fields of [`first_data`].
 pub(super) fn first_data_fields(cluster: &EtcdCluster, added: &added::ClusterSpec) -> added::BackupSource {
-    match RestoreRequest::of(cluster) {
+    match RestoreRequest::from_cluster(cluster) {
         Some(Ok(request)) => request.from.added,
         _ => added.bootstrap.from.clone(),
     }

@@ -16,12 +16,12 @@ pub type SecretData = BTreeMap<String, String>;
 
 /// Renders the Secret with the peer or client CAs. The cluster owns it.
 pub fn authority_secret(cluster: &EtcdCluster, name: String, data: SecretData) -> Secret {
-    secret(meta::of_cluster(name, cluster), "Opaque", data)
+    secret(meta::for_cluster(name, cluster), "Opaque", data)
 }
 
 /// Renders the client Secret. The cluster owns it.
 pub fn client_secret(cluster: &EtcdCluster, name: String, data: SecretData) -> Secret {
-    secret(meta::of_cluster(name, cluster), "kubernetes.io/tls", data)
+    secret(meta::for_cluster(name, cluster), "kubernetes.io/tls", data)
 }
 
 /// Renders the Secret with the admin credentials. It has no owner, because the volumes and backups that need
@@ -45,7 +45,7 @@ pub fn member_secret(member: &EtcdMember, name: String, data: SecretData) -> Sec
 
 /// Renders a user's Secret. The EtcdUser with this name and UID owns it.
 pub fn user_secret(namespace: &str, name: String, (user, uid): (&str, &str), data: SecretData) -> Secret {
-    let mut owner = meta::waits::<EtcdUser>(user.to_owned(), uid.to_owned());
+    let mut owner = meta::blocking_reference::<EtcdUser>(user.to_owned(), uid.to_owned());
     owner.block_owner_deletion = None;
     let metadata = ObjectMeta {
         name: Some(name),

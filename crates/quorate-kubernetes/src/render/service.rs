@@ -85,7 +85,7 @@ fn client_ports(listens: &[Listen]) -> Vec<ServicePort> {
 }
 
 fn service(name: String, spec: ServiceSpec, cluster: &EtcdCluster) -> Service {
-    let mut service = Service { metadata: meta::of_cluster(name, cluster), spec: Some(spec), status: None };
+    let mut service = Service { metadata: meta::for_cluster(name, cluster), spec: Some(spec), status: None };
     mark(&mut service);
     service
 }
@@ -98,7 +98,7 @@ fn mark(service: &mut Service) {
 
     let meta = &service.metadata;
     let fingerprint = meta::fingerprint(&(&meta.labels, &meta.annotations, &service.spec));
-    meta::mark(&mut service.metadata, fingerprint);
+    meta::set_fingerprint(&mut service.metadata, fingerprint);
 }
 
 fn port(name: &str, port: u16, target: IntOrString) -> ServicePort {

@@ -23,7 +23,7 @@ use crate::{
 pub(crate) fn is_restored(objects: &ClusterObjects, member: &MemberView) -> bool {
     let pod = objects.pod(&member.identity.name);
     let has_own_pod = pod.is_some_and(|pod| pod.owner.as_ref() == Some(&member.identity.uid));
-    labels::restore_of(member.object.labels()).is_some() && !has_own_pod
+    labels::velero_restore(member.object.labels()).is_some() && !has_own_pod
 }
 
 /// The settings for a member that is created on an orphaned volume.
@@ -132,7 +132,7 @@ async fn adopt_member(
     let change = json!({
         "metadata": {
             "labels": { labels::CLUSTER_UID: objects.uid },
-            "ownerReferences": [render::waiting_owner(cluster)],
+            "ownerReferences": [render::blocking_owner(cluster)],
         },
         "spec": { "clusterUid": objects.uid, "admission": admission },
     });

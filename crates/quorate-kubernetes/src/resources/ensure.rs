@@ -8,7 +8,7 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
     api_server::cluster::ClusterObjects,
-    cache::{cached::ObjectView, managed_fields::applied, store::Store},
+    cache::{cached::ObjectView, managed_fields::applied_field_count, store::Store},
     error::KubernetesError,
     labels,
 };
@@ -53,6 +53,6 @@ fn needs_update(found: &ObjectView, desired: &(impl ResourceExt + Serialize)) ->
     // Its EtcdCluster was deleted with `--cascade=orphan`.
     let is_orphaned = found.owner.is_none();
     let is_outdated = found.fingerprint.as_ref() != desired.annotations().get(labels::FINGERPRINT);
-    let was_edited = found.owned.is_some() && found.owned != applied(desired);
+    let was_edited = found.owned.is_some() && found.owned != applied_field_count(desired);
     is_orphaned || is_outdated || was_edited
 }

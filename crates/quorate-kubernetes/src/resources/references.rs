@@ -143,7 +143,7 @@ pub(crate) async fn check(writer: &ApiWriter, pod: &Pod) -> Result<(), Kubernete
                 .find(|key| !keys.contains(key))
                 .map(|key| format!("lacks the key {key}")),
             // The role of an earlier release does not permit reading ConfigMaps.
-            Err(error) if error.forbidden() => None,
+            Err(error) if error.is_forbidden() => None,
             Err(error) => return Err(error.into()),
         };
 

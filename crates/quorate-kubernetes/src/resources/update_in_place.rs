@@ -66,7 +66,7 @@ impl InPlaceUpdates {
     ) -> InPlace {
         let stored = InPlaceFields::of(member.object.spec.pod_template.as_ref());
         let desired = InPlaceFields::of(cluster.spec.pod_template.as_ref());
-        let defaults = ResourceDefaults::of([&member.object]);
+        let defaults = ResourceDefaults::from_members([&member.object]);
         let recorded = last_update(member);
 
         let Some(pod) = own_pod(objects, member) else {
@@ -103,7 +103,7 @@ impl InPlaceUpdates {
     }
 
     /// Updates a member's Pod, or its template if it has no Pod. If the Pod cannot be updated, the member is
-    /// [recreated](Self::unchangeable) instead.
+    /// [recreated](Self::recreate_reason) instead.
     pub(crate) async fn apply(
         &self,
         objects: &ClusterObjects,
@@ -147,7 +147,7 @@ impl InPlaceUpdates {
     }
 
     /// Returns why a member's Pod must be recreated for a change that is normally applied in place.
-    pub(crate) fn unchangeable(
+    pub(crate) fn recreate_reason(
         &self,
         objects: &ClusterObjects,
         member: &MemberView,
@@ -174,7 +174,7 @@ impl InPlaceUpdates {
     }
 
     /// Returns why the CPU and memory of the spec do not fit on the Pod's node, if the operator's resize has shown that.
-    pub(crate) fn missing_room(
+    pub(crate) fn missing_capacity(
         &self,
         member: &MemberView,
         pod: &PodView,

@@ -45,7 +45,7 @@ async fn every_response_puts_its_added_fields_into_the_cache() {
         .change::<EtcdCluster>(identity, cluster_with(7, json!({ "testOnly": "invalid" })))
         .await
         .unwrap();
-    let refusal = ParsedCluster::of(&objects).err().unwrap();
+    let refusal = ParsedCluster::from_cache(&objects).err().unwrap();
     assert!(refusal.to_string().contains("spec.testOnly: "), "{refusal}");
 }
 

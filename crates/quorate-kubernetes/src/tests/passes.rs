@@ -92,7 +92,9 @@ impl Api {
     /// Sends the EtcdCluster to the cache, as the watch does.
     fn deliver(&self) {
         let cluster = serde_json::from_value(self.cluster.lock().clone()).unwrap();
-        self.stores.clusters.learn_entry(Entry::of_parsed(Ok(cluster), ClusterView::of));
+        self.stores
+            .clusters
+            .learn_entry(Entry::from_parsed(Ok(cluster), ClusterView::of));
     }
 
     fn annotation(&self, name: &str) -> Value {

@@ -24,7 +24,7 @@ use std::{
 
 use quorate_plan::{Contents, evidence::Integrity, version::Minor};
 
-use self::{reader::Stop, verdict::Listing};
+use self::{reader::InspectionError, verdict::Listing};
 
 /// How long an inspection may delay the next start. This is enough to read 8 GiB twice at 10 MiB/s.
 const TIMEOUT: Duration = Duration::from_mins(30);
@@ -92,7 +92,7 @@ impl Inspection {
             return false;
         };
 
-        match Listing::of(&self.shared.data) {
+        match Listing::read(&self.shared.data) {
             Ok(now) => now != *before,
             Err(_) => true,
         }
@@ -107,18 +107,18 @@ impl Drop for Inspection {
 
 impl Shared {
     fn inspect(&self, minor: Minor) -> Contents {
-        let result = Listing::of(&self.data).and_then(|listing| {
+        let result = Listing::read(&self.data).and_then(|listing| {
             verdict::check(&self.data, self.listing.get_or_init(|| listing), minor, &self.canceled)
         });
 
         match result {
             Ok(()) => Contents::Inspected(Integrity::Intact),
-            Err(Stop::Damage(integrity, finding)) => {
+            Err(InspectionError::Damage(integrity, finding)) => {
                 tracing::error!(path = %self.data.display(), finding, "found damaged data");
                 Contents::Inspected(integrity)
             }
-            Err(Stop::Unreadable(error)) => Contents::Unreadable(error.to_string()),
-            Err(Stop::Inconclusive) => UNKNOWN,
+            Err(InspectionError::Unreadable(error)) => Contents::Unreadable(error.to_string()),
+            Err(InspectionError::Inconclusive) => UNKNOWN,
         }
     }
 }

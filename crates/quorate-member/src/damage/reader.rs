@@ -16,7 +16,7 @@ const CHUNK: u64 = 1 << 20;
 
 /// Why an inspection does not find the data intact.
 #[derive(Debug)]
-pub(super) enum Stop {
+pub(super) enum InspectionError {
     /// The kind of damage, and the finding for the log.
     Damage(Integrity, String),
     Unreadable(FileError),
@@ -24,7 +24,7 @@ pub(super) enum Stop {
     Inconclusive,
 }
 
-impl From<FileError> for Stop {
+impl From<FileError> for InspectionError {
     fn from(error: FileError) -> Self {
         Self::Unreadable(error)
     }
@@ -38,16 +38,16 @@ pub(super) struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    pub fn open(path: &'a Path, canceled: &'a AtomicBool) -> Result<Self, Stop> {
+    pub fn open(path: &'a Path, canceled: &'a AtomicBool) -> Result<Self, InspectionError> {
         let open_error = |error| FileError::io("opening", path, error);
         let file = File::open(path).map_err(open_error)?;
         let length = file.metadata().map_err(open_error)?.len();
         Ok(Self { path, length, file, canceled })
     }
 
-    pub fn read(&self, offset: u64, length: u64) -> Result<Vec<u8>, Stop> {
+    pub fn read(&self, offset: u64, length: u64) -> Result<Vec<u8>, InspectionError> {
         if self.canceled.load(Ordering::Relaxed) {
-            return Err(Stop::Inconclusive);
+            return Err(InspectionError::Inconclusive);
         }
 
         let mut bytes = zeros(length)?;
@@ -58,7 +58,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Proves that every byte of the file can be read.
-    pub fn read_all(&self) -> Result<(), Stop> {
+    pub fn read_all(&self) -> Result<(), InspectionError> {
         for offset in (0..self.length.div_ceil(CHUNK)).map(|index| index * CHUNK) {
             self.read(offset, CHUNK.min(self.length - offset))?;
         }
@@ -67,23 +67,23 @@ impl<'a> Reader<'a> {
 }
 
 /// Allocates a buffer whose length comes from a file.
-fn zeros(length: u64) -> Result<Vec<u8>, Stop> {
+fn zeros(length: u64) -> Result<Vec<u8>, InspectionError> {
     if length > READ_LIMIT {
-        Err(Stop::Inconclusive)
+        Err(InspectionError::Inconclusive)
     } else {
         Ok(vec![0; size(length)?])
     }
 }
 
-pub(super) fn size(number: u64) -> Result<usize, Stop> {
-    usize::try_from(number).map_err(|_| Stop::Inconclusive)
+pub(super) fn size(number: u64) -> Result<usize, InspectionError> {
+    usize::try_from(number).map_err(|_| InspectionError::Inconclusive)
 }
 
 /// Returns the `N` bytes at `offset`, for a caller that has checked the length.
-pub(super) fn array<const N: usize>(bytes: &[u8], offset: usize) -> Result<[u8; N], Stop> {
+pub(super) fn array<const N: usize>(bytes: &[u8], offset: usize) -> Result<[u8; N], InspectionError> {
     bytes
         .get(offset..)
         .and_then(<[u8]>::first_chunk)
         .copied()
-        .ok_or(Stop::Inconclusive)
+        .ok_or(InspectionError::Inconclusive)
 }

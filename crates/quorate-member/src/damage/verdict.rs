@@ -13,11 +13,11 @@ use quorate_plan::{evidence::Integrity, version::Minor};
 use quorate_util::files::{self, FileError};
 
 use super::{
-    reader::{Reader, Stop},
+    reader::{InspectionError, Reader},
     records,
     wal::Log,
 };
-use crate::data::{DATABASE, database_open};
+use crate::data::{DATABASE, is_database_open};
 
 const LOG: &str = "member/wal";
 const SNAPSHOTS: &str = "member/snap";
@@ -27,7 +27,7 @@ const SNAPSHOTS: &str = "member/snap";
 pub(super) struct Listing(BTreeMap<PathBuf, (u64, u64, i64, i64)>);
 
 impl Listing {
-    pub fn of(data: &Path) -> Result<Self, Stop> {
+    pub fn read(data: &Path) -> Result<Self, InspectionError> {
         let mut entries = BTreeMap::new();
         for dir in [data.join(LOG), data.join(SNAPSHOTS)] {
             for path in files::names(&dir)?.iter().map(|name| dir.join(name)) {
@@ -41,11 +41,16 @@ impl Listing {
 }
 
 /// Succeeds if the data is intact.
-pub(super) fn check(data: &Path, listing: &Listing, minor: Minor, canceled: &AtomicBool) -> Result<(), Stop> {
+pub(super) fn check(
+    data: &Path,
+    listing: &Listing,
+    minor: Minor,
+    canceled: &AtomicBool,
+) -> Result<(), InspectionError> {
     require_unused(data)?;
 
     let result = find_damage(data, listing, minor, canceled);
-    if let Err(Stop::Damage(..)) = result {
+    if let Err(InspectionError::Damage(..)) = result {
         // A failing disk may return wrong bytes in one place and an error in another.
         for path in listing.0.keys() {
             Reader::open(path, canceled)?.read_all()?;
@@ -53,19 +58,28 @@ pub(super) fn check(data: &Path, listing: &Listing, minor: Minor, canceled: &Ato
     }
 
     require_unused(data)?;
-    if Listing::of(data)? != *listing {
-        return Err(Stop::Inconclusive);
+    if Listing::read(data)? != *listing {
+        return Err(InspectionError::Inconclusive);
     }
     result
 }
 
-fn require_unused(data: &Path) -> Result<(), Stop> {
+fn require_unused(data: &Path) -> Result<(), InspectionError> {
     let is_open =
-        database_open(data).map_err(|error| FileError::io("opening", &data.join(DATABASE), error))?;
-    if is_open { Err(Stop::Inconclusive) } else { Ok(()) }
+        is_database_open(data).map_err(|error| FileError::io("opening", &data.join(DATABASE), error))?;
+    if is_open {
+        Err(InspectionError::Inconclusive)
+    } else {
+        Ok(())
+    }
 }
 
-fn find_damage(data: &Path, listing: &Listing, minor: Minor, canceled: &AtomicBool) -> Result<(), Stop> {
+fn find_damage(
+    data: &Path,
+    listing: &Listing,
+    minor: Minor,
+    canceled: &AtomicBool,
+) -> Result<(), InspectionError> {
     let applied_index = check_database(&data.join(DATABASE), canceled)?;
 
     let mut log = Log::default();
@@ -89,13 +103,13 @@ fn find_damage(data: &Path, listing: &Listing, minor: Minor, canceled: &AtomicBo
     if applied_index < start && !exists(format!("{start:016x}.snap.db")) {
         let finding =
             format!("the database is at entry {applied_index}, and the last raft snapshot at {start}");
-        return Err(Stop::Damage(Integrity::StaleDatabase, finding));
+        return Err(InspectionError::Damage(Integrity::StaleDatabase, finding));
     }
     Ok(())
 }
 
 /// Checks every page and record, and returns the index of the last raft entry that was applied.
-fn check_database(path: &Path, canceled: &AtomicBool) -> Result<u64, Stop> {
+fn check_database(path: &Path, canceled: &AtomicBool) -> Result<u64, InspectionError> {
     let mut applied_index = 0;
     let visit = |bucket: &[u8], key: &[u8], value: &[u8]| {
         if canceled.load(Ordering::Relaxed) {
@@ -118,15 +132,15 @@ fn check_database(path: &Path, canceled: &AtomicBool) -> Result<u64, Stop> {
     let file = File::open(path).map_err(|error| FileError::io("opening", path, error))?;
     let result = Bolt::open(file).and_then(|bolt| bolt.check(visit));
     if canceled.load(Ordering::Relaxed) {
-        return Err(Stop::Inconclusive);
+        return Err(InspectionError::Inconclusive);
     }
 
     match result {
         Ok(()) => Ok(applied_index),
         Err(BoltError::Io(error)) => Err(FileError::io("reading", path, error).into()),
-        Err(BoltError::Unsupported) => Err(Stop::Inconclusive),
+        Err(BoltError::Unsupported) => Err(InspectionError::Inconclusive),
         Err(damage @ (BoltError::Truncated | BoltError::NoMetaPage | BoltError::Damaged(..))) => {
-            Err(Stop::Damage(Integrity::CorruptDatabase, damage.to_string()))
+            Err(InspectionError::Damage(Integrity::CorruptDatabase, damage.to_string()))
         }
     }
 }

@@ -4,7 +4,7 @@ use crc_fast::{CrcAlgorithm, Digest};
 use prost::Message;
 use quorate_plan::evidence::Integrity;
 
-use super::reader::{Reader, Stop, array, size};
+use super::reader::{InspectionError, Reader, array, size};
 
 /// The size of the length that precedes a record.
 const FRAME: u64 = 8;
@@ -44,7 +44,7 @@ enum RecordOutcome {
 
 impl Log {
     /// Reads the next segment. Only the last segment may end in a torn write, which etcd cuts off.
-    pub fn read(&mut self, segment: &Reader<'_>, is_last: bool) -> Result<(), Stop> {
+    pub fn read(&mut self, segment: &Reader<'_>, is_last: bool) -> Result<(), InspectionError> {
         let mut offset = 0;
         while offset < segment.length {
             match self.read_record(segment, offset)? {
@@ -54,14 +54,14 @@ impl Log {
                 RecordOutcome::Torn | RecordOutcome::Corrupt => {
                     let finding =
                         format!("{} has an invalid record at byte {offset}", segment.path.display());
-                    return Err(Stop::Damage(Integrity::CorruptLog, finding));
+                    return Err(InspectionError::Damage(Integrity::CorruptLog, finding));
                 }
             }
         }
         Ok(())
     }
 
-    fn read_record(&mut self, segment: &Reader<'_>, offset: u64) -> Result<RecordOutcome, Stop> {
+    fn read_record(&mut self, segment: &Reader<'_>, offset: u64) -> Result<RecordOutcome, InspectionError> {
         let start = offset + FRAME;
         if start > segment.length {
             return Ok(RecordOutcome::Torn);
@@ -96,7 +96,7 @@ impl Log {
 
     /// Returns the index of the raft snapshot from which etcd starts, or 0, and checks that the log continues from there.
     /// `is_available` receives the term and the index of a snapshot.
-    pub fn start(&self, is_available: impl Fn(u64, u64) -> bool) -> Result<u64, Stop> {
+    pub fn start(&self, is_available: impl Fn(u64, u64) -> bool) -> Result<u64, InspectionError> {
         let committed = self.snapshots.iter().filter(|snapshot| snapshot.index <= self.commit);
         let available = committed.filter(|snapshot| is_available(snapshot.term, snapshot.index));
         let start = available.map(|snapshot| snapshot.index).max().unwrap_or(0);
@@ -110,7 +110,7 @@ impl Log {
         } else {
             return Ok(start);
         };
-        Err(Stop::Damage(Integrity::IncompleteLog, finding))
+        Err(InspectionError::Damage(Integrity::IncompleteLog, finding))
     }
 
     #[expect(clippy::cast_possible_truncation, reason = "the checksum has 32 bits")]
@@ -148,7 +148,7 @@ impl Log {
 }
 
 /// Returns whether the part of a record in any one sector is all zeros, by which etcd recognizes a torn write.
-fn has_empty_sector(offset: u64, bytes: &[u8]) -> Result<bool, Stop> {
+fn has_empty_sector(offset: u64, bytes: &[u8]) -> Result<bool, InspectionError> {
     let (first, rest) = bytes.split_at_checked(size(SECTOR - offset % SECTOR)?).unwrap_or((bytes, &[]));
     let mut sectors = std::iter::once(first).chain(rest.chunks(size(SECTOR)?));
     Ok(sectors.any(|sector| !sector.is_empty() && sector.iter().all(|byte| *byte == 0)))

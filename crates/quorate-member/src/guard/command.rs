@@ -50,26 +50,26 @@ fn listen_url(scheme: Scheme, ip: IpAddr, port: u16) -> String {
 }
 
 /// Replaces the wildcard addresses in listen URLs with loopback addresses.
-pub(super) fn local(listen: &str) -> String {
+pub(super) fn to_loopback(listen: &str) -> String {
     listen.replace("://0.0.0.0:", "://127.0.0.1:").replace("://[::]:", "://[::1]:")
 }
 
 /// Returns the URL of etcd's readiness check.
 pub(super) fn readyz(addresses: &Addresses) -> String {
-    format!("{}/readyz?exclude=data_corruption", local(&addresses.listen_metrics_url))
+    format!("{}/readyz?exclude=data_corruption", to_loopback(&addresses.listen_metrics_url))
 }
 
 /// Returns the URL of etcd's metrics.
 pub(super) fn metrics(addresses: &Addresses) -> String {
-    format!("{}/metrics", local(&addresses.listen_metrics_url))
+    format!("{}/metrics", to_loopback(&addresses.listen_metrics_url))
 }
 
 /// Returns `addresses` with every wildcard listener restricted to loopback.
 pub(super) fn loopback_only(addresses: &Addresses) -> Addresses {
     Addresses {
-        listen_client_url: local(&addresses.listen_client_url),
-        listen_peer_url: local(&addresses.listen_peer_url),
-        listen_metrics_url: local(&addresses.listen_metrics_url),
+        listen_client_url: to_loopback(&addresses.listen_client_url),
+        listen_peer_url: to_loopback(&addresses.listen_peer_url),
+        listen_metrics_url: to_loopback(&addresses.listen_metrics_url),
         ..addresses.clone()
     }
 }
@@ -135,7 +135,7 @@ mod tests {
             ("http://10.0.0.0:2379", "http://10.0.0.0:2379"),
             ("http://127.0.0.1:12379", "http://127.0.0.1:12379"),
         ] {
-            assert_eq!(local(listen), expected);
+            assert_eq!(to_loopback(listen), expected);
         }
     }
 }

@@ -83,7 +83,7 @@ pub(super) async fn stop(child: &mut Child, data: &Path) -> bool {
 }
 
 /// Converts an exit status to an exit code as a shell does: a signal becomes 128 plus its number.
-pub(super) fn code(status: ExitStatus) -> u8 {
+pub(super) fn exit_code(status: ExitStatus) -> u8 {
     let code = status.code().or_else(|| status.signal().map(|signal| signal + 128));
     code.and_then(|code| u8::try_from(code).ok()).unwrap_or(1)
 }
@@ -112,7 +112,7 @@ mod tests {
                 .wait()
                 .await
                 .unwrap();
-            assert_eq!(code(status), expected, "{script}");
+            assert_eq!(exit_code(status), expected, "{script}");
         }
         assert!(
             command(Path::new("/no/such/etcd"), &[], &BTreeMap::new(), None)

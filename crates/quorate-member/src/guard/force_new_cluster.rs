@@ -10,7 +10,7 @@ use super::{
     command, etcd,
     protocol::Phase,
     resources::Monitor,
-    run::{FIRST_START_POLL_INTERVAL, Guard, GuardError, Ready},
+    run::{ApprovedStart, FIRST_START_POLL_INTERVAL, Guard, GuardError},
     start_check::Owner,
 };
 use crate::EtcdReadiness;
@@ -29,11 +29,14 @@ impl Guard {
 
     /// Runs etcd until it serves as a single-member cluster, stops it and marks the volume. Returns the exit
     /// status if etcd exits before it serves.
-    pub(super) async fn force_new_cluster(&self, ready: &Ready) -> Result<Option<ExitStatus>, GuardError> {
+    pub(super) async fn force_new_cluster(
+        &self,
+        ready: &ApprovedStart,
+    ) -> Result<Option<ExitStatus>, GuardError> {
         tracing::info!("forcing a single-member cluster, because no other volume of the cluster is left");
         let mut flags = self.flags(ready, &command::loopback_only(&self.addresses));
         flags.push("--force-new-cluster=true".to_owned());
-        let mut child = self.spawn(&flags, &Monitor::new()).map_err(|source| self.not_run(source))?;
+        let mut child = self.spawn(&flags, &Monitor::new()).map_err(|source| self.spawn_error(source))?;
         self.state.set_phase(Phase::Running, None);
 
         let until_serving = async {

@@ -7,7 +7,7 @@ use quorate_etcd::{Credentials, Endpoint, MemberClient, PATIENCE, PeerMember, ht
 use quorate_plan::{MemberId, Report, Scheme};
 use tokio::time::{Instant, timeout_at};
 
-use super::command::local;
+use super::command::to_loopback;
 use crate::Addresses;
 
 /// The timeout for the whole transfer, which must fit into the Pod's grace period.
@@ -29,9 +29,9 @@ pub(super) async fn transfer(http: &Http, addresses: &Addresses) {
 
 async fn try_transfer(http: &Http, addresses: &Addresses) -> Result<Option<MemberId>, String> {
     let endpoint = Endpoint {
-        client_url: local(first(&addresses.listen_client_url)),
-        peer_url: local(first(&addresses.listen_peer_url)),
-        metrics_url: Some(local(&addresses.listen_metrics_url)),
+        client_url: to_loopback(first_url(&addresses.listen_client_url)),
+        peer_url: to_loopback(first_url(&addresses.listen_peer_url)),
+        metrics_url: Some(to_loopback(&addresses.listen_metrics_url)),
     };
     let members_url = format!("{}/members", endpoint.peer_url.trim_end_matches('/'));
     let client = patient(MemberClient::new(endpoint, http.clone(), None));
@@ -79,7 +79,8 @@ async fn find_successor(
 /// Returns a voter's status from its client URL, or `None` if it does not respond in time.
 async fn query(http: &Http, member: &PeerMember) -> Option<Report> {
     let endpoint = Endpoint {
-        client_url: usable(member.client_urls.iter().map(String::as_str), http.credentials())?.to_owned(),
+        client_url: first_usable_url(member.client_urls.iter().map(String::as_str), http.credentials())?
+            .to_owned(),
         peer_url: member.peer_urls.first()?.clone(),
         metrics_url: None,
     };
@@ -106,12 +107,12 @@ fn choose(own: &Report, others: impl Iterator<Item = Report>) -> Option<MemberId
 }
 
 /// Returns the first URL of a comma-separated list.
-pub(super) fn first(urls: &str) -> &str {
+pub(super) fn first_url(urls: &str) -> &str {
     urls.split(',').next().unwrap_or(urls)
 }
 
 /// Returns the first client URL that is usable with these credentials.
-pub(super) fn usable<'u>(
+pub(super) fn first_usable_url<'u>(
     mut urls: impl Iterator<Item = &'u str>,
     credentials: &Credentials,
 ) -> Option<&'u str> {

@@ -77,7 +77,7 @@ impl Markers {
 
         match (contents, access, self.owner()) {
             (Contents::Absent, ..) => DataReport::Absent,
-            (_, Err(error), _) => DataReport::Unreadable(self.refusal(&error)),
+            (_, Err(error), _) => DataReport::Unreadable(self.describe_error(&error)),
             (Contents::Unreadable(error), ..) | (.., Owner::Unreadable(error)) => {
                 DataReport::Unreadable(error)
             }
@@ -92,7 +92,7 @@ impl Markers {
         let text = match files::read(&path) {
             Ok(Some(text)) => text,
             Ok(None) => return Owner::Unmarked,
-            Err(error) => return Owner::Unreadable(self.refusal(&error)),
+            Err(error) => return Owner::Unreadable(self.describe_error(&error)),
         };
 
         match serde_json::from_str(&text) {
@@ -158,7 +158,7 @@ impl Markers {
 
     /// Describes a failed access to the volume, with its owner if permission was denied. Kubernetes does not
     /// change the ownership of some volume types, such as hostPath and NFS.
-    pub fn refusal(&self, error: &FileError) -> String {
+    pub fn describe_error(&self, error: &FileError) -> String {
         // A container that starts on a read-only mount keeps that flag after the node has remounted the volume.
         if let FileError::Io { doing, path, source } = error
             && source.kind() == ErrorKind::ReadOnlyFilesystem
@@ -219,7 +219,7 @@ mod tests {
     fn the_advice_for_a_read_only_volume_applies_to_a_pod() {
         let volume = Path::new("/volume");
         let error = FileError::io("opening", volume, rustix::io::Errno::ROFS.into());
-        let message = Markers::new(volume, volume).refusal(&error);
+        let message = Markers::new(volume, volume).describe_error(&error);
         assert!(
             message.contains("Read-only file system") && message.ends_with("delete the Pod"),
             "{message}"
@@ -251,7 +251,8 @@ mod tests {
     fn a_permission_error_names_the_owner_of_the_volume() {
         let dir = tempfile::tempdir().unwrap();
         let markers = Markers::new(dir.path(), dir.path());
-        let refusal = |kind: ErrorKind| markers.refusal(&FileError::io("writing", dir.path(), kind.into()));
+        let refusal =
+            |kind: ErrorKind| markers.describe_error(&FileError::io("writing", dir.path(), kind.into()));
         let user = rustix::process::geteuid().as_raw();
         let denied = refusal(ErrorKind::PermissionDenied);
         assert!(denied.contains(&format!("the volume belongs to user {user} and group")), "{denied}");

@@ -34,7 +34,7 @@ pub struct Host {
 
 impl Host {
     /// Parses the host and port of a URL. Returns `None` if either is missing.
-    pub fn of(url: &str) -> Option<Self> {
+    pub fn from_url(url: &str) -> Option<Self> {
         let uri: Uri = url.parse().ok()?;
         let name = uri.host()?.trim_start_matches('[').trim_end_matches(']');
         Some(Self { name: name.to_owned(), port: uri.port_u16()? })
@@ -73,7 +73,7 @@ async fn count_pods(name: &str) -> usize {
 
 /// Waits until the hosts of all these URLs resolve.
 pub async fn resolve(urls: impl Iterator<Item = &str>) {
-    let mut missing: BTreeSet<Host> = urls.filter_map(Host::of).collect();
+    let mut missing: BTreeSet<Host> = urls.filter_map(Host::from_url).collect();
     let start = Instant::now();
     let mut last_warning = start;
 
@@ -129,7 +129,7 @@ mod tests {
             ("nonsense", None),
             ("", None),
         ] {
-            let found = Host::of(url);
+            let found = Host::from_url(url);
             assert_eq!(found.as_ref().map(|host| (host.name.as_str(), host.port)), expected, "{url}");
         }
     }
@@ -148,7 +148,7 @@ mod tests {
     #[tokio::test]
     async fn names_that_resolve_are_not_waited_for() {
         let hosts = ["http://localhost:1", "http://127.0.0.1:2", "http://[::1]:3", "http://no.invalid:4"];
-        let missing = unresolved(hosts.iter().filter_map(|url| Host::of(url)).collect()).await;
+        let missing = unresolved(hosts.iter().filter_map(|url| Host::from_url(url)).collect()).await;
         assert_eq!(missing.into_iter().map(|host| host.name).collect::<Vec<_>>(), ["no.invalid"]);
         let resolved = resolve(hosts.into_iter().take(3));
         tokio::time::timeout(Duration::from_secs(5), resolved).await.unwrap();

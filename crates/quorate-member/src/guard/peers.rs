@@ -26,7 +26,7 @@ pub struct PeerReport {
     pub peers: Peers,
     /// Whether a quorum responded, so that the initial corruption check has peers to compare with. The check
     /// waits 7 s for each unresponsive peer.
-    pub quorum: bool,
+    pub has_quorum: bool,
 }
 
 /// Queries all possible peer addresses concurrently.
@@ -42,7 +42,7 @@ pub async fn query(http: &Http, assignment: &Assignment, admission: Option<&Admi
 
     PeerReport {
         peers: results.iter().map(|report| report.peers).max().unwrap_or(Peers::Silent),
-        quorum: results.iter().any(|report| report.quorum),
+        has_quorum: results.iter().any(|report| report.has_quorum),
     }
 }
 
@@ -93,7 +93,7 @@ fn hosts(assignment: &Assignment, admission: Option<&Admission>, scheme: Scheme)
         .into_iter()
         .flat_map(urls)
         .filter(|url| Scheme::of(url) == scheme)
-        .filter_map(|url| Host::of(url));
+        .filter_map(|url| Host::from_url(url));
     let shared_hosts = std::iter::once(&assignment.peer_url)
         .chain(&assignment.second_peer_url)
         .filter(|url| Scheme::of(url) == scheme)
@@ -108,7 +108,7 @@ fn port(url: &str) -> u16 {
     } else {
         PEER_PORT
     };
-    Host::of(url).map_or(default_port, |host| host.port)
+    Host::from_url(url).map_or(default_port, |host| host.port)
 }
 
 /// Combines the member lists. One list is enough to prove an earlier start.
@@ -117,7 +117,7 @@ fn combine(assignment: &Assignment, admission: Option<&Admission>, lists: &[Vec<
     let members = lists.iter().map(Vec::len).max().unwrap_or_default();
     PeerReport {
         peers: results.max().unwrap_or(Peers::Silent),
-        quorum: members > 0 && lists.len() >= quorum(members),
+        has_quorum: members > 0 && lists.len() >= quorum(members),
     }
 }
 
@@ -199,7 +199,11 @@ mod tests {
             (vec![without, started, learner], Peers::Started, true),
             (vec![renamed], Peers::Started, false),
         ] {
-            assert_eq!(combine(&assignment(), None, &lists), PeerReport { peers, quorum }, "{lists:?}");
+            assert_eq!(
+                combine(&assignment(), None, &lists),
+                PeerReport { peers, has_quorum: quorum },
+                "{lists:?}"
+            );
         }
     }
 

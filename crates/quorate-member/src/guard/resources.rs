@@ -31,7 +31,7 @@ pub(super) struct Monitor {
 
 impl Monitor {
     pub fn new() -> Self {
-        let cgroup = Cgroup::of(process::id());
+        let cgroup = Cgroup::for_process(process::id());
         let go_memory_limit = go_memory_limit(cgroup.as_ref().and_then(Cgroup::memory_limit));
         Self {
             cgroup,

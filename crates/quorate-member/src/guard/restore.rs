@@ -137,7 +137,7 @@ fn client_access(assignment: &Assignment) -> Result<ClientAccess, Box<dyn Error>
         needs_admin: assignment.transport.client.listen != Listen::Tls,
         uses_passwords: admin.is_some(),
         admin,
-        ..ClientAccess::of_options(&assignment.options)
+        ..ClientAccess::from_options(&assignment.options)
     })
 }
 

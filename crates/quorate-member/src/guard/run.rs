@@ -82,7 +82,7 @@ pub enum GuardError {
 }
 
 /// The parameters of an approved start of etcd.
-pub(super) struct Ready {
+pub(super) struct ApprovedStart {
     is_first_start: bool,
     initial_check: bool,
     /// Whether a single-member cluster must be forced first.
@@ -169,7 +169,7 @@ impl Guard {
     }
 
     /// Runs etcd until it stops, and returns the guard's exit code.
-    async fn run_etcd(&self, ready: &Ready, signals: &mut StopSignals) -> Result<u8, GuardError> {
+    async fn run_etcd(&self, ready: &ApprovedStart, signals: &mut StopSignals) -> Result<u8, GuardError> {
         let monitor = Monitor::new();
         let mut child = match self.spawn(&self.flags(ready, &self.addresses), &monitor) {
             Ok(child) => child,
@@ -177,7 +177,7 @@ impl Guard {
                 if ready.is_first_start {
                     self.unmark();
                 }
-                return Err(self.not_run(source));
+                return Err(self.spawn_error(source));
             }
         };
         self.readiness.open();
@@ -196,15 +196,15 @@ impl Guard {
         }
     }
 
-    pub(super) fn not_run(&self, source: io::Error) -> GuardError {
+    pub(super) fn spawn_error(&self, source: io::Error) -> GuardError {
         GuardError::NotRun(self.etcd.clone(), source)
     }
 
     /// Waits until etcd may start.
-    async fn until_startable(&self) -> Ready {
+    async fn until_startable(&self) -> ApprovedStart {
         let mut report: Option<PeerReport> = None;
         let mut resolved = None;
-        let image_version = version::of_image(&self.etcd);
+        let image_version = version::image_version(&self.etcd);
 
         loop {
             let peers = report.map_or(Peers::NotAsked, |report| report.peers);
@@ -248,7 +248,7 @@ impl Guard {
     }
 
     /// Writes the start markers, unless a restore or a forced new cluster comes first.
-    fn approve(&self, is_first_start: bool, report: PeerReport) -> Result<Ready, String> {
+    fn approve(&self, is_first_start: bool, report: PeerReport) -> Result<ApprovedStart, String> {
         let force_new_cluster = self.must_force_new_cluster()?;
         let restores = is_first_start && self.state.assignment.restores.is_some();
         if !force_new_cluster && !restores {
@@ -257,8 +257,8 @@ impl Guard {
 
         let was_stopped_cleanly = clean_stop::take(&self.state.markers.data());
         let needs_check = !was_stopped_cleanly || std::env::var_os(REQUIRE_INITIAL_CHECK).is_some();
-        let can_check = is_first_start || report.quorum;
-        Ok(Ready { is_first_start, initial_check: needs_check && can_check, force_new_cluster })
+        let can_check = is_first_start || report.has_quorum;
+        Ok(ApprovedStart { is_first_start, initial_check: needs_check && can_check, force_new_cluster })
     }
 
     /// Prints why etcd has exited and whether its data is damaged, and returns its exit code.
@@ -277,7 +277,7 @@ impl Guard {
         // that crashed once. Damaged data makes etcd crash again.
         let was_killed = status.code().is_none() && self.readiness.has_served();
         if data != DataReport::Present || status.success() || was_killed {
-            return etcd::code(status);
+            return etcd::exit_code(status);
         }
 
         let is_first_crash = matches!(self.state.markers.record_crash(), Ok(true));
@@ -293,7 +293,7 @@ impl Guard {
                 },
             }
         }
-        etcd::code(status)
+        etcd::exit_code(status)
     }
 
     /// Returns an HTTP client with the member's current certificates.
@@ -304,7 +304,7 @@ impl Guard {
     /// Resolves if a joining member has caught up but its client port does not respond. Otherwise, never
     /// resolves.
     async fn client_port_stalled(&self) {
-        let client_url = command::local(leadership::first(&self.addresses.listen_client_url));
+        let client_url = command::to_loopback(leadership::first_url(&self.addresses.listen_client_url));
         loop {
             tokio::time::sleep(CATCH_UP_POLL_INTERVAL).await;
             match is_unresponsive(self.readiness.query().await, || self.http(), &client_url).await {
@@ -364,7 +364,7 @@ impl Guard {
     pub(super) fn mark(&self, is_first_start: bool) -> Result<(), String> {
         match self.state.markers.mark(&self.state.mark()) {
             Err(error) if is_first_start => {
-                Err(format!("cannot write the start marker: {}", self.state.markers.refusal(&error)))
+                Err(format!("cannot write the start marker: {}", self.state.markers.describe_error(&error)))
             }
             Err(error) => {
                 tracing::warn!(%error, "failed to write the start marker");
@@ -387,7 +387,7 @@ impl Guard {
             .spawn()
     }
 
-    pub(super) fn flags(&self, ready: &Ready, addresses: &Addresses) -> Vec<String> {
+    pub(super) fn flags(&self, ready: &ApprovedStart, addresses: &Addresses) -> Vec<String> {
         command::flags(
             &self.state.assignment,
             self.state.admission(),
@@ -412,7 +412,7 @@ impl Guard {
     async fn until_exit(
         &self,
         child: &mut Child,
-        ready: &Ready,
+        ready: &ApprovedStart,
         mut monitor: Monitor,
         signals: &mut StopSignals,
         has_seen_data: &mut bool,
@@ -450,7 +450,7 @@ impl Guard {
                     if self.state.markers.inspect() != DataReport::Present {
                         return Ok(None);
                     }
-                    let restart = Ready { is_first_start: false, initial_check: false, ..*ready };
+                    let restart = ApprovedStart { is_first_start: false, initial_check: false, ..*ready };
                     *child = self.spawn(&self.flags(&restart, &self.addresses), &monitor)?;
                 }
                 _ = samples.tick() => {

@@ -119,7 +119,7 @@ async fn sealed_snapshot(
 fn begin_snapshot(shared: &SharedState, credentials: Credentials, to: Minor) -> StatusCode {
     let assignment = &shared.assignment;
     let urls = assignment.client_url.split(',');
-    let url = leadership::usable(urls, &credentials).unwrap_or(&assignment.client_url);
+    let url = leadership::first_usable_url(urls, &credentials).unwrap_or(&assignment.client_url);
     let precheck = shared
         .etcd
         .get()

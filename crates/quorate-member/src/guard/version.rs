@@ -12,7 +12,7 @@ use crate::{
 
 /// Returns the version that the image's etcd reports. Returns `None` if it reports none, as a wrapper script
 /// might. A binary that cannot be executed is reported when it is started.
-pub(super) fn of_image(etcd: &Path) -> Option<String> {
+pub(super) fn image_version(etcd: &Path) -> Option<String> {
     version_in(&version_line(etcd, "--version").ok()?).map(str::to_owned)
 }
 

@@ -39,7 +39,7 @@ pub fn admission_due(view: &View<'_>, entry: &ListedMember<'_>, member: &Incarna
 fn initial_cluster_entries(entry: &ListedMember<'_>) -> Vec<Peer> {
     let Listed { id, name, peer_urls, .. } = entry.listed;
     let name = entry.incarnation.map_or(name, |member| &member.name.0);
-    let name = if name.is_empty() || entry.old.is_some() {
+    let name = if name.is_empty() || entry.source_member.is_some() {
         id.to_string()
     } else {
         name.clone()

@@ -103,7 +103,7 @@ fn prepare_restart(
     member: &Incarnation,
     cause: &str,
 ) -> Option<Decision> {
-    if entry.healthy(view.world) && outgoing::is_on_drained_node(view.world, member) {
+    if entry.is_healthy(view.world) && outgoing::is_on_drained_node(view.world, member) {
         let reason = format!(
             "{cause}; waiting because its Pod could not return to {}, which is being drained: make room for its \
              successor on another node, or run `kubectl uncordon {0}`",
@@ -118,7 +118,7 @@ fn prepare_restart(
         return Some(Decision::wait(WaitingOn::Preparation, None, reason));
     }
 
-    obstacles::untried(view, entry)
+    obstacles::missing_trials(view, entry)
 }
 
 /// Returns the next step of draining a member, or `None` once its clients have had time to move.
@@ -162,7 +162,7 @@ fn step_down(view: &View<'_>, entry: &ListedMember<'_>, purpose: Purpose, cause:
     let leader = view.leader();
 
     // The member may be the leader, and losing the leader blocks writes for about a second.
-    if leader.is_none() && entry.serving(view.world) {
+    if leader.is_none() && entry.is_serving(view.world) {
         return Some(wait(format!("{cause}; waiting for a member to report the leader")));
     }
     if leader != Some(entry.listed.id) {
@@ -189,7 +189,7 @@ pub fn yield_to_comparison(
     operation: Operation,
     cause: &str,
 ) -> Option<Decision> {
-    if !view.world.is_comparing || !entry.healthy(view.world) {
+    if !view.world.is_comparing || !entry.is_healthy(view.world) {
         return None;
     }
 

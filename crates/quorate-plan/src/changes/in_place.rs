@@ -48,7 +48,7 @@ pub fn unproven(
         InPlaceChange::Metadata => world.policy.settle,
         InPlaceChange::FewerResources => SHORTAGE_DELAY,
     };
-    let is_recent = waited(changed(member)?, now) < period;
+    let is_recent = waited(changed_at(member)?, now) < period;
 
     let has_earlier_edit = member.in_place.due.is_some();
     if has_earlier_edit {
@@ -143,7 +143,7 @@ fn is_lowering_cpu_limit(world: &World) -> bool {
 }
 
 /// Returns when a member last got new settings. A recreated member stays drained until it serves.
-pub fn changed(member: &Incarnation) -> Option<Timestamp> {
+pub fn changed_at(member: &Incarnation) -> Option<Timestamp> {
     if serves(member) {
         member.in_place.changed
     } else {

@@ -20,7 +20,7 @@ pub fn initial_size(world: &World) -> usize {
 
 /// Returns the steps that reserve the initial members with their full bootstrap configuration. This is for
 /// platforms where member addresses are known in advance.
-pub fn found(world: &World, domain: &PeerDomain) -> Vec<Step> {
+pub fn reserve_all(world: &World, domain: &PeerDomain) -> Vec<Step> {
     let initial_members: Vec<_> = names(world).take(initial_size(world)).collect();
 
     let scheme = match member_config(world).transport.peer.listen {

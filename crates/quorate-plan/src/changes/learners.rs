@@ -29,7 +29,7 @@ pub fn failure(view: &View<'_>, learner: &Incarnation) -> Option<(Failure, Strin
 }
 
 /// Describes a learner that has failed but is kept, because its predecessor has failed too.
-pub fn held(view: &View<'_>, learner: &Incarnation) -> Option<String> {
+pub fn hold_reason(view: &View<'_>, learner: &Incarnation) -> Option<String> {
     let (failure, cause) = failure(view, learner)?;
     let hold = retries::hold(view.world, learner, failure, view.now)?;
 

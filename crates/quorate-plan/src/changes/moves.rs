@@ -62,7 +62,11 @@ pub fn begin(view: &View<'_>, causes: &[Cause]) -> Option<Move> {
 
     let reason = outgoing.reason(world);
     let stall = |on, obstacle| Move::Stalled(Decision::wait(on, None, format!("{reason}, but {obstacle}")));
-    if let Some(hold) = view.learners.iter().find_map(|entry| learners::held(view, entry.incarnation?)) {
+    if let Some(hold) = view
+        .learners
+        .iter()
+        .find_map(|entry| learners::hold_reason(view, entry.incarnation?))
+    {
         return Some(stall(WaitingOn::Backoff, hold));
     }
     if let Some(obstacle) = obstacle(view, outgoing) {
@@ -107,7 +111,7 @@ fn obstacle(view: &View<'_>, outgoing: Outgoing<'_>) -> Option<String> {
         });
     }
 
-    if let Some(source) = view.old().find(|entry| !entry.healthy(view.world)) {
+    if let Some(source) = view.source_members().find(|entry| !entry.is_healthy(view.world)) {
         return Some(format!("source member {} is not healthy", source.label()));
     }
 
@@ -217,7 +221,7 @@ fn room<'a>(view: &View<'a>, outgoing: Outgoing<'a>) -> Room<'a> {
         Some(Blocker::RoomTakenBy(name)) => view.voters.iter().find(|entry| entry.is(name)),
         _ => None,
     };
-    match occupant.and_then(|entry| Outgoing::of(view, entry)) {
+    match occupant.and_then(|entry| Outgoing::from_voter(view, entry)) {
         Some(voter) => {
             Room::TakenBy(voter, format!("there is no room for {} beside it: {delay}", successor.name))
         }

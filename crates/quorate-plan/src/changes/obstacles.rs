@@ -21,7 +21,7 @@ pub fn to_restart(view: &View<'_>, entry: &ListedMember<'_>) -> Option<String> {
 }
 
 /// Asks for the trials that the restart or update of a running voter still lacks.
-pub fn untried(view: &View<'_>, entry: &ListedMember<'_>) -> Option<Decision> {
+pub fn missing_trials(view: &View<'_>, entry: &ListedMember<'_>) -> Option<Decision> {
     let world = view.world;
     let member = entry.incarnation.filter(|member| member.running())?;
 
@@ -118,7 +118,7 @@ fn awaits_update(world: &World, member: &Incarnation) -> bool {
 
 /// The restart of an unhealthy member is a repair, so only what would make that restart fail holds it up.
 fn is_repair(view: &View<'_>, entry: &ListedMember<'_>, member: &Incarnation) -> bool {
-    !entry.healthy(view.world) && member.data.contents != Contents::Terminating
+    !entry.is_healthy(view.world) && member.data.contents != Contents::Terminating
 }
 
 fn voters<'a>(view: &'a View<'_>) -> impl Iterator<Item = &'a Incarnation> {

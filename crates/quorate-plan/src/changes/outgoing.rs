@@ -31,7 +31,7 @@ pub struct Outgoing<'a> {
 
 impl<'a> Outgoing<'a> {
     /// Returns `None` if the voter is not due for a move.
-    pub fn of(view: &View<'a>, entry: &ListedMember<'a>) -> Option<Self> {
+    pub fn from_voter(view: &View<'a>, entry: &ListedMember<'a>) -> Option<Self> {
         let member = entry.incarnation?;
         Some(Self { entry: *entry, member, cause: cause(view.world, member)? })
     }
@@ -103,10 +103,10 @@ pub fn next<'a>(view: &View<'a>) -> Option<Outgoing<'a>> {
 
     let world = view.world;
     let leader = view.leader();
-    let due = view.voters.iter().filter_map(|entry| Outgoing::of(view, entry));
+    let due = view.voters.iter().filter_map(|entry| Outgoing::from_voter(view, entry));
     due.min_by_key(|Outgoing { entry, member, cause }| {
         (
-            entry.healthy(world),
+            entry.is_healthy(world),
             !entry.is_drained(),
             *cause,
             Reverse(world.neighbors(member, world.incarnations.iter())),

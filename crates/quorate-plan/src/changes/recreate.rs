@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::template::{self, changes, difference};
+use super::template::{self, difference, would_change};
 use crate::{
     decision::{Decision, Operation, OperationKind},
     step::Step,
@@ -42,7 +42,7 @@ fn step_before_formed(world: &World, member: &Incarnation) -> Option<Step> {
         config.template.transport = member.transport.clone();
     }
 
-    changes(world, &config, member).then(|| step(member, config))
+    would_change(world, &config, member).then(|| step(member, config))
 }
 
 /// Returns the step that recreates a member from `config`.
@@ -57,13 +57,13 @@ pub fn loses_data(member: &Incarnation) -> bool {
 }
 
 /// Returns whether the member is crash looping or cannot start with its current template.
-pub fn fails(member: &Incarnation) -> bool {
+pub fn is_failing_to_start(member: &Incarnation) -> bool {
     member.crash_loop_log().is_some() || matches!(member.process, Process::Blocked { .. })
 }
 
 /// Returns whether a rolling update has reached the member. An updated member stays drained until it is
 /// healthy again, which identifies it even if the spec has changed again in the meantime.
-pub fn touched(world: &World, member: &Incarnation) -> bool {
+pub fn is_reached_by_update(world: &World, member: &Incarnation) -> bool {
     member.draining.is_some() || difference(world, member).is_none()
 }
 

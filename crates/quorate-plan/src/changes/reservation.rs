@@ -136,7 +136,7 @@ fn is_current_successor(view: &View<'_>, successor: &Incarnation) -> bool {
 fn is_outgoing_voter(view: &View<'_>, name: &MemberName) -> bool {
     view.voters
         .iter()
-        .any(|entry| entry.is(name) && outgoing::Outgoing::of(view, entry).is_some())
+        .any(|entry| entry.is(name) && outgoing::Outgoing::from_voter(view, entry).is_some())
 }
 
 /// Returns why a reserved member is not provisioned yet. It is added to etcd only afterward, so that an

@@ -1,7 +1,7 @@
 //! The progress of a rolling update, and whether it can continue.
 
 use super::{
-    recreate::{fails, touched},
+    recreate::{is_failing_to_start, is_reached_by_update},
     template::{self, difference},
 };
 use crate::{
@@ -64,7 +64,7 @@ pub fn may_update_next(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
     let unhealthy = view.voters.iter().filter(|other| is_down_for_update(world, other));
     let first = unhealthy.min_by_key(|other| {
         let is_outdated = other.incarnation.is_some_and(|member| difference(world, member).is_some());
-        let is_failing = other.incarnation.is_some_and(fails);
+        let is_failing = other.incarnation.is_some_and(is_failing_to_start);
         (is_outdated, !is_failing)
     });
 
@@ -72,8 +72,8 @@ pub fn may_update_next(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
 }
 
 fn is_down_for_update(world: &World, entry: &ListedMember<'_>) -> bool {
-    let is_touched = entry.incarnation.is_some_and(|member| touched(world, member));
-    !entry.healthy(world) && entry.data_loss_evidence().is_none() && is_touched
+    let is_touched = entry.incarnation.is_some_and(|member| is_reached_by_update(world, member));
+    !entry.is_healthy(world) && entry.data_loss_evidence().is_none() && is_touched
 }
 
 /// Returns a reason to wait if a healthy voter is lagging. A restarted member must catch up before the next

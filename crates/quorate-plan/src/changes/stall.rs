@@ -84,7 +84,7 @@ pub fn is_restarting(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
     let is_recent = member
         .draining_since()
         .is_some_and(|since| elapsed(since, view.now) < READY_TIMEOUT);
-    !entry.healthy(view.world)
+    !entry.is_healthy(view.world)
         && start::is_planned(view.world, member)
         && (is_recent || member.blocker == Some(Blocker::Stopped))
 }
@@ -157,7 +157,7 @@ fn blocks_update(view: &View<'_>, entry: &ListedMember<'_>, is_unfinished: bool)
         return false;
     }
 
-    if entry.healthy(world) {
+    if entry.is_healthy(world) {
         return is_unfinished && member.closed.is_some();
     }
 

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use super::template;
 use crate::{
     decision::{Decision, Operation, OperationKind},
-    evidence::{V2_DATA, exit_cause, of_v2_data, shorten},
+    evidence::{V2_DATA, exit_cause, reports_v2_data, shorten},
     presence::Presence,
     quorum::quorum,
     step::Step,
@@ -232,7 +232,7 @@ fn names(members: &[&Incarnation]) -> String {
 }
 
 fn last_log_line(log: &str) -> String {
-    if of_v2_data(log) {
+    if reports_v2_data(log) {
         return format!("; {V2_DATA}");
     }
 

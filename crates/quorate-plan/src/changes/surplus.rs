@@ -28,7 +28,7 @@ fn next_to_remove<'v, 'a>(view: &View<'a>, voters: &[&'v ListedMember<'a>]) -> O
     voters.iter().copied().min_by_key(|entry| {
         let member = entry.incarnation;
         (
-            entry.healthy(view.world),
+            entry.is_healthy(view.world),
             member.is_none_or(|member| member.data.risk().is_none()),
             // Drained comes before closed. A drained member no longer counts as closed, and would otherwise
             // be kept after all.

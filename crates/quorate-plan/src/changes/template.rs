@@ -48,11 +48,11 @@ pub fn next(world: &World, member: &Incarnation) -> Option<MemberConfig> {
 
     let chosen = configuration::choose(world, Subject::Existing(member)).configuration;
     let config = configuration::for_restart(world, member, chosen);
-    changes(world, &config, member).then_some(config)
+    would_change(world, &config, member).then_some(config)
 }
 
 /// Returns whether recreating the member from `config` would change it.
-pub fn changes(world: &World, config: &MemberConfig, member: &Incarnation) -> bool {
+pub fn would_change(world: &World, config: &MemberConfig, member: &Incarnation) -> bool {
     let choice = configuration::choose(world, Subject::Existing(member));
     config.template != member.template()
         || drift_from(&choice, member).is_some()

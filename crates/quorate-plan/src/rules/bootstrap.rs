@@ -13,7 +13,7 @@ use jiff::Timestamp;
 
 use crate::{
     changes::{
-        initial_members::{found, initial_size, names, reserve, token},
+        initial_members::{initial_size, names, reserve, reserve_all, token},
         recreate, start,
     },
     decision::{Decision, Operation, OperationKind, WaitingOn},
@@ -115,7 +115,7 @@ fn prepare(world: &World) -> Decision {
         } else {
             format!("bootstrapping a cluster of {desired} members")
         };
-        return act(found(world, domain), reason);
+        return act(reserve_all(world, domain), reason);
     }
 
     if reserved.len() < desired {

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 
 use crate::{
     changes::{
-        in_place::{Unproven, changed, serves, stopped, unfinished, unproven},
+        in_place::{Unproven, changed_at, serves, stopped, unfinished, unproven},
         roll::progress,
     },
     configuration,
@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// Updates a member that has nothing to lose, and adds resources to a degraded cluster. Neither needs a quorum.
-pub fn relieve(world: &World, now: Timestamp) -> Option<Decision> {
+pub fn update_early(world: &World, now: Timestamp) -> Option<Decision> {
     if configuration::is_rejected(world) {
         return None;
     }
@@ -60,7 +60,7 @@ fn has_nothing_to_lose(world: &World, member: &Incarnation, change: InPlaceChang
 
     !world.incarnations.iter().any(|other| {
         let was_changed_before_failure =
-            changed(other).is_some_and(|at| Some(at) > changed(member) && at <= down_since);
+            changed_at(other).is_some_and(|at| Some(at) > changed_at(member) && at <= down_since);
         was_changed_before_failure && unproven(world, other, change, now).is_some()
     })
 }

@@ -78,7 +78,7 @@ pub fn wait_for_old(view: &View<'_>) -> Option<Decision> {
         return None;
     }
 
-    let entry = view.unmanaged().find(|entry| !entry.healthy(view.world))?;
+    let entry = view.unmanaged().find(|entry| !entry.is_healthy(view.world))?;
     let name = entry.label();
     let id = entry.listed.id;
     Some(Decision::wait(
@@ -109,7 +109,7 @@ pub fn retire(view: &View<'_>) -> Option<Decision> {
     let leader = view.leader();
     let next = view
         .unmanaged()
-        .min_by_key(|entry| (entry.healthy(world), leader == Some(entry.listed.id)));
+        .min_by_key(|entry| (entry.is_healthy(world), leader == Some(entry.listed.id)));
     let Some(entry) = next else {
         let steps = vec![Step::ReleaseClaim, record(view, join, JoinPhase::Finished)];
         let reason = "finishing the migration: all source members are removed";

@@ -62,7 +62,7 @@ fn advance(
         return Some(Decision::act(operation, steps, reason));
     }
 
-    let hold = learners::held(view, member);
+    let hold = learners::hold_reason(view, member);
     if hold.is_none()
         && let Some((failure, cause)) = failure
     {
@@ -128,7 +128,7 @@ fn abandonment_reason(world: &World, member: &Incarnation) -> Option<String> {
 fn promotion_delay(view: &View<'_>, entry: &ListedMember<'_>, member: &Incarnation) -> Option<String> {
     // Include voters that lost their data directory: they still report the raft index, and may be the only
     // voters that responded in time.
-    let serving = view.voters.iter().filter(|voter| voter.serving(view.world));
+    let serving = view.voters.iter().filter(|voter| voter.is_serving(view.world));
     let newest = serving.filter_map(ListedMember::report).map(|report| report.raft_index).max();
     let Some(newest) = newest else {
         return Some(format!("cannot promote learner {} while no voter is serving", member.name));
@@ -144,7 +144,7 @@ fn promotion_delay(view: &View<'_>, entry: &ListedMember<'_>, member: &Incarnati
     let disconnected = view
         .voters
         .iter()
-        .find(|voter| voter.old.is_some_and(|source| source.misses_learner));
+        .find(|voter| voter.source_member.is_some_and(|source| source.misses_learner));
     if let Some(voter) = disconnected {
         let source = voter.label();
         let url = entry.listed.peer_urls.join(", ");

@@ -11,7 +11,7 @@ use crate::{
     },
     configuration::options_in_effect,
     decision::{Decision, Operation, OperationKind, WaitingOn},
-    defragmentation::{free, is_fragmented, is_near_quota, may_reclaim_space},
+    defragmentation::{is_fragmented, is_near_quota, may_reclaim_space, unused_percent},
     step::Step,
     view::{ListedMember, View},
     world::{Incarnation, Report, waited},
@@ -117,7 +117,7 @@ fn next(view: &View<'_>, is_due: impl Fn(&Incarnation, &Report) -> bool) -> Opti
     let reason = format!(
         "defragmenting {}: {}% of its {} MB database is free",
         member.name,
-        free(report),
+        unused_percent(report),
         report.db_size / 1_000_000
     );
     Some(departure::decide(view, entry, Purpose::Defragment, &reason))

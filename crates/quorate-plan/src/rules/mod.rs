@@ -36,7 +36,7 @@ use super::{
     changes::upgrade,
     decision::{Decision, WaitingOn},
     links,
-    view::view_of,
+    view::confirmed_view,
     world::World,
 };
 
@@ -52,7 +52,7 @@ pub const RULES: &[Rule] = &[
         name: "relieve-in-place",
         phase: Phase::Lifecycle,
         why: "more CPU or memory, or a corrected label, may be what a member needs to serve",
-        decide: Always(in_place::relieve),
+        decide: Always(in_place::update_early),
     },
     Rule {
         name: "wait-for-record",
@@ -428,7 +428,7 @@ pub fn apply_rules(world: &World, now: Timestamp) -> Ruling {
 
 /// Evaluates `rules` in order.
 pub fn apply(rules: impl Iterator<Item = &'static Rule>, world: &World, now: Timestamp) -> Ruling {
-    let view = view_of(world, now);
+    let view = confirmed_view(world, now);
 
     let mut ruling = Ruling { rule: None, decision: Decision::Settled };
     for rule in rules {

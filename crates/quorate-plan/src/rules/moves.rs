@@ -37,10 +37,13 @@ pub fn finish(view: &View<'_>) -> Option<Decision> {
         return None;
     }
 
-    let drained = view.healthy().filter_map(|entry| Outgoing::of(view, entry)).find(|voter| {
-        let drained_at = voter.member.draining_since();
-        drained_at.is_some_and(|since| elapsed(since, view.now) < HANDOVER_TIMEOUT)
-    })?;
+    let drained = view
+        .healthy()
+        .filter_map(|entry| Outgoing::from_voter(view, entry))
+        .find(|voter| {
+            let drained_at = voter.member.draining_since();
+            drained_at.is_some_and(|since| elapsed(since, view.now) < HANDOVER_TIMEOUT)
+        })?;
     let operation = Operation::on_draining(OperationKind::Replace, Some(drained.member));
     let reason = format!("{}; waiting for {} to serve", drained.reason(world), unhealthy.label());
     Some(Decision::wait(WaitingOn::Member, operation, reason))
@@ -73,7 +76,7 @@ pub fn replace_stranded(view: &View<'_>) -> Option<Decision> {
     let stranded = view
         .voters
         .iter()
-        .filter_map(|entry| Outgoing::of(view, entry))
+        .filter_map(|entry| Outgoing::from_voter(view, entry))
         .find(|voter| is_stranded(view, voter))?;
     moves::replace_down(view, stranded)
 }
@@ -96,7 +99,7 @@ fn is_stranded(view: &View<'_>, voter: &Outgoing<'_>) -> bool {
         return true;
     }
 
-    voter.cause == Cause::Rescue && !voter.entry.healthy(world)
+    voter.cause == Cause::Rescue && !voter.entry.is_healthy(world)
 }
 
 /// Moves a healthy voter on request, or off a drained node or a terminating PVC.
@@ -129,7 +132,7 @@ fn requested<'v, 'a: 'v>(
     voters: impl Iterator<Item = &'v ListedMember<'a>>,
 ) -> Option<Outgoing<'a>> {
     voters
-        .filter_map(|entry| Outgoing::of(view, entry))
+        .filter_map(|entry| Outgoing::from_voter(view, entry))
         .filter(|voter| voter.member.replace_requested)
         .min_by_key(|voter| !voter.entry.is_drained())
 }

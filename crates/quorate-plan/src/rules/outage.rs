@@ -58,7 +58,7 @@ pub fn kind(world: &World, voters: &Voters<'_>) -> Outage {
     let needs_silent_machines = has_observed_voter && silent > 0 && maybe_running - silent < needed;
 
     // Without a member list, an even count may include a learner or a member that was just removed.
-    let smallest_quorum = if voters.listed || voters.unobserved.is_empty() {
+    let smallest_quorum = if voters.has_member_list || voters.unobserved.is_empty() {
         needed
     } else {
         quorum(voters.count - 1)

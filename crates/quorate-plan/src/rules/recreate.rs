@@ -7,9 +7,9 @@ use jiff::Timestamp;
 use crate::{
     changes::{
         obstacles,
-        recreate::{fails, loses_data, stays_down, step, touched},
+        recreate::{is_failing_to_start, is_reached_by_update, loses_data, stays_down, step},
         roll, start,
-        template::{self, changes, difference},
+        template::{self, difference, would_change},
         upgrade,
     },
     configuration,
@@ -56,7 +56,7 @@ fn next_config(view: &View<'_>, entry: &ListedMember<'_>) -> Option<MemberConfig
         return None;
     }
 
-    let has_nothing_to_lose = entry.listed.learner || (fails(member) && !loses_data(member));
+    let has_nothing_to_lose = entry.listed.learner || (is_failing_to_start(member) && !loses_data(member));
     if !has_nothing_to_lose && view.may_lose(entry).is_err() {
         return None;
     }
@@ -82,7 +82,7 @@ fn is_intact(world: &World, member: &Incarnation) -> bool {
 
 /// Returns whether a stopped member is expected to serve again with its current template.
 fn would_serve_again(member: &Incarnation) -> bool {
-    member.data.started && !fails(member)
+    member.data.started && !is_failing_to_start(member)
 }
 
 /// Recreates one member while there is no quorum, in case its configuration is the cause. The minor version is never
@@ -133,7 +133,7 @@ fn failing<'a>(world: &World, members: &[&'a Incarnation], now: Timestamp) -> Ve
     } else {
         next_for_known_good(world, &down, now)
     };
-    due.retain(|member| fails(member) && stays_down(member, now));
+    due.retain(|member| is_failing_to_start(member) && stays_down(member, now));
     due
 }
 
@@ -150,7 +150,7 @@ fn next_for_candidate<'a>(world: &World, mut down: Vec<&'a Incarnation>) -> Vec<
 
     match configuration::last_failure(world) {
         Some(failure) => down.sort_by_key(|member| (member.name <= failure.member, &member.name)),
-        None => down.sort_by_key(|member| !touched(world, member)),
+        None => down.sort_by_key(|member| !is_reached_by_update(world, member)),
     }
     down
 }
@@ -160,8 +160,8 @@ fn next_for_known_good<'a>(world: &World, down: &[&'a Incarnation], now: Timesta
     let down = || down.iter().copied();
     let returning = down().filter(|member| template::is_returning(world, member));
     let next = down()
-        .find(|member| touched(world, member))
-        .or_else(|| down().find(|member| fails(member)));
+        .find(|member| is_reached_by_update(world, member))
+        .or_else(|| down().find(|member| is_failing_to_start(member)));
     let lasting = down().filter(|member| has_lasting_failure(member, now));
 
     returning.chain(next).chain(lasting).collect()
@@ -185,7 +185,9 @@ fn stuck<'a>(world: &World, members: &[&'a Incarnation], now: Timestamp) -> Vec<
 
     let is_stuck = running.len() >= quorum(admitted)
         && running.iter().all(|member| has_election_timed_out(member, now))
-        && !members.iter().any(|member| is_down(member, now) && touched(world, member));
+        && !members
+            .iter()
+            .any(|member| is_down(member, now) && is_reached_by_update(world, member));
     if is_stuck { running } else { Vec::new() }
 }
 
@@ -208,10 +210,10 @@ fn is_down(member: &Incarnation, now: Timestamp) -> bool {
 /// Returns `config` with the member's current version, to fix a failing member whose minor version must not
 /// change yet. Returns `None` if the member is not failing or nothing else would change.
 fn within_minor(world: &World, mut config: MemberConfig, member: &Incarnation) -> Option<MemberConfig> {
-    if !fails(member) {
+    if !is_failing_to_start(member) {
         return None;
     }
 
     config.template.version = member.version;
-    changes(world, &config, member).then_some(config)
+    would_change(world, &config, member).then_some(config)
 }

@@ -21,7 +21,7 @@ pub fn replace_lost(view: &View<'_>) -> Option<Decision> {
         .voters
         .iter()
         .filter_map(|entry| entry.data_loss_evidence().map(|evidence| (entry, evidence)))
-        .min_by_key(|(entry, _)| (entry.serving(view.world), !entry.is_drained()))?;
+        .min_by_key(|(entry, _)| (entry.is_serving(view.world), !entry.is_drained()))?;
     let reason = format!("replacing {}: {evidence}", entry.label());
 
     let since = entry.incarnation.and_then(|member| member.lost_since);
@@ -127,7 +127,7 @@ fn find_hash(hashes: &[(MemberName, u32)], entry: &ListedMember<'_>) -> Option<u
 /// Replaces a voter that fails etcd's initial corruption check, once the hashes of all other voters match.
 pub fn replace_outvoted(view: &View<'_>) -> Option<Decision> {
     let (divergent, others): (Vec<&ListedMember<'_>>, Vec<_>) =
-        view.voters.iter().partition(|entry| entry.awaits_verdict(view.world));
+        view.voters.iter().partition(|entry| entry.awaits_comparison(view.world));
     let entry = divergent.first()?;
     let comparison = view.world.divergence.as_ref()?;
 

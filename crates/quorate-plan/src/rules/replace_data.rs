@@ -7,7 +7,7 @@
 use jiff::Timestamp;
 
 use crate::{
-    changes::{initial_members::found, start},
+    changes::{initial_members::reserve_all, start},
     configuration,
     decision::{Decision, Operation, OperationKind, RECHECK_INTERVAL, WaitingOn},
     restore::{self, Next, Withdrawal},
@@ -56,7 +56,7 @@ pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
     let next = restore::next(cluster_to_recover, report.is_some()).ok()?;
 
     let Some(member) = member else {
-        let steps = found(world, world.domain.as_ref()?);
+        let steps = reserve_all(world, world.domain.as_ref()?);
         return Some(act(steps, "creating a member for the restored data"));
     };
 

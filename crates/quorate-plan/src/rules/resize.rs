@@ -45,7 +45,7 @@ pub fn shrink(view: &View<'_>) -> Option<Decision> {
 pub fn shrink_by_unhealthy(view: &View<'_>) -> Option<Decision> {
     let all_in_service = view.voters.iter().all(|entry| {
         let is_open = entry.incarnation.is_none_or(|member| member.closed.is_none());
-        entry.healthy(view.world) && is_open
+        entry.is_healthy(view.world) && is_open
     });
     if all_in_service || view.data_differs() {
         return None;

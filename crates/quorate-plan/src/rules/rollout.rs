@@ -27,14 +27,14 @@ pub fn update_unhealthy(view: &View<'_>) -> Option<Decision> {
         .filter(|entry| is_running_but_unhealthy(view.world, entry))
         .find(|entry| can_change(view, entry) && may_update_next(view, entry))?;
 
-    obstacles::untried(view, entry).or_else(|| change(view, entry))
+    obstacles::missing_trials(view, entry).or_else(|| change(view, entry))
 }
 
 fn is_running_but_unhealthy(world: &World, entry: &ListedMember<'_>) -> bool {
     let is_running = entry
         .incarnation
         .is_some_and(|member| member.running() && world.silence(member).is_none());
-    is_running && !entry.healthy(world)
+    is_running && !entry.is_healthy(world)
 }
 
 /// Waits for an updated voter to become healthy while other members still have to be updated.
@@ -80,7 +80,7 @@ pub fn next(view: &View<'_>) -> Option<Decision> {
     })?;
 
     // The trials also precede the preparation of a minor version change.
-    if let Some(trials) = obstacles::untried(view, entry) {
+    if let Some(trials) = obstacles::missing_trials(view, entry) {
         return Some(trials);
     }
     if let Some(reason) = lagging(view) {

@@ -25,7 +25,7 @@ pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
         return None;
     }
 
-    if world.sleeps() {
+    if world.is_asleep() {
         // A restore can run while the cluster is asleep, which frees the capacity that its new member needs.
         if world.successor.as_ref().is_some_and(|successor| !successor.waits_for_volume) {
             return None;

@@ -75,14 +75,14 @@ pub struct AddedStatus {
 
 impl AddedStatus {
     /// Returns the fields that follow from an observation and its ruling. The platform reports `restore`.
-    pub fn of(world: &World, ruling: &Ruling, now: Timestamp) -> Self {
+    pub fn new(world: &World, ruling: &Ruling, now: Timestamp) -> Self {
         let data_diverged = world
             .divergence
             .as_ref()
             .is_some_and(|last| matches!(last.outcome, Outcome::Differ(_)));
 
         Self {
-            decision: DecisionStatus::of(ruling),
+            decision: DecisionStatus::from_ruling(ruling),
             losses: LossesStatus::from_world(world),
             restore: None,
             rejections: rejections::all(world, &ruling.decision, now),
@@ -117,7 +117,7 @@ pub struct DecisionStatus {
 
 impl DecisionStatus {
     /// Returns `None` if the cluster matches the spec.
-    pub fn of(Ruling { rule, decision }: &Ruling) -> Option<Self> {
+    pub fn from_ruling(Ruling { rule, decision }: &Ruling) -> Option<Self> {
         if *decision == Decision::Settled {
             return None;
         }

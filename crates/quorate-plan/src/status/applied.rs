@@ -60,7 +60,7 @@ pub(super) fn spec_applied(view: &View<'_>) -> Fact {
         return Fact::new(SpecApplied, false, Reason::NotApplied, not_applied.join("; "));
     }
 
-    if let Some(obstacle) = obstacles(world).find(|obstacle| !obstacle.passes) {
+    if let Some(obstacle) = obstacles(world).find(|obstacle| !obstacle.is_transient) {
         return Fact::new(SpecApplied, false, Reason::CertificatesNotReady, obstacle.message);
     }
     if let Some(reason) = configuration::rejection_by_failure(world).or_else(|| stall::stopped(view)) {

@@ -95,7 +95,7 @@ pub(super) fn all(
 
 /// Returns the conditions of a cluster that is not meant to run, or `None` for any other cluster.
 fn inactive(view: &View<'_>, now: Timestamp) -> Option<Vec<Fact>> {
-    if view.world.sleeps() {
+    if view.world.is_asleep() {
         let message = "spec.asleep is true: all members are stopped and keep their data";
         let mut facts = all_false(Reason::Asleep, message);
         facts.push(Fact::new(Asleep, true, Reason::Asleep, message));
@@ -190,8 +190,8 @@ fn ready(
 
 /// Returns the `Ready` condition of an available cluster that has no operation in progress.
 fn ready_when_idle(view: &View<'_>, status: &ClusterStatus) -> Fact {
-    let desired = view.world.desired_size() + view.old().count();
-    let existing = status.members.len() - view.unmanaged().count() + view.old().count();
+    let desired = view.world.desired_size() + view.source_members().count();
+    let existing = status.members.len() - view.unmanaged().count() + view.source_members().count();
     let summary = format!("{} of {desired} members are ready", status.ready_members);
     if status.ready_members != i64::try_from(desired).unwrap_or_default() || existing != desired {
         return Fact::new(Ready, false, Reason::MembersNotReady, summary);
@@ -221,7 +221,7 @@ fn available(view: &View<'_>, is_confirmed: bool, lost: &Fact) -> Fact {
         return Fact::new(Available, false, Reason::AlarmActive, message);
     }
 
-    let serving = view.voters.iter().filter(|entry| entry.serving(view.world)).count();
+    let serving = view.voters.iter().filter(|entry| entry.is_serving(view.world)).count();
     if is_confirmed && serving >= quorum(view.voters.len()) {
         let message = format!("{serving} of {} voters are serving linearizable reads", view.voters.len());
         return Fact::new(Available, true, Reason::QuorumServes, message);
@@ -287,7 +287,7 @@ fn degraded(view: &View<'_>, lost: &Fact, decision: &Decision, now: Timestamp) -
 
     let unmanaged: Vec<_> = view
         .unmanaged()
-        .filter(|entry| entry.old.is_none())
+        .filter(|entry| entry.source_member.is_none())
         .map(ListedMember::unmanaged_message)
         .collect();
     if !unmanaged.is_empty() {
@@ -381,7 +381,7 @@ fn member_problems(view: &View<'_>, now: Timestamp) -> Vec<String> {
 /// Describes the problem of a listed member, if it has one.
 fn listed_member_problem(view: &View<'_>, entry: &ListedMember<'_>) -> Option<String> {
     let world = view.world;
-    if entry.unmanaged && world.record.open_join().is_some() && !entry.serving(world) {
+    if entry.unmanaged && world.record.open_join().is_some() && !entry.is_serving(world) {
         return Some(format!("source member {} is not serving", entry.label()));
     }
 
@@ -396,14 +396,14 @@ fn listed_member_problem(view: &View<'_>, entry: &ListedMember<'_>) -> Option<St
 
     // A learner may be slow to start, and counts as unhealthy only if it keeps failing.
     if entry.listed.learner {
-        return match learners::held(view, member) {
+        return match learners::hold_reason(view, member) {
             Some(hold) => Some(hold),
             None if member.crash_loop_log().is_some() => problem(world, member),
             None => None,
         };
     }
 
-    if !entry.healthy(world) || member.data.risk().is_some() {
+    if !entry.is_healthy(world) || member.data.risk().is_some() {
         return Some(problem(world, member).unwrap_or_else(|| format!("{} is not serving", member.name)));
     }
 
@@ -435,7 +435,7 @@ fn is_new(view: &View<'_>, member: &Incarnation, now: Timestamp) -> bool {
 fn certificates(view: &View<'_>) -> Fact {
     let world = view.world;
 
-    let (transient, lasting): (Vec<_>, Vec<_>) = obstacles(world).partition(|obstacle| obstacle.passes);
+    let (transient, lasting): (Vec<_>, Vec<_>) = obstacles(world).partition(|obstacle| obstacle.is_transient);
     // The first problem determines the reason, and the message covers both peer and client TLS.
     for (status, obstacles) in [(Some(false), lasting), (None, transient)] {
         if let Some(first) = obstacles.first() {

@@ -23,7 +23,7 @@ impl Fact {
     }
 
     /// Returns a True condition with the first reason and all messages, or `None` if there are no problems.
-    pub(super) fn of_problems(
+    pub(super) fn from_problems(
         kind: ConditionType,
         problems: impl IntoIterator<Item = (Reason, String)>,
     ) -> Option<Self> {

@@ -45,7 +45,7 @@ pub(super) fn at_risk(view: &View<'_>) -> Option<Fact> {
         risks.insert(position, (Reason::VulnerableVersion, message));
     }
 
-    Fact::of_problems(AtRisk, risks)
+    Fact::from_problems(AtRisk, risks)
 }
 
 fn growth_warning(world: &World) -> Option<String> {

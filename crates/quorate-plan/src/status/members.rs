@@ -29,7 +29,7 @@ pub(super) fn all(view: &View<'_>, previous: Option<&ClusterStatus>) -> Vec<Memb
     }
     members.sort_by(|a, b| a.name.cmp(&b.name));
 
-    if world.sleeps() {
+    if world.is_asleep() {
         for member in &mut members {
             member.message = Some("the cluster is asleep".into());
         }
@@ -64,7 +64,7 @@ fn from_entry(
     };
 
     // A member may have started since the list was read.
-    let is_unstarted = entry.listed.name.is_empty() && !entry.serving(world);
+    let is_unstarted = entry.listed.name.is_empty() && !entry.is_serving(world);
     let role = if is_leader {
         Role::Leader
     } else if is_unstarted {
@@ -82,7 +82,7 @@ fn from_entry(
         .incarnation
         .and_then(|member| member.closed.clone())
         .or_else(|| links::hold(view, entry));
-    let is_serving_voter = is_confirmed && !entry.listed.learner && entry.serving(world);
+    let is_serving_voter = is_confirmed && !entry.listed.learner && entry.is_serving(world);
     let ready = is_serving_voter && !is_draining && closed.is_none();
 
     let message = if ready {
@@ -105,8 +105,8 @@ fn without_incarnation(world: &World, entry: &ListedMember<'_>) -> MemberStatus 
 
     let is_source_member = entry.unmanaged && world.record.open_join().is_some();
     if is_source_member {
-        let client_url = entry.old.map(|member| member.client_url.clone()).unwrap_or_default();
-        let message = if entry.serving(world) {
+        let client_url = entry.source_member.map(|member| member.client_url.clone()).unwrap_or_default();
+        let message = if entry.is_serving(world) {
             None
         } else {
             Some("this source member is not serving".into())

@@ -307,7 +307,7 @@ fn without_conditions(
         cluster_id: world.record.cluster_id.map(|id| id.to_string()),
         version: lowest_version,
         size: count(members.len()),
-        ready: format!("{ready}/{}", world.desired_size() + view.old().count()),
+        ready: format!("{ready}/{}", world.desired_size() + view.source_members().count()),
         ready_members: count(ready),
         updated_members: count(updated),
         leader: leader.map(|member| member.name.clone()),

@@ -10,7 +10,7 @@ use crate::{
     changes::{obstacles, stall, template, upgrade},
     configuration,
     named::named_enum,
-    view::{View, view_of},
+    view::{View, confirmed_view},
 };
 
 named_enum! {
@@ -62,7 +62,7 @@ pub(crate) fn all(world: &World, decision: &Decision, now: Timestamp) -> Vec<Rej
         rejections.push(Rejection::new(RejectionKind::Setting, cause.clone()));
     }
 
-    let Some(view) = view_of(world, now) else {
+    let Some(view) = confirmed_view(world, now) else {
         if let Some(cause) = configuration::rejection(world) {
             rejections.push(Rejection::new(RejectionKind::Update, cause));
         }

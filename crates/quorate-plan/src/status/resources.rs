@@ -62,7 +62,7 @@ pub(super) fn cpu(world: &World) -> Option<Fact> {
         problems.push((Reason::CpuThrottled, message));
     }
 
-    Fact::of_problems(CpuPressure, problems)
+    Fact::from_problems(CpuPressure, problems)
 }
 
 /// Returns whether every quorum includes a starved voter, so that all writes wait for one.
@@ -89,7 +89,7 @@ fn evicted(view: &View<'_>) -> Option<Fact> {
         Some((Reason::Evicted, message))
     });
 
-    Fact::of_problems(Evicted, evictions)
+    Fact::from_problems(Evicted, evictions)
 }
 
 fn short_of(world: &World, shortage: Shortage) -> Option<String> {

@@ -18,7 +18,7 @@ use crate::{
     rules::Phase,
     transport::Listen,
     version::Minor,
-    view::view_of,
+    view::confirmed_view,
 };
 
 /// Changes a world so that a rule applies. The number is the member to change, if one is needed.
@@ -232,7 +232,7 @@ fn rule(name: &str) -> &'static Rule {
 
 /// Returns what a rule decides if it is evaluated directly after the decision `before`.
 fn evaluate_after(name: &str, world: &World, before: &Decision) -> Option<Decision> {
-    rule(name).evaluate(world, view_of(world, second(NOW)).as_ref(), second(NOW), before)
+    rule(name).evaluate(world, confirmed_view(world, second(NOW)).as_ref(), second(NOW), before)
 }
 
 fn winner(world: &World) -> &'static str {
@@ -273,7 +273,7 @@ fn the_earlier_of_two_competing_rules_wins() {
             let rivals: Vec<_> = applying.filter(|(_, decision)| *decision != expected).collect();
             let won = winner(&world);
             let mut expected = expected.clone();
-            crate::advice::add(&world, view_of(&world, second(NOW)).as_ref(), &mut expected);
+            crate::advice::add(&world, confirmed_view(&world, second(NOW)).as_ref(), &mut expected);
             assert_eq!(world.decide(), expected, "{won} won over {first}, in the situations of {a} and {b}");
             competed.extend(rivals.into_iter().map(|(rival, _)| (first, rival)));
         }

@@ -305,7 +305,7 @@ impl Incarnation {
             return Some(self.describe_missing_data());
         }
 
-        evidence::of_damage(self.data.is_truncated(), self.data.integrity(), self.crash_loop_log()?)
+        evidence::describe_damage(self.data.is_truncated(), self.data.integrity(), self.crash_loop_log()?)
     }
 
     fn describe_missing_data(&self) -> String {

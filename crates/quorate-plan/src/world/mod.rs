@@ -186,7 +186,7 @@ impl World {
     }
 
     /// Returns whether the cluster is asleep, with all members stopped.
-    pub(super) fn sleeps(&self) -> bool {
+    pub(super) fn is_asleep(&self) -> bool {
         self.desired.asleep
             && self.record.cluster_id.is_some()
             && !self.incarnations.iter().any(Incarnation::running)

@@ -23,7 +23,7 @@ pub(super) struct Flavor {
 impl Flavor {
     /// Reads the reply to `/version`. `is_inside` is whether the registrator itself runs in a rootless
     /// network namespace, which reveals a newer Docker that is configured to keep the old behavior.
-    pub(super) fn of(reply: &Value, is_inside: bool) -> Self {
+    pub(super) fn from_version(reply: &Value, is_inside: bool) -> Self {
         let components = reply.get("Components").and_then(Value::as_array);
         let component = |name: &str| components?.iter().find(|component| text(component, "/Name") == name);
         let rootlesskit = component("rootlesskit");

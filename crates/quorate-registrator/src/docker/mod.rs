@@ -132,7 +132,7 @@ impl Engine {
         let flavor = Arc::clone(&self.flavor);
         let is_inside = namespace::is_rootless();
         let client = self.connection.client(move |reply| {
-            *flavor.lock() = Flavor::of(&serde_json::from_slice(reply)?, is_inside);
+            *flavor.lock() = Flavor::from_version(&serde_json::from_slice(reply)?, is_inside);
             normalize::version(reply)
         });
 
@@ -191,7 +191,7 @@ impl Engine {
         };
 
         let mut container = read::container(response);
-        container.extra_tags = self.tags.of(&container.id, document).await;
+        container.extra_tags = self.tags.render(&container.id, document).await;
 
         if container.uses_host_network() && self.flavor().is_rootless_docker(document) {
             // A Docker upgrade may have changed the host network. On failure, the last reply still applies.
@@ -247,7 +247,10 @@ impl Engine {
         }
 
         for binding in &mut bindings {
-            if let Some(ip) = addresses.iter().find(|ip| Family::of(ip) == Family::of(&binding.ip)) {
+            if let Some(ip) = addresses
+                .iter()
+                .find(|ip| Family::from_address(ip) == Family::from_address(&binding.ip))
+            {
                 binding.ip = (*ip).to_owned();
             }
         }

@@ -28,7 +28,7 @@ impl Tags {
 
     /// Renders the tags from the output of `docker inspect`. If the template fails, logs a warning and
     /// returns an empty string, so that the container is still registered.
-    pub(super) async fn of(&self, id: &str, document: &Value) -> String {
+    pub(super) async fn render(&self, id: &str, document: &Value) -> String {
         self.try_render(document).await.unwrap_or_else(|error| {
             tracing::warn!(container = short(id), error, "ignoring -tags for this container");
             String::new()

@@ -45,8 +45,8 @@ pub(super) struct Connection {
 pub(super) async fn connect(access: &Access, endpoint: &Endpoint) -> Result<Connection, CallError> {
     const OPERATION: &str = "connect to etcd";
     Box::pin(open(access, endpoint)).await.map_err(|error| match error {
-        ConnectError::Client(error) => CallError::of(OPERATION, &endpoint.url, &error),
-        error => CallError::away(OPERATION, &endpoint.url, error.to_string()),
+        ConnectError::Client(error) => CallError::from_client_error(OPERATION, &endpoint.url, &error),
+        error => CallError::unavailable(OPERATION, &endpoint.url, error.to_string()),
     })
 }
 

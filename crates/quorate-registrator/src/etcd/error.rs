@@ -121,9 +121,13 @@ fn is_login_failure(code: tonic::Code, message: &str) -> bool {
 }
 
 impl CallError {
-    pub(super) fn of(description: &'static str, endpoint: &str, error: &etcd_client::Error) -> Self {
+    pub(super) fn from_client_error(
+        description: &'static str,
+        endpoint: &str,
+        error: &etcd_client::Error,
+    ) -> Self {
         let etcd_client::Error::GRpcStatus(status) = error else {
-            return Self::away(description, endpoint, error.to_string());
+            return Self::unavailable(description, endpoint, error.to_string());
         };
 
         let message = status.message();
@@ -145,10 +149,10 @@ impl CallError {
     }
 
     pub(super) fn timed_out(description: &'static str, endpoint: &str, deadline: Duration) -> Self {
-        Self::away(description, endpoint, format!("no response within {} s", deadline.as_secs_f64()))
+        Self::unavailable(description, endpoint, format!("no response within {} s", deadline.as_secs_f64()))
     }
 
-    pub(super) fn away(description: &'static str, endpoint: &str, message: String) -> Self {
+    pub(super) fn unavailable(description: &'static str, endpoint: &str, message: String) -> Self {
         Self { what: description, endpoint: endpoint.to_owned(), message, kind: Kind::Away }
     }
 

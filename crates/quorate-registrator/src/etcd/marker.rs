@@ -54,9 +54,9 @@ pub(super) struct Marker {
     /// All runs on this process's engine.
     pub(super) runs: Vec<u64>,
     /// The lease TTL.
-    pub(super) time: Duration,
+    pub(super) ttl: Duration,
     /// Whether etcd denied permission to access the marker.
-    pub(super) denied: bool,
+    pub(super) is_denied: bool,
     /// Whether such a denial is expected, as it is for a sidecar's user.
     pub(super) is_optional: bool,
     /// Whether the previous holder of the host name wrote keys with neither a lease nor a ledger.
@@ -91,8 +91,8 @@ impl Marker {
             key: marker_key(id),
             own: Identity { instance: uuid::Uuid::new_v4().to_string(), ..Identity::default() },
             runs: Vec::new(),
-            time,
-            denied: false,
+            ttl: time,
+            is_denied: false,
             is_optional: false,
             follows_unrecorded: false,
             revision: None,
@@ -108,7 +108,7 @@ impl Marker {
     /// # Errors
     /// Returns an error if a registrator of another engine holds the host name.
     pub(super) async fn claim(&mut self, store: &mut Store, lease: i64) -> Result<(), CallError> {
-        self.own.response_time = Some(MAX_RESPONSE_TIME.min(self.time / 2));
+        self.own.response_time = Some(MAX_RESPONSE_TIME.min(self.ttl / 2));
         let result = match self.revision {
             None => self.acquire(store, lease).await.map(|()| Finding::Nothing),
             Some(_) => self.restore(store, lease).await,
@@ -168,8 +168,8 @@ impl Marker {
                     wait = Some(remaining.saturating_sub(POLL_INTERVAL));
 
                     if lease != 0 {
-                        store.ensure_lease(lease, self.time.as_secs().cast_signed()).await?;
-                        store.keep_alive(lease, self.time).await?;
+                        store.ensure_lease(lease, self.ttl.as_secs().cast_signed()).await?;
+                        store.keep_alive(lease, self.ttl).await?;
                     }
                 }
                 _ => {
@@ -220,7 +220,7 @@ impl Marker {
 
     /// Writes this process's marker if it is outdated or another process has written the key.
     pub(super) async fn check(&mut self, store: &mut Store, lease: i64) -> Result<Finding, CallError> {
-        if self.denied {
+        if self.is_denied {
             return Ok(Finding::Nothing);
         }
 
@@ -310,7 +310,7 @@ impl Marker {
 
     /// Lets the next check write the marker with a new lease. A denial of that write is no reason to move again.
     pub(super) fn follow_lease(&mut self) {
-        self.denied = false;
+        self.is_denied = false;
         self.revision = None;
     }
 
@@ -329,7 +329,7 @@ impl Marker {
                 }
 
                 let had_access = self.revision.is_some();
-                self.denied = true;
+                self.is_denied = true;
                 self.rival = None;
                 self.revision = None;
 
@@ -355,7 +355,7 @@ impl Marker {
     }
 
     fn response_time(&self, other: &Identity) -> Duration {
-        other.response_time.unwrap_or(self.time / 2)
+        other.response_time.unwrap_or(self.ttl / 2)
     }
 
     /// Returns whether another registrator maintains this process's keys, because it sees the same containers
@@ -385,7 +385,7 @@ impl Marker {
                 self.is_concurrent(&last) && self.maintains_keys(&last, lease)
             }
             // A recently detected registrator may be running even though it was not the last to write.
-            _ => self.duplicate_seen_at.is_some_and(|seen| seen.elapsed() < self.time),
+            _ => self.duplicate_seen_at.is_some_and(|seen| seen.elapsed() < self.ttl),
         }
     }
 }

@@ -32,20 +32,20 @@ impl Ownership {
 
     /// Returns the owner of a key with this value and lease. `is_written` is whether this host is known to
     /// have written the value, and `desired` is the value that it would write now.
-    pub(super) fn of(&self, value: &str, lease: i64, is_written: bool, desired: Option<&str>) -> Owner {
+    pub(super) fn classify(&self, value: &str, lease: i64, is_written: bool, desired: Option<&str>) -> Owner {
         let is_proven = leases(self.id).contains(&lease)
             || (is_written && lease == 0)
             || desired.is_some_and(|desired| is_same_value(value, desired));
 
         if is_proven {
-            self.of_proven(lease)
+            self.classify_proven(lease)
         } else {
             Owner::Foreign
         }
     }
 
     /// Returns the state of a key that is known to belong to this host.
-    pub(super) fn of_proven(&self, lease: i64) -> Owner {
+    pub(super) fn classify_proven(&self, lease: i64) -> Owner {
         if lease == self.lease { Owner::Mine } else { Owner::Left }
     }
 

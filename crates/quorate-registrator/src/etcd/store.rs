@@ -244,12 +244,13 @@ async fn attempt<T, F: Future<Output = Result<T, Error>>>(
     };
 
     let result = Box::pin(work(connection.client.clone())).await;
-    let response = match result.map_err(|error| CallError::of(description, &endpoint.url, &error)) {
-        // Once authentication is enabled, etcd takes the user from the client certificate instead.
-        Err(error) if error.kind == Kind::Denied && connection.skipped_login && !is_new => Err(error),
-        Err(error) if error.kind.needs_connection() => Err(error),
-        result => Ok(Response { result, new_connection: is_new.then_some(connection) }),
-    };
+    let response =
+        match result.map_err(|error| CallError::from_client_error(description, &endpoint.url, &error)) {
+            // Once authentication is enabled, etcd takes the user from the client certificate instead.
+            Err(error) if error.kind == Kind::Denied && connection.skipped_login && !is_new => Err(error),
+            Err(error) if error.kind.needs_connection() => Err(error),
+            result => Ok(Response { result, new_connection: is_new.then_some(connection) }),
+        };
 
     (endpoint, response)
 }

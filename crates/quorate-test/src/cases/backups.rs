@@ -2,7 +2,7 @@
 
 use super::{
     Case,
-    Verdict::{self, Accepted, Malformed, Refused},
+    ValidationResult::{self, Accepted, Malformed, Refused},
     case,
 };
 
@@ -16,7 +16,7 @@ pub fn backups(cases: &mut Vec<Case>) {
     policies(&mut create);
 }
 
-fn stores(create: &mut impl FnMut(&str, Verdict)) {
+fn stores(create: &mut impl FnMut(&str, ValidationResult)) {
     let no_store = "not a backup store URL";
     for (store, verdict) in [
         ("{url: \"s3://backups\"}", Accepted),
@@ -45,7 +45,7 @@ fn stores(create: &mut impl FnMut(&str, Verdict)) {
     }
 }
 
-fn sources(create: &mut impl FnMut(&str, Verdict)) {
+fn sources(create: &mut impl FnMut(&str, ValidationResult)) {
     let mut from = |fields: &str, verdict| {
         create(&format!("bootstrap: {{from: {{store: {{claimName: a}}, {fields}}}}}"), verdict);
     };
@@ -98,7 +98,7 @@ fn sources(create: &mut impl FnMut(&str, Verdict)) {
     from("timeline: 1234", Malformed("write it in quotes"));
 }
 
-fn policies(create: &mut impl FnMut(&str, Verdict)) {
+fn policies(create: &mut impl FnMut(&str, ValidationResult)) {
     let mut policy = |fields: &str, verdict| {
         create(&format!("backup: {{store: {{claimName: a}}, {fields}}}"), verdict);
     };

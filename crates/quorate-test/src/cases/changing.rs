@@ -2,7 +2,7 @@
 
 use super::{
     Case, TOO_OLD,
-    Verdict::{self, Accepted, Refused},
+    ValidationResult::{self, Accepted, Refused},
     case, pvc,
 };
 
@@ -23,7 +23,7 @@ pub fn changing(cases: &mut Vec<Case>) {
     mutable_fields(&mut change);
 }
 
-fn versions(change: &mut impl FnMut(&str, &str, Verdict)) {
+fn versions(change: &mut impl FnMut(&str, &str, ValidationResult)) {
     let version = |version: &str| format!("version: {version}");
     for (from, to) in [
         ("3.5.36", "3.5.37"),
@@ -49,7 +49,7 @@ fn versions(change: &mut impl FnMut(&str, &str, Verdict)) {
     }
 }
 
-fn tokens(change: &mut impl FnMut(&str, &str, Verdict)) {
+fn tokens(change: &mut impl FnMut(&str, &str, ValidationResult)) {
     let token = |token: &str| format!("bootstrap: {{token: {token}}}");
     change(&token("a"), &token("a"), Accepted);
     change("bootstrap: {}", "", Accepted);
@@ -64,7 +64,7 @@ fn tokens(change: &mut impl FnMut(&str, &str, Verdict)) {
     }
 }
 
-fn volumes(change: &mut impl FnMut(&str, &str, Verdict)) {
+fn volumes(change: &mut impl FnMut(&str, &str, ValidationResult)) {
     let storage = |storage: &str| format!("storage: {storage}");
     for (from, to) in [("1Gi", "1Gi"), ("1Gi", "2Gi"), ("1Gi", "1073741824"), ("1G", "1Gi"), ("1", "2")] {
         change(&storage(&pvc(from)), &storage(&pvc(to)), Accepted);
@@ -99,7 +99,7 @@ fn volumes(change: &mut impl FnMut(&str, &str, Verdict)) {
     change("paused: true", "etcd: {snapshotCount: 5}", Accepted);
 }
 
-fn tls_modes(change: &mut impl FnMut(&str, &str, Verdict)) {
+fn tls_modes(change: &mut impl FnMut(&str, &str, ValidationResult)) {
     let secret = "mode: Secret, secretName: mine";
     let issuer = "mode: CertManager, issuerRef: {name: ours}";
     for side in ["peer", "client"] {
@@ -136,7 +136,7 @@ fn tls_modes(change: &mut impl FnMut(&str, &str, Verdict)) {
     }
 }
 
-fn mutable_fields(change: &mut impl FnMut(&str, &str, Verdict)) {
+fn mutable_fields(change: &mut impl FnMut(&str, &str, ValidationResult)) {
     for (before, after) in [
         ("bootstrap: {adopt: true}", "bootstrap: {adopt: false}"),
         ("bootstrap: {adopt: true}", ""),

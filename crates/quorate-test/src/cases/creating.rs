@@ -2,7 +2,7 @@
 
 use super::{
     Case, TOO_OLD,
-    Verdict::{Accepted, Dropped, Malformed, Refused},
+    ValidationResult::{Accepted, Dropped, Malformed, Refused},
     case,
 };
 

@@ -15,12 +15,12 @@ pub struct Case {
     pub before: Option<String>,
     /// The requested spec.
     pub after: String,
-    pub verdict: Verdict,
+    pub verdict: ValidationResult,
 }
 
 /// The expected result of a case.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Verdict {
+pub enum ValidationResult {
     Accepted,
     /// A rule rejects the spec. The messages of Quorate and of the API server both contain this text.
     Refused(&'static str),
@@ -66,6 +66,6 @@ pub fn all() -> Vec<Case> {
 /// The advice given for an etcd version without `/readyz`.
 const TOO_OLD: &str = ": use 3.5.11 or ";
 
-fn case(name: &str, before: Option<&str>, after: &str, verdict: Verdict) -> Case {
+fn case(name: &str, before: Option<&str>, after: &str, verdict: ValidationResult) -> Case {
     Case { name: name.to_owned(), before: before.map(str::to_owned), after: after.to_owned(), verdict }
 }

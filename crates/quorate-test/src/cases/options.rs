@@ -7,7 +7,7 @@ use quorate_plan::{
 
 use super::{
     Case,
-    Verdict::{self, Accepted, Dropped, Malformed, Refused},
+    ValidationResult::{self, Accepted, Dropped, Malformed, Refused},
     case,
 };
 
@@ -142,7 +142,7 @@ fn options_by_row(cases: &mut Vec<Case>) {
     }
 }
 
-fn boundary_values(option: &EtcdOption) -> Vec<(String, Verdict)> {
+fn boundary_values(option: &EtcdOption) -> Vec<(String, ValidationResult)> {
     let hint = option.hint;
     // A value in range can still conflict with the default of a related option.
     let is_independent =

@@ -2,7 +2,7 @@
 
 use super::{
     Case,
-    Verdict::{Accepted, Malformed, Refused},
+    ValidationResult::{Accepted, Malformed, Refused},
     case, pvc, pvc_with,
 };
 

@@ -60,7 +60,7 @@ fn a_wait_ends_with_the_outcome_of_its_own_change() {
     let receipt = Receipt {
         members: vec![name("a")],
         rotated: vec![(Side::Client, Some("old".into()))],
-        baseline: Baseline::of(3, &poll("down:c").status),
+        baseline: Baseline::new(3, &poll("down:c").status),
         ..Receipt::default()
     };
     let requests = [

@@ -64,7 +64,7 @@ impl SourceCluster {
     fn etcdctl(&self, flags: &str) -> Etcdctl {
         let urls = [1, 2, 3].map(|n| format!("https://{}:{}", self.hosts.address(n), self.port));
         let trust = self.certificates.path().join("ca.crt");
-        Etcdctl::at(&self.hosts.binary, &urls, &format!("--cacert={} {flags}", trust.display()))
+        Etcdctl::new(&self.hosts.binary, &urls, &format!("--cacert={} {flags}", trust.display()))
     }
 
     fn certificate(&self) -> String {

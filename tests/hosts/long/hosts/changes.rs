@@ -14,7 +14,7 @@ fn a_fourth_host_joins_a_member_moves_and_an_address_changes() {
     assert_refused(&wrong, 3, "host host2 already exists at");
     hosts.sh(4, "[ ! -e /var/lib/quorate/agents.pem ]");
     hosts.add(4);
-    let engine = hosts.engine();
+    let engine = hosts.leading_agent();
     let moved = hosts.member_on(engine).name;
     let voters = hosts.watch_voters();
     hosts.run_and_wait(&["host", "remove", &format!("host{engine}")]);
@@ -32,7 +32,7 @@ fn a_fourth_host_joins_a_member_moves_and_an_address_changes() {
     hosts.switch("off", &[engine]);
     assert_refused(&hosts.command(&["down", "--wipe", "--yes"]), 3, "so no member was stopped");
     hosts.run_and_wait(&["host", "forget", &format!("host{engine}")]);
-    let (members, engine) = (hosts.wait_healthy(), hosts.engine());
+    let (members, engine) = (hosts.wait_healthy(), hosts.leading_agent());
     let (old, new) = (hosts.address(engine), hosts.address(14));
     hosts.begin_load(RATE);
     hosts.sh(engine, &format!("ip addr del {old}/24 dev eth0; ip addr add {new}/24 dev eth0"));
@@ -88,7 +88,7 @@ fn agents_with_stop_member_stop_without_failing_writes() {
     hosts.sh(1, "[ ! -e /usr/local/lib/quorate/agent ]");
     let members = hosts.wait_healthy();
     hosts.begin_load(RATE);
-    for host in [hosts.leader(), hosts.engine()] {
+    for host in [hosts.leader(), hosts.leading_agent()] {
         hosts.sh(host, "pkill -x quorate");
         hosts.wait_on(host, "! pgrep -x 'quorate|etcd'");
         start(host);

@@ -55,7 +55,7 @@ fn an_encrypted_backup_restores_the_cas_and_the_login() {
         format!("backup: {{store: {{url: {own}}}, schedule: 0 0 29 2 *, continuous: true, {encryption}}}");
     hosts.up(&format!("size: 3, auth: {{mode: Enabled}}, {backup}"), 3);
     hosts.wait("the leading agent records changes", |status| status.is("Recording") && status.is("BackedUp"));
-    let engine = hosts.engine();
+    let engine = hosts.leading_agent();
     hosts.etcdctl(&["put", "key", SECRET]);
     assert!(hosts.succeed(&["backup", "--to", &store]).contains("verified  yes"));
     hosts.wait_on(engine, &format!("grep -r age-encryption.org {own}/_/demo/*/log"));
@@ -107,7 +107,7 @@ fn the_writes_just_before_a_shutdown_are_restored() {
     hosts.wait("the store has been checked", |status| {
         status.is("Recording") && status.backup.as_ref().is_some_and(|backup| backup.restorable.is_some())
     });
-    let (engine, former) = (hosts.engine(), hosts.leader_status().unwrap().1.cluster_id.unwrap());
+    let (engine, former) = (hosts.leading_agent(), hosts.leader_status().unwrap().1.cluster_id.unwrap());
     let written = hosts.etcdctl(&["put", "key", "last", "--write-out=json"]);
     let revision = &serde_json::from_str::<serde_json::Value>(&written).unwrap()["header"]["revision"];
     hosts.succeed(&["down", "--yes"]);
@@ -135,7 +135,7 @@ fn the_writes_just_before_a_shutdown_are_restored() {
     // The cluster state keeps the lineage and an added field, which `up` can change.
     let output = hosts.up(&spec("second"), 3);
     assert!(output.contains("spec.backup.testOnly: first → second"), "{output}");
-    let state = hosts.sh(hosts.engine(), "cat /var/lib/quorate/register.json");
+    let state = hosts.sh(hosts.leading_agent(), "cat /var/lib/quorate/register.json");
     let extras = &serde_json::from_str::<serde_json::Value>(&state).unwrap()["register"]["extras"];
     assert_eq!(extras["added"]["spec"]["backup"]["testOnly"], "second");
     assert_eq!([&extras["lineage"]["parent"]["timeline"], &extras["lineage"]["replaces"]], [&former; 2]);

@@ -50,7 +50,7 @@ fn a_private_cluster_with_its_own_ca_moves_to_new_addresses_and_to_names() {
     let flags =
         format!("--cacert={0}/ca.crt --cert={0}/client.crt --key={0}/client.key", issued.path().display());
     let client =
-        |host| Etcdctl::at(&hosts.binary, &[format!("https://{}:4379", hosts.address(host))], &flags);
+        |host| Etcdctl::new(&hosts.binary, &[format!("https://{}:4379", hosts.address(host))], &flags);
     client(1).run("put key kept");
     hosts.etcdctl(&["put", "admin", "too"]);
     hosts.sh(1, &format!("openssl x509 -in {MEMBERS}/*/tls/client/tls.crt -text | grep -q DNS:host1"));

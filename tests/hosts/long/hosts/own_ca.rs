@@ -33,7 +33,7 @@ fn the_ca_is_replaced_and_renewed_under_load() {
             hosts.dir().display(),
             ca.display()
         );
-        let client = Etcdctl::at(&hosts.binary, &[format!("https://{}:2379", hosts.address(1))], &flags);
+        let client = Etcdctl::new(&hosts.binary, &[format!("https://{}:2379", hosts.address(1))], &flags);
         client.command("put key value").output().unwrap().status.success()
     };
     let [first, second] = [(); 2].map(|()| certificates("DNS:unused.example"));

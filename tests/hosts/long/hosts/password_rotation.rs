@@ -52,7 +52,7 @@ fn a_password_rotation_locks_out_only_a_removed_host() {
     hosts.switch("on", &[4]);
     hosts.wait("the agents have the new CA", |status| status.is("Ready") && status.is("Recording"));
 
-    let engine = hosts.engine();
+    let engine = hosts.leading_agent();
     let down = (1..=3).find(|host| *host != engine && *host != hosts.leader()).unwrap();
     hosts.switch("off", &[down]);
     hosts.succeed(&["host", "rotate-password", "--timeout=120"]);
@@ -75,7 +75,7 @@ fn a_password_rotation_locks_out_only_a_removed_host() {
     assert_eq!(fs::read_dir(format!("{store}/_/demo")).unwrap().count(), 1);
 
     // This is the state that a leading agent leaves if it fails before it has set the password in etcd.
-    let engine = hosts.engine();
+    let engine = hosts.leading_agent();
     set_in_etcd(&hosts, &new[0], &old[0]);
     hosts.switch("off", &[engine]);
     wait_until("another agent leads", || hosts.leader_status().is_some_and(|(host, _)| host != engine));

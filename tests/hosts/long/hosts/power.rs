@@ -41,7 +41,7 @@ fn a_host_is_off_for_a_minute_and_another_permanently() {
 #[test]
 fn the_leading_agent_is_disconnected_and_hosts_reboot_together() {
     let hosts = Hosts::start(3);
-    let (members, engine) = (hosts.wait_healthy(), hosts.engine());
+    let (members, engine) = (hosts.wait_healthy(), hosts.leading_agent());
     hosts.begin_load(RATE);
     hosts.switch("cut", &[engine]);
     hosts.wait_for_message(&format!("cannot reach the agent on host{engine}"));

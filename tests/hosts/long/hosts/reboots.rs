@@ -10,13 +10,13 @@ use crate::{RATE, finish_planned_load};
 #[test]
 fn a_drained_or_paused_member_stays_stopped() {
     let hosts = Hosts::start(3);
-    let (members, host) = (hosts.wait_healthy(), hosts.engine());
+    let (members, host) = (hosts.wait_healthy(), hosts.leading_agent());
     let (name, other) = (format!("host{host}"), host % 3 + 1);
     let stays_stopped = |host| hosts.wait_on(host, "pgrep -x quorate && sleep 3 && ! pgrep -x etcd");
     hosts.begin_load(RATE);
     hosts.succeed(&["host", "drain", &name]);
     hosts.sh(host, "! pgrep -x etcd");
-    assert_ne!(hosts.engine(), host);
+    assert_ne!(hosts.leading_agent(), host);
     assert!(hosts.succeed(&["host", "list"]).contains(" drained"));
     let undrain = format!("quorate host undrain {name}");
     assert_refused(&hosts.command(&["host", "drain", &format!("host{other}")]), 3, &undrain);

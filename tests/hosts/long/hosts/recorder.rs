@@ -14,11 +14,11 @@ fn another_host_records_and_takes_extra_backups_when_the_leading_host_dies() {
         3,
     );
     hosts.wait("changes are recorded", |status| status.is("Recording"));
-    let lost = hosts.engine();
+    let lost = hosts.leading_agent();
     hosts.switch("off", &[lost]);
     hosts.wait("another agent records", |status| status.ready_members == 2 && status.is("Recording"));
     (0..10).for_each(|number| _ = hosts.etcdctl(&["put", "key", &format!("after-{number}")]));
-    let next = hosts.engine();
+    let next = hosts.leading_agent();
     hosts.wait_on(next, &format!("grep -r after-9 {store}/_/demo/*/log"));
     hosts.wait_on(next, &format!("grep -l expires {store}/_/demo/*/*/manifest.json | xargs grep verified"));
     hosts.wait_on(

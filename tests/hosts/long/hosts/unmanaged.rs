@@ -44,7 +44,7 @@ fn source_members_keep_serving_while_the_new_hosts_are_disconnected() {
     let (old, new) = (urls([4, 5, 6]), urls([1, 2, 3]));
     let spec = format!("size: 3, bootstrap: {{join: {{endpoints: {old:?}}}}}");
     hosts.start_unmanaged(&[4, 5, 6]);
-    let unmanaged = Etcdctl::at(&hosts.binary, &old, "");
+    let unmanaged = Etcdctl::new(&hosts.binary, &old, "");
     let (members, watcher) = (unmanaged.run("member list"), Watcher::start(unmanaged.clone()));
     let load = Load::at(Arc::new(move || old.clone()), RATE);
 
@@ -81,5 +81,5 @@ fn source_members_keep_serving_while_the_new_hosts_are_disconnected() {
     );
     (1..=3).for_each(|host| _ = hosts.sh(host, "! pgrep -x quorate"));
     let admin = format!("--user=quorate-admin:{}", std::fs::read_to_string(out.join("password")).unwrap());
-    Etcdctl::at(&hosts.binary, &new, &admin).run("endpoint health");
+    Etcdctl::new(&hosts.binary, &new, &admin).run("endpoint health");
 }

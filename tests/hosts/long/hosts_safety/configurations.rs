@@ -271,7 +271,7 @@ fn an_edit_repairs_a_restored_member_that_has_never_served() {
 #[test]
 fn a_leader_commits_an_edit_that_was_stored_behind_a_partition() {
     let hosts = Hosts::start(3);
-    let isolated = hosts.engine() % 3 + 1;
+    let isolated = hosts.leading_agent() % 3 + 1;
     let manifest = fs::read_to_string(hosts.manifest(&spec("none"), 3)).unwrap();
     hosts.switch("cut", &[isolated]);
 

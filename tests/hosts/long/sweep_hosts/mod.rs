@@ -242,7 +242,7 @@ impl Subject for Cluster {
         }
         // A refused command is repeated next, and may need a leading agent.
         if !matches!(self.cell.operation, Operation::Create | Operation::Adoption | Operation::Uninstall) {
-            self.hosts.engine();
+            self.hosts.leading_agent();
         }
     }
 

@@ -47,7 +47,7 @@ fn a_backup_share_that_is_down_or_hung_stops_only_the_backups() {
     assert_refused(&hosts.try_up(WITH_SHARE, 3, 180), 0, &format!("{UNIT} on host1 was edited"));
     hosts.sh(1, &format!("grep /mnt/share/etcd {UNIT}"));
     recording();
-    hosts.sh(hosts.engine(), "ls /srv/server/etcd/_/demo");
+    hosts.sh(hosts.leading_agent(), "ls /srv/server/etcd/_/demo");
     assert_eq!(etcd_pids(&hosts), pids);
 
     // Even a writable mount point gets no backups.
@@ -74,7 +74,7 @@ fn a_backup_share_that_is_down_or_hung_stops_only_the_backups() {
         0,
         "will fail on host3: its file system does not respond",
     );
-    let engine = hosts.engine();
+    let engine = hosts.leading_agent();
     hosts.sh(engine, &format!("kill -KILL {}", etcd_pids(&hosts)[engine - 1]));
     hosts.wait_on(engine, "pgrep -x etcd");
     assert_eq!(hosts.wait_healthy(), members);

@@ -32,7 +32,7 @@ fn an_upgrade_from_08effe3_restarts_no_member() {
     for (leading, name) in [(3, "first"), (1, "second")] {
         let others = || ALL.into_iter().filter(|host| *host != leading);
         others().for_each(|host| _ = hosts.sh(host, "systemctl stop quorate"));
-        wait_until("the remaining agent leads", || hosts.engine() == leading);
+        wait_until("the remaining agent leads", || hosts.leading_agent() == leading);
         others().for_each(|host| _ = hosts.sh(host, "systemctl start quorate"));
         users += &user(name, "{prefix: /app/, may: Read}");
         let manifest = hosts.edited_manifest("size: 3, auth: {mode: Enabled}", 3, |text| text + &users);

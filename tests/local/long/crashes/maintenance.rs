@@ -19,7 +19,7 @@ fn space_is_reclaimed_by_an_operator_that_crashes_after_each_step() {
     let retention = "autoCompactionMode: revision, autoCompactionRetention: '10'";
     let fields = format!("tls: {{client: {{mode: Disabled}}}}, etcd: {{{SMALL}, {retention}}}");
     let mut up = start(Minor::V3_6, &format!("maintenance: {{makeSpace: Never}}, {fields}"));
-    let watcher = Watcher::start(Etcdctl::at(&up.binary, &endpoints(&up.dir()), ""));
+    let watcher = Watcher::start(Etcdctl::new(&up.binary, &endpoints(&up.dir()), ""));
     fill(&up, |_| "same".into());
     up.kill();
     up.apply(&fields, "");

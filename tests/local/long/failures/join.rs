@@ -17,7 +17,7 @@ use crate::join::{finish_migration, join, joiner, refused, urls};
 #[test]
 fn a_single_member_with_a_password_is_left_as_it_was() {
     let old = Cluster::start(&binary(Minor::V3_5), 1, &[]);
-    let root = Etcdctl::at(&old.binary, &urls(&old), "--user=root:sesame");
+    let root = Etcdctl::new(&old.binary, &urls(&old), "--user=root:sesame");
     for expected in ["user add root:sesame", "auth enable", "put /registry/a 1"] {
         root.run(expected);
     }
@@ -60,7 +60,7 @@ fn a_single_member_with_a_password_is_left_as_it_was() {
 #[test]
 fn a_manually_replaced_source_member_is_found_and_users_are_kept() {
     let mut old = Cluster::start(&binary(Minor::V3_6), 3, &["--strict-reconfig-check=false"]);
-    let root = Etcdctl::at(&old.binary, &urls(&old)[..2], "");
+    let root = Etcdctl::new(&old.binary, &urls(&old)[..2], "");
     let grant = [
         "role add app",
         "role grant-permission app read /app/ --prefix",
@@ -90,6 +90,6 @@ fn a_manually_replaced_source_member_is_found_and_users_are_kept() {
     finish_migration(&up, "finish");
     up.wait_ready(3);
     old.members.iter_mut().chain([&mut next]).for_each(|one| _ = one.wait_exit());
-    let new = Etcdctl::at(&old.binary, &endpoints(&up.dir()), "");
+    let new = Etcdctl::new(&old.binary, &endpoints(&up.dir()), "");
     assert!(new.run("user get app").ends_with("Roles: app") && new.run("role get app").contains("/app/"));
 }

@@ -62,7 +62,7 @@ fn a_stale_or_truncated_database_is_named_and_replaced() {
     with_cluster(|machine| {
         let (up, member) = (&machine.up, machine.up.follower());
         damage(machine, &member, "cp $m/data/member/snap/db stale");
-        let etcdctl = Etcdctl::at(&up.binary, &[up.member(&member).unwrap().client_url], "");
+        let etcdctl = Etcdctl::new(&up.binary, &[up.member(&member).unwrap().client_url], "");
         let snapshots = || machine.read(&member, "etcd.log").matches("saved snapshot").count();
         let before = snapshots();
         wait_until("newer raft snapshots", || {

@@ -7,7 +7,7 @@ use futures::future::join_all;
 use quorate_api::{EtcdClusterSpec, Tls, added, manifest::hosts::HostSpec};
 use tokio::time::{Instant, sleep};
 
-use super::{Admin, POLL_INTERVAL, all, install::Installation};
+use super::{Admin, POLL_INTERVAL, collect_results, install::Installation};
 use crate::{
     hosts::{
         changes::added_fields,
@@ -61,7 +61,7 @@ impl Installation {
     /// # Errors
     /// Returns an error if an agent does not respond, or if two hosts have the same agent ID.
     pub async fn entries(&self, state: Option<&StoredState>) -> Result<Vec<HostEntry>> {
-        let entries = all(join_all(self.named().map(|host| self.entry(state, host))).await)?;
+        let entries = collect_results(join_all(self.named().map(|host| self.entry(state, host))).await)?;
 
         for (index, host) in entries.iter().enumerate() {
             if let Some(duplicate) = entries.iter().take(index).find(|other| other.agent == host.agent) {
@@ -256,7 +256,7 @@ impl Admin {
             results.extend(join_all(new.iter().map(|from| self.dial_manual_members(state, from))).await);
         }
 
-        all(results).map(drop)
+        collect_results(results).map(drop)
     }
 
     async fn dial(&self, from: &HostSpec, to: &HostSpec) -> Result<()> {

@@ -9,7 +9,7 @@ use quorate_api::manifest::hosts::HostSpec;
 use quorate_plan::Side;
 use tokio::io::empty;
 
-use super::{all, install::Installation, ssh};
+use super::{collect_results, install::Installation, ssh};
 use crate::{
     hosts::{
         error::{HostsError, Result},
@@ -82,7 +82,7 @@ impl Installation {
             .iter()
             .filter(|host| has_listen_addresses(host) && self.reaches(&host.name))
             .map(listen_problem);
-        let problems: Vec<_> = all(join_all(checks).await)?.into_iter().flatten().collect();
+        let problems: Vec<_> = collect_results(join_all(checks).await)?.into_iter().flatten().collect();
 
         if problems.is_empty() {
             Ok(())
@@ -103,7 +103,8 @@ impl Installation {
     ) -> Result<()> {
         let user_groups: Vec<_> = groups.iter().map(|(user, group)| format!("{user}:{group}")).collect();
         let reachable = hosts.iter().filter(|host| self.reaches(&host.name));
-        all(join_all(reachable.map(|host| configure_host(host, &user_groups, report))).await).map(drop)
+        collect_results(join_all(reachable.map(|host| configure_host(host, &user_groups, report))).await)
+            .map(drop)
     }
 
     /// Deletes what [`Self::configure`] has created, and then uninstalls the agents.
@@ -111,7 +112,7 @@ impl Installation {
     /// # Errors
     /// Returns an error that lists the hosts on which the removal failed.
     pub async fn remove_all(&self, report: &dyn Fn(&str)) -> Result<()> {
-        all(join_all(self.named().map(|host| shell(host, SCRIPT, &[""]))).await)?;
+        collect_results(join_all(self.named().map(|host| shell(host, SCRIPT, &[""]))).await)?;
         self.uninstall(report).await
     }
 }
@@ -155,7 +156,7 @@ async fn listen_problem(host: &HostSpec) -> Result<Option<String>> {
 }
 
 async fn configure_host(host: &HostSpec, user_groups: &[String], report: &dyn Fn(&str)) -> Result<()> {
-    let file = ListenFile::of(host);
+    let file = ListenFile::for_host(host);
     let listen = if file == ListenFile::default() {
         String::new()
     } else {

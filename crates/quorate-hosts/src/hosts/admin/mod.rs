@@ -88,10 +88,10 @@ impl Admin {
     /// Returns an error if the directory cannot be read.
     pub fn open(dir: HostDir) -> Result<Self> {
         let pem = SecretKey::new(files::read(&dir.authority())?.unwrap_or_default());
-        Self::with(dir, pem, &[])
+        Self::new(dir, pem, &[])
     }
 
-    fn with(dir: HostDir, pem: SecretKey, named: &[HostSpec]) -> Result<Self> {
+    fn new(dir: HostDir, pem: SecretKey, named: &[HostSpec]) -> Result<Self> {
         let known = dir
             .read_replica()?
             .into_iter()
@@ -243,7 +243,7 @@ impl Admin {
             passwords: !observe::desired(state, &[])?.knows_clients(),
             endpoints: status.members.iter().map(|member| member.client_url.clone()).collect(),
         };
-        Ok(files.keep(&self.folder, &replica.authorities(Side::Client), Policy::default().leaf_life)?)
+        Ok(files.sync(&self.folder, &replica.authorities(Side::Client), Policy::default().leaf_life)?)
     }
 
     /// Returns the status reported by the leading agent. If no agent leads, as during an outage, computes the
@@ -323,7 +323,7 @@ impl Admin {
 
     async fn request_all(&self, state: &StoredState, request: &Request) -> Result<()> {
         let requests = state.hosts.iter().map(|host| self.agents.request::<()>(&host.spec, request));
-        all(join_all(requests).await).map(drop)
+        collect_results(join_all(requests).await).map(drop)
     }
 }
 
@@ -419,7 +419,7 @@ pub(super) fn unmanaged(mut status: ClusterStatus, reason: &str) -> ClusterStatu
 
 /// Collects the results of all hosts. The error lists every failure, so that the user can fix them all at
 /// once.
-fn all<T>(responses: impl IntoIterator<Item = Result<T>>) -> Result<Vec<T>> {
+fn collect_results<T>(responses: impl IntoIterator<Item = Result<T>>) -> Result<Vec<T>> {
     let mut values = Vec::new();
     let mut errors = Vec::new();
     for response in responses {

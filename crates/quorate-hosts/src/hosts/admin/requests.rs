@@ -193,7 +193,9 @@ impl Admin {
             return Ok(());
         }
 
-        self.submit(Request::Amend(Amendment::of(settings)), None).await.map(drop)
+        self.submit(Request::Amend(Amendment::from_settings(settings)), None)
+            .await
+            .map(drop)
     }
 
     /// Begins to replace the cluster's CAs, if there are new ones.

@@ -212,7 +212,7 @@ impl Admin {
             None => ensure_password(&self.folder)?,
         };
 
-        Ok(ClientAccess::of(&world.desired, Some(admin_password)).with_reports(reports))
+        Ok(ClientAccess::new(&world.desired, Some(admin_password)).with_reports(reports))
     }
 
     /// Tells a host to create a seed member from its snapshot, and returns the cluster state to pass to
@@ -274,7 +274,7 @@ impl Admin {
         restored.notes.extend(choice.note.clone());
         restored.notes.extend(Lineage::replacing(state.cluster.record.cluster_id));
 
-        state.extras.lineage = Some(Provenance::of_restore(parent, state.cluster.record.cluster_id));
+        state.extras.lineage = Some(Provenance::for_restore(parent, state.cluster.record.cluster_id));
         record_seed(state, order, &restored)?;
         Ok((replica, restored))
     }

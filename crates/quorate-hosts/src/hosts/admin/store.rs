@@ -15,7 +15,7 @@ impl Admin {
         if !share::is_directory(state, store) {
             return None;
         }
-        Share::of(state, &self.agents.reports(state).await)
+        Share::from_reports(state, &self.agents.reports(state).await)
     }
 
     /// Refuses a store that only the hosts have.

@@ -80,7 +80,7 @@ pub async fn try_new_store(
         if !host.leaving && response.is_ok_and(|(report, _)| report.tries_stores) {
             trials.push(async move {
                 let result = admin.agents.request::<()>(&host.spec, request).await;
-                result.map_err(|error| error.of_trial_on(&host.spec.name))
+                result.map_err(|error| error.to_trial_error(&host.spec.name))
             });
         }
     }
@@ -117,7 +117,7 @@ impl Admin {
         host: &HostEntry,
         template: &MemberTemplate,
     ) -> std::result::Result<(), TrialError> {
-        let on_host = |error: HostsError| error.of_trial_on(&host.spec.name);
+        let on_host = |error: HostsError| error.to_trial_error(&host.spec.name);
         let (report, _) = self
             .agents
             .request_report(host, &Request::Report)

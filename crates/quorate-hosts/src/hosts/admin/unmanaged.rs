@@ -32,7 +32,7 @@ use crate::{
         own_ca::{NewCas, check_issuers},
         stored_state::{HostEntry, MemberEntry, Replica, StoredState},
     },
-    process::{room_for, state::RecordFile, tls::ensure_password},
+    process::{required_space, state::RecordFile, tls::ensure_password},
 };
 
 /// A running, manually started cluster that can be adopted.
@@ -286,7 +286,7 @@ async fn check_disk_space(host: &HostSpec, db_size: i64) -> Result<()> {
         return Err(HostsError::Failed(format!("{}: cannot determine the free space in {dir}", host.name)));
     };
 
-    let needed = room_for(db_size.unsigned_abs()).cast_signed();
+    let needed = required_space(db_size.unsigned_abs()).cast_signed();
     if available < needed {
         return Err(refused(format!(
             "{dir} on {} has {} of free space, but a member with a database of {} needs {}: free some space, or mount \

@@ -115,7 +115,7 @@ impl<'a> Update<'a> {
         };
 
         let mut changes = changes::of_spec(&state.cluster, &cluster.spec, &cluster.users);
-        changes.extend(changes::of_added(state.added_fields(), added));
+        changes.extend(changes::added_field_changes(state.added_fields(), added));
         if let Some(settings) = &self.inspected.settings {
             changes.extend(changes::of_hosts(state, hosts, settings));
         }
@@ -303,7 +303,7 @@ fn accept(
 fn new_cas(state: &StoredState, mut settings: HostSettings, report: &dyn Fn(&str)) -> Result<NewCas> {
     settings.login = None;
     match Access::of_hosts(&settings) {
-        Ok(access) => NewCas::of(&access, state, Timestamp::now(), report),
+        Ok(access) => NewCas::from_access(&access, state, Timestamp::now(), report),
         Err(error) => {
             report(&format!("the cluster keeps its CAs, because tls.folder cannot be used: {error}"));
             Ok(NewCas::default())

@@ -30,7 +30,7 @@ impl Confirmed {
 
     fn includes(&self, host: &HostSpec) -> bool {
         let socket = host.socket(agent_port(host.port)).to_ascii_lowercase();
-        self.0.borrow().contains(&socket) || addresses::of_this_host().contains(&host.address)
+        self.0.borrow().contains(&socket) || addresses::on_this_host().contains(&host.address)
     }
 }
 

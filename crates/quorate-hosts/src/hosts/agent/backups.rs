@@ -93,7 +93,7 @@ struct LeaderAccess {
 
 impl BackupAccess for LeaderAccess {
     async fn protection(&self) -> Result<Protection> {
-        secrets::of_replica(&self.platform.replica())
+        secrets::replica_protection(&self.platform.replica())
     }
 }
 

@@ -178,7 +178,7 @@ impl Agent {
         }
 
         let endpoint = state.site(&host.spec).endpoint(&member.recipe.transport);
-        let lease = election.stand_in(&endpoint).await.ok_or(error)?;
+        let lease = election.become_fallback_leader(&endpoint).await.ok_or(error)?;
         Ok(Some(lease))
     }
 

@@ -146,7 +146,7 @@ impl Agent {
 
         // The previous agent may have been killed while it verified a backup.
         work_dir::clear_scratch(dir.scratch());
-        work_dir::WorkDir::clear_if_abandoned(dir.trying());
+        work_dir::WorkDir::clear_if_abandoned(dir.trial_dir());
 
         let (file, replica) = load_state(&dir)?;
 

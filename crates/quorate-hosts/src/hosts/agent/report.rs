@@ -72,7 +72,7 @@ impl Agent {
     fn add_member_report(&self, report: &mut Report, name: MemberName, now: Timestamp) {
         let observed = self.members.member(&name).and_then(|(dir, mut file)| {
             let (process, data) = self.members.state(&mut file, now)?;
-            let site = Site::of(&dir, &file)?;
+            let site = Site::for_member(&dir, &file)?;
             Ok((process, data, site, file))
         });
 
@@ -104,7 +104,7 @@ impl Agent {
 
         report.host.member = Some(MemberReport { name, made, process, data: (&data).into() });
         report.integrity = data.integrity();
-        report.data_fault = DataFault::of(data.contents);
+        report.data_fault = DataFault::from_contents(data.contents);
     }
 
     /// Adds what the agent knows about why a process is not running.

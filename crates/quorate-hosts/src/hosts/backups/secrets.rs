@@ -29,12 +29,12 @@ impl BackupAccess for ClusterDir {
 
 impl BackupAccess for Admin {
     async fn protection(&self) -> Result<Protection, HostsError> {
-        of_replica(&self.survey().await?.replica)
+        replica_protection(&self.survey().await?.replica)
     }
 }
 
 /// Returns the protection of a cluster on hosts.
-pub(in crate::hosts) fn of_replica(replica: &Replica) -> Result<Protection, HostsError> {
+pub(in crate::hosts) fn replica_protection(replica: &Replica) -> Result<Protection, HostsError> {
     let state = &replica.register;
 
     // The UID alone would not do, because it is in etcd and so in every unencrypted backup. With a rotated password,

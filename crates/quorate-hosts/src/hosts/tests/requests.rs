@@ -210,7 +210,7 @@ fn added_fields_are_applied_with_the_spec_and_kept_by_other_requests() {
     );
     let mut state = stored_state();
     assert!(json!(state).get("extras").is_none());
-    let listed: Vec<_> = changes::of_added(state.added_fields(), &added)
+    let listed: Vec<_> = changes::added_field_changes(state.added_fields(), &added)
         .into_iter()
         .map(|change| change.text)
         .collect();

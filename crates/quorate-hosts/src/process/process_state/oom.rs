@@ -16,8 +16,8 @@ pub(in crate::process) struct OomCounter {
 
 impl OomCounter {
     /// Returns `None` if the process has exited, or if its cgroup has no memory accounting.
-    pub fn of(process: &ProcessId) -> Option<Self> {
-        let cgroup = Cgroup::of(process.pid.unsigned_abs())?;
+    pub fn for_process(process: &ProcessId) -> Option<Self> {
+        let cgroup = Cgroup::for_process(process.pid.unsigned_abs())?;
         let kills = cgroup.oom_kills()?;
 
         // The kernel counts a kill at once, but a large process takes a while to exit.

@@ -48,7 +48,7 @@ impl Default for Names {
 
 impl Names {
     /// Returns the names that the spec asks for.
-    pub fn of(spec: &EtcdClusterSpec) -> Self {
+    pub fn from_spec(spec: &EtcdClusterSpec) -> Self {
         Self { for_clients: Tls::extra_names(spec.tls.as_ref()), ..Self::default() }
     }
 }
@@ -77,7 +77,7 @@ pub(in crate::process) fn leaf_request(
     }
     if let Some(address) = file.ports.address {
         // etcd rejects a peer whose source address is not in its certificate.
-        alt_names.extend(addresses::of_this_host().iter().map(ToString::to_string));
+        alt_names.extend(addresses::on_this_host().iter().map(ToString::to_string));
         if !address.is_unspecified() {
             alt_names.insert(address.to_string());
         }

@@ -31,7 +31,7 @@ pub(crate) struct UserFiles {
 
 impl UserFiles {
     /// Derives the input from an observation.
-    pub fn of(store: &AuthStore, world: &World, logins: Logins) -> Self {
+    pub fn new(store: &AuthStore, world: &World, logins: Logins) -> Self {
         let Some(users) = world.desired.users.as_ref().filter(|users| !users.is_empty()) else {
             return Self::default();
         };
@@ -53,7 +53,7 @@ impl UserFiles {
 
     /// Updates the files of the users that are ready, and deletes the directories of removed users. A failure
     /// affects no other user, and the first error is returned.
-    pub fn keep(
+    pub fn sync(
         &self,
         dir: &ClusterDir,
         authorities: &Authorities,

@@ -28,24 +28,24 @@ pub struct DeadlineExceeded;
 
 /// A service that counts requests and enforces [`DEADLINE`].
 #[derive(Debug, Clone)]
-pub(super) struct Counted<S> {
+pub(super) struct MeteredService<S> {
     inner: S,
     metrics: Arc<Metrics>,
 }
 
-impl<S> Counted<S> {
+impl<S> MeteredService<S> {
     pub(super) fn new(inner: S, metrics: Arc<Metrics>) -> Self {
         Self { inner, metrics }
     }
 }
 
-impl<S, A, B> Service<Request<A>> for Counted<S>
+impl<S, A, B> Service<Request<A>> for MeteredService<S>
 where
     S: Service<Request<A>, Response = Response<B>>,
     S::Future: Send + 'static,
     S::Error: Into<BoxError>,
 {
-    type Response = Response<Timed<B>>;
+    type Response = Response<DeadlineBody<B>>;
     type Error = BoxError;
     type Future = Pin<Box<dyn Future<Output = Result<Self::Response, BoxError>> + Send>>;
 
@@ -76,19 +76,19 @@ where
             } else {
                 Some(Box::pin(sleep_until(deadline)))
             };
-            Ok(response.map(|body| Timed { body, end }))
+            Ok(response.map(|body| DeadlineBody { body, end }))
         })
     }
 }
 
 /// A response body with an optional deadline.
 #[derive(Debug)]
-pub(super) struct Timed<B> {
+pub(super) struct DeadlineBody<B> {
     body: B,
     end: Option<Pin<Box<Sleep>>>,
 }
 
-impl<B> Body for Timed<B>
+impl<B> Body for DeadlineBody<B>
 where
     B: Body + Unpin,
     B::Error: Into<BoxError>,

@@ -19,7 +19,7 @@ use kube::{
 };
 use tower::{BoxError, ServiceBuilder};
 
-use self::layer::Counted;
+use self::layer::MeteredService;
 pub use self::{call::Call, layer::DeadlineExceeded, proxy::config};
 use quorate_telemetry::metrics::Metrics;
 
@@ -57,7 +57,7 @@ pub enum ConnectError {
 }
 
 impl ConnectError {
-    fn of(config: &Config, source: kube::Error) -> Self {
+    fn for_client(config: &Config, source: kube::Error) -> Self {
         Self::Client { server: config.cluster_url.to_string(), source: Box::new(source) }
     }
 }
@@ -89,7 +89,7 @@ pub fn client(mut config: Config, metrics: Arc<Metrics>) -> Result<Client, Conne
     let agent = HeaderValue::from_static(concat!("quorate/", env!("CARGO_PKG_VERSION")));
     config.headers.push((USER_AGENT, agent));
 
-    let unusable = |source| ConnectError::of(&config, source);
+    let unusable = |source| ConnectError::for_client(&config, source);
     let connector = proxy::connector(&config)?;
     let connector = config.rustls_https_connector_with_connector(connector).map_err(unusable)?;
 
@@ -103,7 +103,7 @@ pub fn client(mut config: Config, metrics: Arc<Metrics>) -> Result<Client, Conne
         .layer(config.extra_headers_layer().map_err(unusable)?)
         .map_err(BoxError::from)
         .service(legacy::Client::builder(TokioExecutor::new()).build(connector));
-    Ok(Client::new(Counted::new(service, metrics), config.default_namespace))
+    Ok(Client::new(MeteredService::new(service, metrics), config.default_namespace))
 }
 
 #[cfg(test)]
@@ -150,7 +150,7 @@ mod tests {
             let rest = futures::stream::pending::<Result<String, std::convert::Infallible>>();
             Ok::<_, tower::BoxError>(hyper::http::Response::new(axum::body::Body::from_stream(rest)))
         });
-        Client::new(Counted::new(service, metrics), "default")
+        Client::new(MeteredService::new(service, metrics), "default")
     }
 
     #[tokio::test(start_paused = true)]

@@ -108,7 +108,7 @@ pub(super) fn connector(config: &Config) -> Result<Connector, ConnectError> {
         Some("http" | "https") => {
             let to_proxy = config
                 .rustls_https_connector()
-                .map_err(|source| ConnectError::of(config, source))?;
+                .map_err(|source| ConnectError::for_client(config, source))?;
             let mut tunnel = Tunnel::new(address, to_proxy);
             if let Some(credentials) = proxy.basic_auth() {
                 tunnel = tunnel.with_auth(credentials.clone());

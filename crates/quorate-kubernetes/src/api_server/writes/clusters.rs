@@ -63,7 +63,7 @@ impl ApiWriter {
         let patched = api.patch_status(&cluster.name, &PatchParams::default(), &change).await;
         match patched {
             Ok(changed) => {
-                self.remember(changed);
+                self.cache_response(changed);
                 Ok(())
             }
             Err(kube::Error::SerdeError(_)) => Ok(()),

@@ -86,8 +86,8 @@ macro_rules! impl_cached_kind {
 impl_cached_kind! {
     EtcdCluster => clusters: ClusterView, |cluster| ClusterView::of(Ok(cluster)), added::Cluster;
     EtcdMember => members: MemberEntry, |member| MemberEntry::of(Ok(member)), added::Member;
-    PersistentVolumeClaim => claims: PvcView, PvcView::of;
-    Pod => pods: PodView, PodView::of, PodResources;
+    PersistentVolumeClaim => claims: PvcView, PvcView::from_pvc;
+    Pod => pods: PodView, PodView::from_pod, PodResources;
 }
 
 /// A kind of object that the operator creates and deletes for a member.

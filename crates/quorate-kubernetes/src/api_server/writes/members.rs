@@ -43,7 +43,7 @@ impl ApiWriter {
             },
         };
 
-        self.remember(created);
+        self.cache_response(created);
         Ok(())
     }
 
@@ -59,7 +59,7 @@ impl ApiWriter {
             }
             Err(error) => Err(error),
             Ok(created) => {
-                self.remember(created);
+                self.cache_response(created);
                 Ok(())
             }
         }
@@ -76,7 +76,7 @@ impl ApiWriter {
     /// Applies a merge patch to an object and caches the result. Fails if the object's UID has changed.
     pub async fn change<K: CachedKind>(&self, object: &Identity, change: Value) -> Result<()> {
         let changed = self.patch::<Response<K>>(object, change).await?;
-        self.remember(changed);
+        self.cache_response(changed);
         Ok(())
     }
 
@@ -113,7 +113,7 @@ impl ApiWriter {
         };
 
         match last_state {
-            Some(state) if still_exists(state.released.meta()) => self.remember(state),
+            Some(state) if still_exists(state.released.meta()) => self.cache_response(state),
             _ => K::store(&self.stores).forget(object),
         }
         Ok(())
@@ -154,7 +154,7 @@ impl ApiWriter {
             .await
             .map_err(|source| failed::<PersistentVolumeClaim>("patch", &pvc.name, source))?;
 
-        self.remember(changed);
+        self.cache_response(changed);
         Ok(())
     }
 

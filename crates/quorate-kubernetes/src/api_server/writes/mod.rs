@@ -105,12 +105,12 @@ impl ApiWriter {
             .await
             .map_err(|source| failed::<K>(verb, &object.name, source))?;
 
-        self.remember(changed);
+        self.cache_response(changed);
         Ok(())
     }
 
     /// Caches the response to a write.
-    fn remember<K: CachedKind>(&self, response: Response<K>) {
+    fn cache_response<K: CachedKind>(&self, response: Response<K>) {
         K::store(&self.stores).wrote_entry(entry(response));
     }
 
@@ -118,7 +118,7 @@ impl ApiWriter {
     fn track_terminating<T>(&self, namespace: Option<String>, result: Result<T>) -> Result<T> {
         if let Some(namespace) = &namespace
             && let Err(error) = &result
-            && error.namespace_terminating()
+            && error.is_namespace_terminating()
         {
             self.terminating.refused(namespace);
         }

@@ -13,7 +13,7 @@ impl ApiWriter {
     /// Creates a member's Pod and caches it. `template` is the user's template, which `pod` already includes.
     pub(crate) async fn create_member_pod(&self, pod: &v1::Pod, template: Option<&Value>) -> Result<()> {
         let created = self.create_pod::<Response<Pod>>(pod, template, false).await?;
-        self.remember(created);
+        self.cache_response(created);
         Ok(())
     }
 

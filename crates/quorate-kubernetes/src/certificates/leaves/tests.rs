@@ -97,7 +97,7 @@ fn entries(
 ) -> Result<Entries, String> {
     let known = Sides { peer: source(peer), client: CertificateSource::default() };
     let names = |side| render::certificate_names("demo", "ns", "cluster.local", "demo-a", side);
-    of_member(member, data, &known, names, &[], at, YEAR).map_err(|error| error.to_string())
+    member_entries(member, data, &known, names, &[], at, YEAR).map_err(|error| error.to_string())
 }
 
 #[test]
@@ -170,10 +170,10 @@ fn the_client_secret_holds_the_ca_bundle() {
     let mut stored = BTreeMap::new();
     let known = add_ca(&mut stored, now());
     let mut data = SecretData::new();
-    apply(of_clients(&data, &source(known), now(), YEAR).unwrap(), &mut data);
+    apply(client_entries(&data, &source(known), now(), YEAR).unwrap(), &mut data);
     assert_eq!(data.keys().collect::<Vec<_>>(), ["ca.crt", "tls.crt", "tls.key"]);
     let both = add_ca(&mut stored, now() + Duration::from_secs(60));
-    let changed = of_clients(&data, &source(both), now(), YEAR).unwrap();
+    let changed = client_entries(&data, &source(both), now(), YEAR).unwrap();
     assert_eq!(changed.keys().collect::<Vec<_>>(), ["ca.crt"]);
 }
 
@@ -184,7 +184,7 @@ fn an_external_certificate_is_copied_once_every_member_trusts_its_ca() {
     let external = |signs, trusted: &[&pki::Authority]| external_source(signs, &[&old, &new], trusted);
     let files = |member: &EtcdMember, data: &SecretData, peer| {
         let known = Sides { peer, client: CertificateSource::default() };
-        let created = of_member(member, data, &known, |_| Vec::new(), &[], now(), YEAR);
+        let created = member_entries(member, data, &known, |_| Vec::new(), &[], now(), YEAR);
         created.map_err(|error| error.to_string())
     };
     let mut data = SecretData::new();
@@ -205,11 +205,11 @@ fn clients_trust_the_old_ca_while_members_still_use_it() {
     let [old, new] = ["old", "new"].map(|name| pki::Authority::generate(name, now(), 10 * YEAR).unwrap());
     let external = |signs, trusted| external_source(signs, &[signs], &[trusted]);
     let mut data = SecretData::new();
-    apply(of_clients(&data, &external(&old, &old), now(), YEAR).unwrap(), &mut data);
+    apply(client_entries(&data, &external(&old, &old), now(), YEAR).unwrap(), &mut data);
     let before = data["tls.crt"].clone();
-    apply(of_clients(&data, &external(&new, &old), now(), YEAR).unwrap(), &mut data);
+    apply(client_entries(&data, &external(&new, &old), now(), YEAR).unwrap(), &mut data);
     assert_eq!((pki::bundle(&data["ca.crt"]).unwrap().len(), &data["tls.crt"]), (2, &before));
-    apply(of_clients(&data, &external(&new, &new), now(), YEAR).unwrap(), &mut data);
+    apply(client_entries(&data, &external(&new, &new), now(), YEAR).unwrap(), &mut data);
     assert_eq!(pki::bundle(&data["ca.crt"]).unwrap().len(), 1);
     assert_ne!(data["tls.crt"], before);
 }

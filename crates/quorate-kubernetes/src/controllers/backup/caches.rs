@@ -29,7 +29,7 @@ pub(super) struct WorkerView {
 }
 
 impl WorkerView {
-    pub fn of(mut pod: Pod) -> Self {
+    pub fn new(mut pod: Pod) -> Self {
         pod.metadata.managed_fields = None;
         let cluster = [labels::RECORDS, labels::BACKUP_OF]
             .iter()
@@ -117,7 +117,7 @@ impl<'c> Caches<'c> {
         policy: Option<&BackupPolicy>,
     ) -> Result<String, CallError> {
         let template = policy.and_then(|policy| policy.pod_template.as_ref());
-        let view = WorkerView::of(self.shared.writer.create_backup_pod(pod, template).await?);
+        let view = WorkerView::new(self.shared.writer.create_backup_pod(pod, template).await?);
         let name = view.identity.name.clone();
         store.wrote(view);
         Ok(name)

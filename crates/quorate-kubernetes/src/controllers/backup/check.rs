@@ -81,7 +81,7 @@ pub struct Checks {
 }
 
 /// Returns whether two stores are at the same location, whichever Secrets they use.
-pub fn same_location(left: &BackupStore, right: &BackupStore) -> bool {
+pub fn is_same_location(left: &BackupStore, right: &BackupStore) -> bool {
     left.claim_name == right.claim_name
         && left.address("").trim_end_matches('/') == right.address("").trim_end_matches('/')
 }
@@ -154,7 +154,7 @@ impl Checks {
 
     fn change_subject(&mut self, subject: Subject, now: Timestamp) {
         let has_same_backups = subject.cluster_id == self.subject.cluster_id
-            && same_location(&subject.store, &self.subject.store);
+            && is_same_location(&subject.store, &self.subject.store);
         if !has_same_backups {
             self.expected = None;
             self.result = None;

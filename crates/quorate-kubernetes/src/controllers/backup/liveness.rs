@@ -34,7 +34,7 @@ pub struct Liveness {
 
 impl Liveness {
     /// Forgets the responses of any other process than the one in `pod`.
-    pub fn of(self, pod: &Pod) -> Self {
+    pub fn for_pod(self, pod: &Pod) -> Self {
         let started_at = container(pod).and_then(|status| status.state.running.as_ref()?.started_at);
         let process = (pod.uid(), started_at);
 
@@ -54,7 +54,7 @@ impl Liveness {
     }
 
     /// Records the result of a request.
-    pub fn note(&mut self, response: Option<RecorderReport>, now: Timestamp) {
+    pub fn record_response(&mut self, response: Option<RecorderReport>, now: Timestamp) {
         let Some(report) = response else {
             let first_failure = self.silence.map_or(now, |(first, _)| first);
             self.silence = Some((first_failure, now));
@@ -100,7 +100,7 @@ impl Liveness {
 
         match &self.report {
             Some(RecorderReport { error: Some(error), .. }) => Recording::Fails(error.clone()),
-            Some(_) if self.silence.is_some() => Recording::Fails(silent(pod)),
+            Some(_) if self.silence.is_some() => Recording::Fails(silence_message(pod)),
             None if is_ready(pod) => Recording::Works,
             _ => unconfirmed(pod, now),
         }
@@ -112,7 +112,7 @@ impl Liveness {
 }
 
 /// Describes a recorder that has gone silent.
-pub fn silent(pod: &Pod) -> String {
+pub fn silence_message(pod: &Pod) -> String {
     let node = pod.spec.node_name.as_deref().unwrap_or_default();
     format!("the recorder {} on node {node} does not respond", pod.name_any())
 }
@@ -158,7 +158,7 @@ mod tests {
 
     /// Returns the state after one request every five seconds, or `None` if the recorder is lost.
     fn after(pod: &Pod, responses: &[Option<bool>]) -> Option<Recording> {
-        let (mut liveness, mut now) = (Liveness::default().of(pod), at(1000));
+        let (mut liveness, mut now) = (Liveness::default().for_pod(pod), at(1000));
         for response in responses {
             now += Duration::from_secs(5);
             let report = |records: bool| RecorderReport {
@@ -166,7 +166,7 @@ mod tests {
                 error: (!records).then(|| "full".into()),
                 backlog: None,
             };
-            liveness.note(response.map(report), now);
+            liveness.record_response(response.map(report), now);
         }
         (!liveness.is_lost(pod)).then(|| liveness.recording(pod, now))
     }
@@ -189,8 +189,9 @@ mod tests {
 
     #[test]
     fn a_confirmation_ends_with_its_process() {
-        let (mut liveness, restarted) = (Liveness::default().of(&pod(0, true, true)), pod(2, false, false));
-        liveness.note(Some(RecorderReport { records: true, ..RecorderReport::default() }), at(1));
-        assert_eq!(liveness.of(&restarted).recording(&restarted, at(3)), Recording::Starts);
+        let (mut liveness, restarted) =
+            (Liveness::default().for_pod(&pod(0, true, true)), pod(2, false, false));
+        liveness.record_response(Some(RecorderReport { records: true, ..RecorderReport::default() }), at(1));
+        assert_eq!(liveness.for_pod(&restarted).recording(&restarted, at(3)), Recording::Starts);
     }
 }

@@ -13,7 +13,7 @@ use super::{
     caches::{Caches, is_managed, is_owned_by, published_id},
     progress::progress,
     status::{
-        Reason, Stage, annotated_result, of_pod, result_annotation, start_timed_out, status,
+        Reason, Stage, annotated_result, pod_stage, result_annotation, start_timed_out, status,
         terminal_condition, with_health,
     },
 };
@@ -59,7 +59,9 @@ pub(super) async fn reconcile(key: Key, caches: &Caches<'_>, events: Option<&Eve
 
     if after != before {
         let updated = writer.write_backup_status(backup, &after).await?;
-        caches.backups.learn_entry(Entry::of_parsed(Ok(updated), BackupView::of));
+        caches
+            .backups
+            .learn_entry(Entry::from_parsed(Ok(updated), BackupView::from_parsed));
     }
     if stage.is_some()
         && let Some(events) = events
@@ -69,7 +71,9 @@ pub(super) async fn reconcile(key: Key, caches: &Caches<'_>, events: Option<&Eve
     }
     if after.is_over() && annotated.is_none() {
         let annotated = writer.write_backup_result(backup, &result_annotation(backup, &after)).await?;
-        caches.backups.learn_entry(Entry::of_parsed(Ok(annotated), BackupView::of));
+        caches
+            .backups
+            .learn_entry(Entry::from_parsed(Ok(annotated), BackupView::from_parsed));
     }
 
     Ok(match stage {
@@ -82,8 +86,11 @@ pub(super) async fn reconcile(key: Key, caches: &Caches<'_>, events: Option<&Eve
 /// Returns the Event for a change of the status: the backup has to wait, has started or has finished.
 fn event(before: &EtcdBackupStatus, after: &EtcdBackupStatus) -> Option<EventDraft> {
     let condition = terminal_condition(after).or(after.conditions.first())?;
-    let reason = Reason::of(condition);
-    let is_unchanged = before.conditions.first().is_some_and(|old| Reason::of(old) == reason);
+    let reason = Reason::from_condition(condition);
+    let is_unchanged = before
+        .conditions
+        .first()
+        .is_some_and(|old| Reason::from_condition(old) == reason);
     if is_unchanged || reason == Some(Reason::Starting) {
         return None;
     }
@@ -113,7 +120,7 @@ async fn advance(
     let pod = writer.pod(&backup.namespace().unwrap_or_default(), &name).await?;
     let stage = match &pod {
         None => create_pod(backup, caches).await?,
-        Some(pod) if is_owned_by(pod, backup) => of_pod(writer.explained_progress(pod).await),
+        Some(pod) if is_owned_by(pod, backup) => pod_stage(writer.explained_progress(pod).await),
         // The Pod is left from an earlier EtcdBackup with this name, or was restored without its owner.
         Some(pod) if is_managed(pod) && pod.labels().contains_key(labels::BACKUP_OF) => {
             if pod.metadata.deletion_timestamp.is_none() {
@@ -159,7 +166,7 @@ async fn create_pod(backup: &EtcdBackup, caches: &Caches<'_>) -> Result<Stage, C
     match shared.writer.create_backup_pod(&pod, backup.spec.pod_template.as_ref()).await {
         Ok(pod) => {
             info!(backup = backup.name_any(), namespace, "created backup Pod");
-            Ok(of_pod(progress(&pod)))
+            Ok(pod_stage(progress(&pod)))
         }
         // For example, a ResourceQuota is exhausted or requires limits.
         Err(error) if error.refused() => Ok(Stage::Waiting(format!(

@@ -27,12 +27,12 @@ use tracing::info;
 
 use super::{
     caches::{Caches, WorkerView, is_managed, is_owned_by, published_id},
-    check::{Causes, Checks, Subject, same_location},
+    check::{Causes, Checks, Subject, is_same_location},
     credentials,
     recorder::{self, Recorders},
     schedule::{expired, next, next_extra, next_repair, superseded},
     slots::Slots,
-    status::{is_scheduled, last_finished, of_backups, unstarted, verified},
+    status::{is_scheduled, last_finished, summarize, unstarted, verified},
 };
 use crate::{
     cache::store::{Identity, Key},
@@ -153,7 +153,7 @@ impl<'p> Policies<'p> {
         };
         let policy_error = policy.and_then(render::unusable_policy);
         let backups = self.caches.backups_of(&key);
-        let mut summary = of_backups(&backups, Timestamp::now());
+        let mut summary = summarize(&backups, Timestamp::now());
 
         let recording = recorder::reconcile(&self.recorders, self.caches, &key, &cluster).await;
         summary.recording = recording.unwrap_or_else(|error| Some(Recording::Fails(error.to_string())));
@@ -175,8 +175,10 @@ impl<'p> Policies<'p> {
 
         if let Some(policy) = policy {
             // A backup in another store says nothing about what this store can restore.
-            let in_store = backups.iter().filter(|backup| same_location(&backup.spec.store, &policy.store));
-            let store_summary = of_backups(&Vec::from_iter(in_store.cloned()), Timestamp::now());
+            let in_store = backups
+                .iter()
+                .filter(|backup| is_same_location(&backup.spec.store, &policy.store));
+            let store_summary = summarize(&Vec::from_iter(in_store.cloned()), Timestamp::now());
             summary.newest = store_summary.newest;
             summary.failure = summary.failure.or(store_summary.failure);
         }
@@ -285,11 +287,11 @@ impl<'p> Policies<'p> {
 
         let candidates = backups
             .iter()
-            .filter(|backup| same_location(&backup.spec.store, &policy.store))
+            .filter(|backup| is_same_location(&backup.spec.store, &policy.store))
             .filter_map(|backup| verified(backup))
             .chain(status.backup.clone())
             .filter(|backup| backup.is_of(cluster_id));
-        let base = newest(candidates).as_ref().and_then(Base::of);
+        let base = newest(candidates).as_ref().and_then(Base::from_backup);
 
         match self.recorders.backlog(key) {
             Some(backlog) => Some(backlog.after(base)),
@@ -546,7 +548,7 @@ fn is_abandoned(view: &WorkerView, cluster: &EtcdCluster, now: Timestamp) -> boo
 fn published_summary(status: &ClusterStatus, policy: &BackupPolicy, backups: &[Arc<EtcdBackup>]) -> Backups {
     let other_locations: Vec<_> = backups
         .iter()
-        .filter(|backup| !same_location(&backup.spec.store, &policy.store))
+        .filter(|backup| !is_same_location(&backup.spec.store, &policy.store))
         .filter_map(|backup| Some(verified(backup)?.place))
         .collect();
     let failure = status.get(ConditionType::BackedUp).filter(|condition| condition.is_false());

@@ -18,7 +18,7 @@ use tracing::{info, warn};
 
 use super::{
     caches::{Caches, WorkerView, is_owned_by, published_id},
-    liveness::{Liveness, silent},
+    liveness::{Liveness, silence_message},
     progress::{PodProgress, has_terminated},
 };
 use crate::{
@@ -90,13 +90,13 @@ impl Recorders {
             self.states.lock().get(key).cloned().unwrap_or_default();
         let pod = &view.pod;
         let now = Timestamp::now();
-        let mut liveness = liveness.of(pod);
+        let mut liveness = liveness.for_pod(pod);
         let url = url(Scheme::Http, &pod.status.pod_ip, recorder_state::PORT);
 
         if liveness.is_due(now) && !pod.status.pod_ip.is_empty() {
             let path = recorder_state::path(&format!("{}/{}", key.namespace, key.name));
             let reply = self.http.get(&format!("{url}{path}"), DEADLINE).await.ok();
-            liveness.note(reply.and_then(|reply| serde_json::from_slice(&reply.body).ok()), now);
+            liveness.record_response(reply.and_then(|reply| serde_json::from_slice(&reply.body).ok()), now);
         }
 
         let is_lost = match &pod.spec.node_name {
@@ -275,7 +275,7 @@ pub(super) async fn reconcile(
         };
 
         let recording = recorders.observe(caches, key, &view).await;
-        return Ok(Some(recording.unwrap_or_else(|| Recording::Fails(silent(&view.pod)))));
+        return Ok(Some(recording.unwrap_or_else(|| Recording::Fails(silence_message(&view.pod)))));
     }
 
     if let Some(reason) = policy.and_then(render::unusable_policy) {
@@ -327,7 +327,7 @@ async fn ensure_running(
             .filter(|other| other.identity.deleting && other.pod.spec.node_name == *node)
             .count();
         if terminating_on_node > 1 {
-            return Ok(Recording::Fails(silent(&view.pod)));
+            return Ok(Recording::Fails(silence_message(&view.pod)));
         }
 
         warn!(
@@ -348,5 +348,5 @@ async fn ensure_running(
     let pod = caches.create_pod(&caches.recorders, &desired, policy).await?;
     info!(cluster = key.name, namespace = key.namespace, pod, "created recorder Pod");
 
-    Ok(current.map_or(Recording::Starts, |lost| Recording::Fails(silent(&lost.pod))))
+    Ok(current.map_or(Recording::Starts, |lost| Recording::Fails(silence_message(&lost.pod))))
 }

@@ -98,13 +98,13 @@ pub(crate) async fn run(
             let notify = move |change: Change<WorkerView>| {
                 on_change(label, matches!(change, Change::Listed(_)), change.identities());
             };
-            follow(client.clone(), namespace.clone(), Some(label), WorkerView::of, store, notify)
+            follow(client.clone(), namespace.clone(), Some(label), WorkerView::new, store, notify)
         };
         let recorders = watch_pods(RECORDS, &caches.recorders);
         let workers = watch_pods(BACKUP_OF, &caches.workers);
 
         let view = |object: DeserializeGuard<Extended<EtcdBackup, added::Backup>>| {
-            Entry::of_parsed(object.0, BackupView::of)
+            Entry::from_parsed(object.0, BackupView::from_parsed)
         };
         let notify = move |change: Change<BackupView>| {
             on_change(BACKUPS, matches!(change, Change::Listed(_)), change.identities());

@@ -47,7 +47,7 @@ pub enum Reason {
 
 impl Reason {
     /// Returns the reason of a condition, unless this release does not know it.
-    pub fn of(condition: &Condition) -> Option<Self> {
+    pub fn from_condition(condition: &Condition) -> Option<Self> {
         use Reason::{Failed, NotVerified, Running, Starting, VerificationFailed, Verified, Waiting};
         [Waiting, Starting, Running, Failed, VerificationFailed, Verified, NotVerified]
             .into_iter()
@@ -76,7 +76,7 @@ impl Reason {
 }
 
 /// Returns the stage that a backup Pod has reached.
-pub fn of_pod(progress: PodProgress) -> Stage {
+pub fn pod_stage(progress: PodProgress) -> Stage {
     match progress {
         PodProgress::Starts(reason) => Stage::Starting(reason),
         PodProgress::Runs => Stage::Running,
@@ -105,7 +105,7 @@ pub fn unstarted(status: &EtcdBackupStatus) -> Option<&Condition> {
     status
         .conditions
         .first()
-        .filter(|first| matches!(Reason::of(first), Some(Reason::Waiting | Reason::Starting)))
+        .filter(|first| matches!(Reason::from_condition(first), Some(Reason::Waiting | Reason::Starting)))
 }
 
 /// Returns the backup that finished last, and the condition that ended it.
@@ -162,7 +162,7 @@ pub fn verified(backup: &EtcdBackup) -> Option<VerifiedBackup> {
 
 /// Summarizes a cluster's EtcdBackups: the newest verified backup, and the failure if a scheduled backup cannot
 /// start or the last backup to finish failed.
-pub fn of_backups(backups: &[Arc<EtcdBackup>], now: Timestamp) -> Backups {
+pub fn summarize(backups: &[Arc<EtcdBackup>], now: Timestamp) -> Backups {
     let start_failure = backups
         .iter()
         .filter(|backup| is_scheduled(backup))
@@ -279,7 +279,7 @@ mod tests {
 
     fn reported(pod: Value) -> (String, bool, bool, String) {
         let pod: Pod = serde_json::from_value(json!({ "metadata": {}, "status": pod })).unwrap();
-        let status = status(&of_pod(progress(&pod)), &EtcdBackupStatus::default(), Timestamp::UNIX_EPOCH);
+        let status = status(&pod_stage(progress(&pod)), &EtcdBackupStatus::default(), Timestamp::UNIX_EPOCH);
         let reported = &status.conditions[0];
         (reported.reason.clone(), status.is("Complete"), status.is("Failed"), reported.message.clone())
     }
@@ -317,7 +317,7 @@ mod tests {
 
     #[test]
     fn a_scheduled_backup_that_cannot_start_is_reported() {
-        let failure = |stage: Stage, now| of_backups(&[Arc::new(backup("a", &stage))], at(now)).failure;
+        let failure = |stage: Stage, now| summarize(&[Arc::new(backup("a", &stage))], at(now)).failure;
         assert_eq!(failure(Stage::Waiting("no quota".into()), 30), None);
         assert_eq!(
             failure(Stage::Waiting("no quota".into()), 70).unwrap(),
@@ -365,7 +365,10 @@ mod tests {
     fn a_backup_on_a_lost_node_fails() {
         let status = json!({ "containerStatuses": [{ "name": "backup", "state": { "running": {} } }] });
         let pod = json!({ "metadata": { "deletionTimestamp": at(0) }, "status": status });
-        assert!(matches!(of_pod(progress(&serde_json::from_value(pod).unwrap())), Stage::Finished(Err(_))));
+        assert!(matches!(
+            pod_stage(progress(&serde_json::from_value(pod).unwrap())),
+            Stage::Finished(Err(_))
+        ));
     }
 
     #[test]

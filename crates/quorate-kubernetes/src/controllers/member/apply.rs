@@ -212,7 +212,7 @@ impl MemberController {
         let mut delay = None;
         for action in plan::decide(member, pod.as_deref(), pvc.as_deref(), *started) {
             if matches!(action, MemberPlan::MakePod | MemberPlan::DeletePod { .. })
-                && let Some(remaining) = self.attempts.pause(&key, Instant::now())
+                && let Some(remaining) = self.attempts.remaining_delay(&key, Instant::now())
             {
                 // During the backoff, a Pod that the kubelet rejected is kept so that its status shows the
                 // reason.

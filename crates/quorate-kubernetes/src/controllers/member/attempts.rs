@@ -43,7 +43,7 @@ impl Attempts {
     }
 
     /// Returns the remaining delay before the member's next Pod may be created.
-    pub fn pause(&self, member: &Key, now: Instant) -> Option<Duration> {
+    pub fn remaining_delay(&self, member: &Key, now: Instant) -> Option<Duration> {
         let Attempt { created_at, count } = *self.0.lock().get(member)?;
         BACKOFF
             .after(count, member)
@@ -60,21 +60,34 @@ mod tests {
     fn pods_that_never_become_ready_are_recreated_with_backoff() {
         let (attempts, member) = (Attempts::default(), Key::new("ns", "demo-a"));
         let start = Instant::now();
-        assert_eq!(attempts.pause(&member, start), None, "the first Pod is created immediately");
+        assert_eq!(attempts.remaining_delay(&member, start), None, "the first Pod is created immediately");
         let (mut now, mut created) = (start, 0);
         while now.duration_since(start) < Duration::from_secs(600) {
             attempts.record_creation(member.clone(), now);
             created += 1;
-            now += attempts.pause(&member, now).expect("the kubelet rejected the Pod immediately");
-            assert_eq!(attempts.pause(&member, now), None);
+            now += attempts
+                .remaining_delay(&member, now)
+                .expect("the kubelet rejected the Pod immediately");
+            assert_eq!(attempts.remaining_delay(&member, now), None);
         }
         assert!((14..=20).contains(&created), "{created} Pods in ten minutes");
-        assert!(attempts.pause(&Key::new("ns", "demo-b"), now).is_none(), "other members are not delayed");
+        assert!(
+            attempts.remaining_delay(&Key::new("ns", "demo-b"), now).is_none(),
+            "other members are not delayed"
+        );
         attempts.succeeded(&member);
         attempts.record_creation(member.clone(), now);
-        assert!(attempts.pause(&member, now).is_some_and(|pause| pause <= BACKOFF.first));
+        assert!(
+            attempts
+                .remaining_delay(&member, now)
+                .is_some_and(|pause| pause <= BACKOFF.first)
+        );
         let later = now + ATTEMPT_MAX_AGE;
         attempts.record_creation(member.clone(), later);
-        assert!(attempts.pause(&member, later).is_some_and(|pause| pause <= BACKOFF.first));
+        assert!(
+            attempts
+                .remaining_delay(&member, later)
+                .is_some_and(|pause| pause <= BACKOFF.first)
+        );
     }
 }

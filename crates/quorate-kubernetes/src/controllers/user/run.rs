@@ -50,7 +50,7 @@ pub(crate) async fn run(
         let clusters_due = &clusters_due;
         let credential_specs = &shared.credential_specs;
         let view = move |user: Extended<EtcdUser, added::User>| {
-            Entry::of(user, |user| credential_specs.record(user))
+            Entry::new(user, |user| credential_specs.record(user))
         };
 
         follow(client.clone(), namespace, None, view, all, move |change: Change<UserView>| {

@@ -140,7 +140,7 @@ impl<'u> UserSecrets<'u> {
         shared
             .users
             .all
-            .learn_entry(Entry::of(updated, |user| shared.credential_specs.record(user)));
+            .learn_entry(Entry::new(updated, |user| shared.credential_specs.record(user)));
         Ok(())
     }
 }
@@ -161,7 +161,7 @@ impl Round {
         }
 
         let certificates = shared.certificates(cluster);
-        let spec = shared.credential_specs.of(user);
+        let spec = shared.credential_specs.get(user);
         let mut desired = user.permissions.clone();
         let mut password = None;
         if let Some(source) = &spec.password {
@@ -182,7 +182,7 @@ impl Round {
 
         let store = in_etcd(shared, user, &desired, cluster)?;
         if self.source.is_none() {
-            self.source = certificates.of_users(store.password_role.is_some()).await;
+            self.source = certificates.user_source(store.password_role.is_some()).await;
         }
         let source = self.source.as_ref().ok_or(None)?;
 

@@ -78,7 +78,7 @@ pub fn to_operator_clock(facts: &Facts<'_>, node_time: Timestamp) -> Timestamp {
 fn transition_time(facts: &Facts<'_>, second: Timestamp, cause: Timestamp) -> Timestamp {
     let second = to_operator_clock(facts, second);
     match second.checked_add(Duration::from_secs(1)) {
-        Ok(end) if second > cause => facts.seen.map_or(end, |seen| end.min(seen.max(cause))),
+        Ok(end) if second > cause => facts.readiness_observed_at.map_or(end, |seen| end.min(seen.max(cause))),
         _ => cause,
     }
 }

@@ -117,13 +117,13 @@ fn may_serve(facts: &Facts<'_>, pod: &PodView) -> bool {
 }
 
 /// Returns whether the member's data is in an emptyDir, and is therefore deleted with its Pod.
-pub fn ephemeral(facts: &Facts<'_>) -> bool {
+pub fn is_ephemeral(facts: &Facts<'_>) -> bool {
     let storage = facts.member.object.spec.storage.as_ref();
     storage.is_some_and(|storage| storage.empty_dir.is_some())
 }
 
 fn volume_exists(facts: &Facts<'_>) -> bool {
-    if ephemeral(facts) {
+    if is_ephemeral(facts) {
         facts.pod.is_some_and(|pod| !pod.identity.deleting)
     } else {
         facts.pvc.is_some_and(|pvc| pvc.phase != "Lost")

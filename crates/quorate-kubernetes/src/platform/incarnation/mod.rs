@@ -15,7 +15,7 @@ use quorate_plan::{Blocker, Contents, Drift, Incarnation, MemberName, MemberTemp
 
 use self::{
     clients::{closed, draining, returned},
-    data::{data, ephemeral, outdated_guard},
+    data::{data, is_ephemeral, outdated_guard},
     process::process,
 };
 use crate::{
@@ -46,7 +46,7 @@ pub struct Facts<'a> {
     /// How far the node's clock is ahead of the operator's, according to the guard's response.
     pub clock_offset: Option<SignedDuration>,
     /// When the operator first observed the Pod in its current readiness state.
-    pub seen: Option<Timestamp>,
+    pub readiness_observed_at: Option<Timestamp>,
     /// Whether the member's cluster has formed.
     pub formed: bool,
     /// Whether the Pods of all peers that the member needs for its first start have IP addresses.
@@ -56,7 +56,7 @@ pub struct Facts<'a> {
     /// What the Pod is waiting for.
     pub pod_wait: Option<PodWait>,
     /// The last error that prevented the member's objects from being created.
-    pub setback: Option<&'a str>,
+    pub creation_error: Option<&'a str>,
     /// When a restart of all members was last requested.
     pub restart_all: Option<Timestamp>,
     /// How the member differs from the spec, if recreating its Pod would fix that.
@@ -107,7 +107,7 @@ pub fn incarnation(facts: &Facts<'_>) -> Incarnation {
         supervised: true,
         supervisor_responded: facts.guard.is_some(),
         drift: outdated_guard(facts, &data).or_else(|| facts.drift.clone()),
-        ephemeral: ephemeral(facts),
+        ephemeral: is_ephemeral(facts),
         closed: closed(facts),
         awaits_service: pod.is_some_and(|pod| !pod.identity.deleting && pod.in_service != Some(true)),
         unready_since: pod.filter(|pod| !pod.ready.is).and_then(|pod| pod.ready.since.or(pod.created)),

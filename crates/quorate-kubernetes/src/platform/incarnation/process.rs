@@ -11,7 +11,7 @@ use super::{
     Facts, PodWait,
     clients::to_operator_clock,
     container::{BACK_OFF, is_creating, is_lost},
-    data::{ephemeral, is_given_up, started},
+    data::{is_ephemeral, is_given_up, started},
 };
 use crate::{
     cache::{
@@ -36,7 +36,7 @@ pub fn process(facts: &Facts<'_>) -> (Process, Option<Blocker>) {
 /// Returns whether a member that was created a moment ago is in a stage that every start goes through.
 fn is_starting(facts: &Facts<'_>) -> bool {
     is_in_normal_stage(facts)
-        && facts.setback.is_none()
+        && facts.creation_error.is_none()
         && facts.volume_gone.is_none()
         && facts.guard_blocker.is_none()
         && elapsed(blocked_since(facts), facts.now) < START_PERIOD
@@ -77,7 +77,7 @@ fn state(facts: &Facts<'_>) -> (Process, Option<Blocker>) {
     }
 
     let Some(pod) = facts.pod else {
-        return match (facts.setback, volume_problem(facts)) {
+        return match (facts.creation_error, volume_problem(facts)) {
             (Some(reason), _) => {
                 blocked_by(format!("its Pod cannot be created: {reason}"), invalid_restore(facts))
             }
@@ -105,7 +105,7 @@ fn state(facts: &Facts<'_>) -> (Process, Option<Blocker>) {
     }
 
     // A missing Secret or ConfigMap looks like a volume that cannot be mounted.
-    if let Some(reason) = facts.setback
+    if let Some(reason) = facts.creation_error
         && (is_being_created(pod) || is_lost(&pod.container))
     {
         return blocked(format!("its Pod has not started: {reason}"));
@@ -281,7 +281,7 @@ fn invalid_restore(facts: &Facts<'_>) -> Option<Blocker> {
 
 /// Describes the state of the PVC, if it keeps a member from getting a Pod.
 fn volume_problem(facts: &Facts<'_>) -> Option<String> {
-    if ephemeral(facts) {
+    if is_ephemeral(facts) {
         return None;
     }
 

@@ -9,7 +9,7 @@ use quorate_api::EtcdCluster;
 use quorate_plan::join::{Join, JoinPhase};
 
 use crate::{
-    labels::{self, restore_of},
+    labels::{self, velero_restore},
     platform::formed::formed,
 };
 
@@ -28,13 +28,17 @@ pub(crate) struct FormerCluster<'c> {
 
 /// Returns the value of [`ORIGIN`] for a formed cluster.
 pub(crate) fn origin(cluster: &EtcdCluster) -> String {
-    let parts: Vec<_> = cluster.namespace().into_iter().chain(restore_of(cluster.labels())).collect();
+    let parts: Vec<_> = cluster
+        .namespace()
+        .into_iter()
+        .chain(velero_restore(cluster.labels()))
+        .collect();
     parts.join("/")
 }
 
 /// Returns the former cluster if Velero restored this EtcdCluster and it has not formed since.
 pub(crate) fn former_cluster(cluster: &EtcdCluster) -> Option<FormerCluster<'_>> {
-    let restore = restore_of(cluster.labels())?;
+    let restore = velero_restore(cluster.labels())?;
     if formed(cluster).is_some() {
         return None;
     }

@@ -4,8 +4,8 @@
 //! new UID and without status or owner references. The volumes and Secrets are adopted. The EtcdMembers and
 //! Pods are created again, because they hold instructions for the former UIDs.
 
+mod adoption;
 pub(crate) mod evidence;
-mod verdict;
 
 use std::sync::Arc;
 
@@ -17,8 +17,8 @@ use quorate_plan::Admission;
 use tracing::info;
 
 use self::{
+    adoption::{AdoptionDecision, Content},
     evidence::{FormerCluster, ORIGIN},
-    verdict::{Content, Verdict},
 };
 use super::{cluster::KubernetesPlatform, formed::formed};
 use crate::{
@@ -140,17 +140,17 @@ impl KubernetesPlatform {
                 .join(", ")
         };
 
-        match verdict::verdict(&contents) {
-            Verdict::Wait if members.is_empty() => Err(blocked_error(format!(
+        match adoption::decide(&contents) {
+            AdoptionDecision::Wait if members.is_empty() => Err(blocked_error(format!(
                 "waiting for etcd to start in the Pods that Velero restored ({}); if Velero has finished and \
                  they cannot start, delete them",
                 names(Content::Awaited)
             ))),
-            Verdict::Wait | Verdict::Adopt => Ok(()),
-            Verdict::Lost if render::first_data(cluster).is_some() => {
+            AdoptionDecision::Wait | AdoptionDecision::Adopt => Ok(()),
+            AdoptionDecision::Lost if render::first_data(cluster).is_some() => {
                 self.set_aside(cluster, contents.into_iter().zip(pvcs).collect()).await
             }
-            Verdict::Lost => Err(blocked_error(format!(
+            AdoptionDecision::Lost => Err(blocked_error(format!(
                 "Velero restored the cluster without its data ({}), so it is not started; to restore a backup, \
                  set spec.bootstrap.from; to start empty, {}",
                 if pvcs.is_empty() {

@@ -1,6 +1,6 @@
 //! Manages member volumes: detects permanent loss, expands PVCs and applies the deletion policy.
 
-pub(super) mod fit;
+pub(super) mod compare;
 mod nodes;
 
 use std::{
@@ -15,7 +15,7 @@ use quorate_api::{EtcdCluster, EtcdMember, Quantity};
 use quorate_plan::{Admission, Incarnation, Process};
 use serde_json::json;
 
-use self::fit::Fit;
+use self::compare::VolumeChange;
 use crate::{
     api_server::writes::ApiWriter,
     cache::{
@@ -95,7 +95,7 @@ impl Storage {
         let is_adopted = spec.admission.as_ref().is_some_and(Admission::is_over_data);
         let was_expanded = satisfied_size(member)
             .is_some_and(|size| Some(size) != quorate_api::Storage::volume_size(desired));
-        if is_adopted || was_expanded || fit::volume_spec_differs(spec.storage.as_ref(), desired) {
+        if is_adopted || was_expanded || compare::volume_spec_differs(spec.storage.as_ref(), desired) {
             self.misplaced.insert(name.clone(), reason);
         } else {
             self.shrinking.remove(name);
@@ -132,15 +132,16 @@ fn compare_with_spec<'c>(
     member: &MemberView,
     pvcs: &'c [Arc<PvcView>],
     cluster: &EtcdCluster,
-) -> (Option<&'c PvcView>, Fit) {
+) -> (Option<&'c PvcView>, VolumeChange) {
     let pvc = pvcs
         .iter()
         .map(Arc::as_ref)
         .find(|pvc| pvc.identity.name == member.identity.name && !pvc.identity.deleting);
     let desired = cluster.spec.storage.as_ref();
 
-    let shrink = pvc.and_then(|pvc| fit::shrinks(pvc, &satisfied_size(member)?, desired?));
-    let change = shrink.unwrap_or_else(|| fit::fit(member.object.spec.storage.as_ref(), pvc, desired));
+    let shrink = pvc.and_then(|pvc| compare::shrink_by_replacement(pvc, &satisfied_size(member)?, desired?));
+    let change =
+        shrink.unwrap_or_else(|| compare::required_change(member.object.spec.storage.as_ref(), pvc, desired));
     (pvc, change)
 }
 
@@ -199,7 +200,7 @@ async fn apply_deletion_policy(
 
     let mut failures = Vec::new();
     for pvc in outdated {
-        let owner = render::waiting_owner(cluster);
+        let owner = render::blocking_owner(cluster);
         if let Err(error) = writer.set_pvc_owner(&pvc.identity, &owner, goes_with_cluster).await {
             let policy = cluster.spec.deletion_policy.as_deref().unwrap_or("Retain");
             failures.push(format!("spec.deletionPolicy: {policy} is not applied: {error}"));
@@ -235,7 +236,7 @@ async fn record_satisfied_size(
     pvc: &PvcView,
 ) -> Result<(), CallError> {
     if let Some(size) = quorate_api::Storage::volume_size(cluster.spec.storage.as_ref())
-        && fit::is_new_maximum(pvc, satisfied_size(member), &size)
+        && compare::is_new_maximum(pvc, satisfied_size(member), &size)
     {
         let patch = json!({ "metadata": { "annotations": { labels::VOLUME_SIZE: size } } });
         writer.change::<EtcdMember>(&member.identity, patch).await?;
@@ -295,12 +296,14 @@ impl Volumes {
         failures
     }
 
-    async fn resize(&self, writer: &ApiWriter, pvc: &PvcView, change: Fit) -> Result<(), CallError> {
+    async fn resize(&self, writer: &ApiWriter, pvc: &PvcView, change: VolumeChange) -> Result<(), CallError> {
         let size = match change {
-            Fit::Larger { wanted: desired, .. } if self.expansion_obstacle(writer, pvc).await == Ok(None) => {
+            VolumeChange::Expand { wanted: desired, .. }
+                if self.expansion_obstacle(writer, pvc).await == Ok(None) =>
+            {
                 desired
             }
-            Fit::Lower(size) => size,
+            VolumeChange::LowerRequest(size) => size,
             _ => return Ok(()),
         };
 
@@ -322,19 +325,20 @@ impl Volumes {
         for member in members {
             let name = &member.identity.name;
             match compare_with_spec(member, pvcs, cluster) {
-                (pvc, Fit::Replace(reason)) => {
-                    let smaller = pvc.and_then(|pvc| fit::smaller_size(pvc, cluster.spec.storage.as_ref()?));
+                (pvc, VolumeChange::Replace(reason)) => {
+                    let smaller =
+                        pvc.and_then(|pvc| compare::smaller_size(pvc, cluster.spec.storage.as_ref()?));
                     if let Some(bytes) = smaller.and_then(|size| size.whole()) {
                         storage.shrinking.insert(name.clone(), bytes);
                     }
                     storage.replace(member, cluster, reason);
                 }
-                (Some(_), Fit::Larger { has, .. }) if cluster.spec.paused => {
+                (Some(_), VolumeChange::Expand { has, .. }) if cluster.spec.paused => {
                     storage
                         .refused
                         .insert(format!("the volume of {name} stays at {has}: the cluster is paused"));
                 }
-                (Some(pvc), Fit::Larger { has, wanted: desired }) => {
+                (Some(pvc), VolumeChange::Expand { has, wanted: desired }) => {
                     match self.expansion_obstacle(writer, pvc).await {
                         Ok(None) => {}
                         Ok(Some(reason)) => {
@@ -347,8 +351,12 @@ impl Volumes {
                         }
                     }
                 }
-                (pvc, Fit::Fits | Fit::Lower(_) | Fit::Larger { .. }) => {
-                    let growing = pvc.and_then(|pvc| fit::growing(pvc, cluster.spec.storage.as_ref()));
+                (
+                    pvc,
+                    VolumeChange::Unchanged | VolumeChange::LowerRequest(_) | VolumeChange::Expand { .. },
+                ) => {
+                    let growing =
+                        pvc.and_then(|pvc| compare::pending_expansion(pvc, cluster.spec.storage.as_ref()));
                     storage.refused.extend(growing);
                 }
             }

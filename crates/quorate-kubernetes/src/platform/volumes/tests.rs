@@ -159,7 +159,7 @@ async fn settle_as(volumes: &Volumes, server: &Server, writer: &ApiWriter, desir
 
 fn pvcs(server: &Server) -> Vec<Arc<PvcView>> {
     let view = |pvc: &Value| {
-        PvcView::of(serde_json::from_value::<PersistentVolumeClaim>(pvc.clone()).unwrap()).into()
+        PvcView::from_pvc(serde_json::from_value::<PersistentVolumeClaim>(pvc.clone()).unwrap()).into()
     };
     server.lock().pvcs.values().map(view).collect()
 }

@@ -42,12 +42,12 @@ impl Writer {
     }
 
     fn keep_during_startup(&self, lease: i64) -> Renewal {
-        Renewal::start(&self.store, lease, self.marker.time, STARTUP_INTERVAL)
+        Renewal::start(&self.store, lease, self.marker.ttl, STARTUP_INTERVAL)
     }
 
     fn start_renewal(&mut self, interval: Duration) {
         if self.ttl.is_some() {
-            self.renewal = Renewal::start(&self.store, self.ownership.lease, self.marker.time, interval);
+            self.renewal = Renewal::start(&self.store, self.ownership.lease, self.marker.ttl, interval);
         }
     }
 
@@ -62,7 +62,7 @@ impl Writer {
         self.acquire_lease().await?;
 
         self.sample_runs();
-        self.marker.denied = false;
+        self.marker.is_denied = false;
         match self.claim {
             Claim::Held => self.perform(Task::CheckMarker).await,
             Claim::Pending | Claim::Refused => self.claim_name().await?,
@@ -72,7 +72,7 @@ impl Writer {
         self.perform(Task::Scan).await;
         if self.claim != Claim::Held {
             let has_scanned_nothing = self.unscanned.len() == self.ownership.outputs.len();
-            if has_scanned_nothing && let Some(error) = self.failures.of(Work::Task(Task::Scan)) {
+            if has_scanned_nothing && let Some(error) = self.failures.get(Work::Task(Task::Scan)) {
                 return Err(error.clone());
             }
             Box::pin(self.adopt_dropped_outputs(self.ownership.id)).await?;
@@ -81,7 +81,7 @@ impl Writer {
 
         let keys = self.mirror.len();
         self.claim = Claim::Held;
-        self.ready = true;
+        self.is_ready = true;
 
         // This precedes the first pass, so that one transaction replaces a predecessor's keys.
         self.perform(Task::TakeOver).await;
@@ -156,10 +156,10 @@ impl Writer {
         };
 
         let granted = self.store.ensure_lease(self.ownership.lease, desired).await?;
-        self.marker.time = Duration::from_secs(granted.unsigned_abs());
+        self.marker.ttl = Duration::from_secs(granted.unsigned_abs());
         if granted < desired {
             // A shorter lease must be renewed more often than configured.
-            self.refresh = self.refresh.min(self.marker.time / 3);
+            self.refresh = self.refresh.min(self.marker.ttl / 3);
 
             let message = format!(
                 "reusing this host's existing lease with a TTL of {granted} s, because etcd cannot change a \
@@ -181,7 +181,7 @@ impl Writer {
         self.store.metrics.lease_lost();
 
         self.mirror.retain(|_, seen| seen.owner != Owner::Mine);
-        self.ready = false;
+        self.is_ready = false;
         self.renewal = Renewal::default();
     }
 
@@ -199,7 +199,7 @@ impl Writer {
         if granted_ttl != ttl {
             self.store.recreate_lease(other, ttl).await?;
         }
-        self.store.keep_alive(other, self.marker.time).await?;
+        self.store.keep_alive(other, self.marker.ttl).await?;
 
         tracing::info!(
             "moving to a new lease, because the old one holds a key that the etcd user may not access"

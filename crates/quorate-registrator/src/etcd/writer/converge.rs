@@ -22,7 +22,7 @@ const MAX_GUARD_FAILURES: u32 = 3;
 
 impl Writer {
     /// Returns the number of this host's keys in etcd.
-    pub(super) fn count(&self) -> usize {
+    pub(super) fn key_count(&self) -> usize {
         self.mirror.values().filter(|seen| seen.owner == Owner::Mine).count()
     }
 
@@ -47,7 +47,7 @@ impl Writer {
             self.log_conflicts(&difference, desired);
 
             if difference.batches.is_empty() {
-                self.store.metrics.written(self.count(), difference.conflicts.len());
+                self.store.metrics.written(self.key_count(), difference.conflicts.len());
                 return match self.rejected.values().next() {
                     Some(error) => Err(error.clone()),
                     None => Ok(true),
@@ -208,7 +208,7 @@ impl Writer {
 
     /// Records the puts of a batch in the ledger. If etcd rejects that, [`Self::write_ledger`] reports it.
     async fn record_ahead(&mut self, batch: &[Operation]) -> Result<(), CallError> {
-        if self.ttl.is_some() || self.marker.denied {
+        if self.ttl.is_some() || self.marker.is_denied {
             return Ok(());
         }
 
@@ -221,7 +221,7 @@ impl Writer {
 
     /// Makes the ledger list exactly the keys that this host may have without a lease.
     pub(super) async fn write_ledger(&mut self) -> Result<(), CallError> {
-        if self.marker.denied || (self.ttl.is_some() && self.ledger.is_empty()) {
+        if self.marker.is_denied || (self.ttl.is_some() && self.ledger.is_empty()) {
             return Ok(());
         }
 

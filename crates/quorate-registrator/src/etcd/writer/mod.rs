@@ -83,12 +83,12 @@ pub struct Writer {
     engine_run: Option<u64>,
     predecessors: Option<Predecessors>,
     /// Whether the lease and the host name are held.
-    ready: bool,
+    is_ready: bool,
     mirror: Mirror,
     /// The prefixes that must still be searched for this host's keys.
     unscanned: Vec<Prefix>,
     /// The keys whose state in the mirror may be outdated.
-    suspects: BTreeSet<Arc<str>>,
+    stale_keys: BTreeSet<Arc<str>>,
     /// The writes whose response was late or lost, and when they were last sent.
     unconfirmed: BTreeMap<Change, Instant>,
     /// The writes that etcd has rejected.
@@ -152,10 +152,10 @@ impl Writer {
             runs: watch::channel(Vec::new()).1,
             engine_run: None,
             predecessors: None,
-            ready: false,
+            is_ready: false,
             mirror: Mirror::new(),
             unscanned: Vec::new(),
-            suspects: BTreeSet::new(),
+            stale_keys: BTreeSet::new(),
             unconfirmed: BTreeMap::new(),
             rejected: BTreeMap::new(),
             retried: None,
@@ -222,7 +222,7 @@ impl Writer {
         }
 
         self.updates = watch::channel(None).1;
-        if !self.ready {
+        if !self.is_ready {
             return;
         }
 
@@ -270,7 +270,9 @@ impl Writer {
             if !is_paused && let Some(desired) = &desired {
                 let result = report_stall(&metrics, self.pass(desired)).await;
                 is_in_sync = result == Ok(true);
-                is_paused = result.as_ref().is_err_and(|error| !self.ready || error.kind.needs_connection());
+                is_paused = result
+                    .as_ref()
+                    .is_err_and(|error| !self.is_ready || error.kind.needs_connection());
 
                 let was_interrupted = result == Ok(false);
                 if !was_interrupted {
@@ -279,7 +281,7 @@ impl Writer {
             }
             metrics.writing(is_in_sync && !self.failures.affect_keys());
 
-            if !self.ready {
+            if !self.is_ready {
                 self.tasks.clear();
             }
             if let Some(task) = self.tasks.pop_front() {
@@ -298,7 +300,7 @@ impl Writer {
     }
 
     async fn pass(&mut self, desired: &Entries) -> Result<bool, CallError> {
-        if self.ready {
+        if self.is_ready {
             return self.converge(desired).await;
         }
 
@@ -313,7 +315,7 @@ impl Writer {
 
     /// Returns the time between two checks, which is shorter while the keys may be wrong.
     fn check_interval(&self, retries: u64) -> Duration {
-        if self.ready && !self.failures.affect_keys() {
+        if self.is_ready && !self.failures.affect_keys() {
             return self.refresh;
         }
 
@@ -330,7 +332,7 @@ impl Writer {
 
         // etcd may have been restored during an outage.
         if self.ticks.is_multiple_of(self.full_read_ticks) || self.failures.is_outage() {
-            self.suspects.extend(self.mirror.keys().cloned());
+            self.stale_keys.extend(self.mirror.keys().cloned());
             if self.ttl.is_none() {
                 self.is_ledger_read = false;
             }
@@ -364,7 +366,7 @@ impl Writer {
 
     fn record(&mut self, work: Work, result: Result<(), CallError>) {
         match result {
-            Err(error) if error.kind == Kind::LeaseGone && self.ready => self.on_lease_lost(),
+            Err(error) if error.kind == Kind::LeaseGone && self.is_ready => self.on_lease_lost(),
             result => self.failures.record(work, result),
         }
     }
@@ -377,7 +379,7 @@ impl Writer {
             return;
         }
 
-        let count = self.count();
+        let count = self.key_count();
         let result = match self.ownership.lease {
             0 => self.delete_all().await,
             lease => self.store.revoke(lease).await,
@@ -395,7 +397,7 @@ impl Writer {
         self.read_keys(&Entries::new()).await?;
         self.converge(&Entries::new()).await?;
 
-        if self.marker.denied {
+        if self.marker.is_denied {
             Ok(())
         } else {
             self.ledger.clear(&mut self.store).await

@@ -26,7 +26,7 @@ impl Writer {
     /// Schedules everything to be read again.
     pub(super) fn forget_scans(&mut self) {
         self.unscanned = self.prefixes();
-        self.suspects.extend(self.mirror.keys().cloned());
+        self.stale_keys.extend(self.mirror.keys().cloned());
         self.is_ledger_read = false;
         if let Some(predecessors) = &mut self.predecessors {
             predecessors.is_searched = false;
@@ -42,7 +42,7 @@ impl Writer {
         if self.ttl.is_none() {
             return Ok(());
         }
-        if self.failures.of(Work::Renewal).is_some_and(|error| error.kind == Kind::Denied) {
+        if self.failures.get(Work::Renewal).is_some_and(|error| error.kind == Kind::Denied) {
             return self.change_lease().await;
         }
 
@@ -56,12 +56,12 @@ impl Writer {
         match self.store.lease_keys(self.ownership.lease).await {
             Ok(mut attached) => {
                 attached.remove(&*self.marker.key);
-                self.suspects.extend(attached.symmetric_difference(&owned).cloned());
+                self.stale_keys.extend(attached.symmetric_difference(&owned).cloned());
                 Ok(())
             }
             // etcd cannot send the list in pages, so it may exceed the size limit of a response.
             Err(error) if error.kind == Kind::Refused => {
-                self.suspects.extend(owned);
+                self.stale_keys.extend(owned);
                 if self.ticks.is_multiple_of(self.full_read_ticks) {
                     self.unscanned = self.prefixes();
                 }
@@ -74,12 +74,12 @@ impl Writer {
 
     /// Reads the keys that may have changed in etcd.
     pub(super) async fn read_keys(&mut self, desired: &Entries) -> Result<(), CallError> {
-        self.suspects.extend(self.conflicts.iter().cloned());
-        self.suspects.extend(self.unconfirmed.keys().map(|(key, _)| key.clone()));
-        let states = self.store.get(self.suspects.iter().cloned().collect()).await?;
+        self.stale_keys.extend(self.conflicts.iter().cloned());
+        self.stale_keys.extend(self.unconfirmed.keys().map(|(key, _)| key.clone()));
+        let states = self.store.get(self.stale_keys.iter().cloned().collect()).await?;
         self.reclaim_overwritten(&states).await?;
 
-        self.suspects.clear();
+        self.stale_keys.clear();
         self.update_mirror(states, desired);
         self.unconfirmed.retain(|_, sent| sent.elapsed() < MAX_WRITE_DELAY);
         Ok(())
@@ -111,7 +111,7 @@ impl Writer {
             return false;
         }
 
-        let lacks_lease_and_ledger = self.ttl.is_none() && self.marker.denied;
+        let lacks_lease_and_ledger = self.ttl.is_none() && self.marker.is_denied;
         self.cleanup || self.marker.follows_unrecorded || lacks_lease_and_ledger
     }
 
@@ -155,7 +155,7 @@ impl Writer {
     }
 
     pub(super) async fn read_ledger(&mut self) -> Result<(), CallError> {
-        if self.is_ledger_read || self.marker.denied || self.may_have_rival() {
+        if self.is_ledger_read || self.marker.is_denied || self.may_have_rival() {
             return Ok(());
         }
 
@@ -167,7 +167,7 @@ impl Writer {
 
     /// Adopts the keys of predecessors with another host name, and reports the keys that remain unexplained.
     pub(super) async fn take_over(&mut self, desired: &Entries) -> Result<(), CallError> {
-        if !self.marker.denied
+        if !self.marker.is_denied
             && let Some(predecessors) = &mut self.predecessors
         {
             let exited = predecessors.exited(&mut self.store, &self.marker).await?;
@@ -271,7 +271,7 @@ impl Writer {
                 continue;
             };
 
-            let owner = self.ownership.of_proven(lease);
+            let owner = self.ownership.classify_proven(lease);
             self.unclaimed.remove(&key);
             self.mirror.insert(key, ObservedKey { value, revision, owner });
         }
@@ -279,7 +279,7 @@ impl Writer {
 
     /// Returns whether a registrator of another engine may be using this host's lease and ledger.
     fn may_have_rival(&self) -> bool {
-        let failure = self.failures.of(Work::Task(Task::CheckMarker));
+        let failure = self.failures.get(Work::Task(Task::CheckMarker));
         self.marker.has_rival() || failure.is_some_and(|error| error.kind.needs_connection())
     }
 
@@ -317,7 +317,7 @@ impl Writer {
         let target = desired.get(&key).map(|target| &*target.value);
         let is_written = is_known || is_sent;
         let owner = if !self.is_taken(&key, revision, lease) {
-            self.ownership.of(&value, lease, is_written, target)
+            self.ownership.classify(&value, lease, is_written, target)
         } else if leases(self.ownership.id).contains(&lease) {
             // A duplicate with another TTL uses this host's other lease.
             Owner::Mine

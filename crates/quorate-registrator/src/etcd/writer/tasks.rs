@@ -72,7 +72,7 @@ impl Failures {
         })
     }
 
-    pub(super) fn of(&self, work: Work) -> Option<&CallError> {
+    pub(super) fn get(&self, work: Work) -> Option<&CallError> {
         self.0.get(&work)
     }
 

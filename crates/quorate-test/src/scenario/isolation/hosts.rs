@@ -68,6 +68,6 @@ impl Isolated for Hosts {
     }
 
     fn metrics(&self) -> Option<String> {
-        scrape(&format!("{}:9180", self.address(self.engine())))
+        scrape(&format!("{}:9180", self.address(self.leading_agent())))
     }
 }

@@ -33,7 +33,7 @@ fn start(minor: Minor) -> (Up, Vec<u8>) {
 
 /// Reads a member's own copy, once the member has caught up.
 fn keys(up: &Up, url: &str) -> Option<Vec<u8>> {
-    let output = Etcdctl::at(&up.binary, &[url.to_owned()], "")
+    let output = Etcdctl::new(&up.binary, &[url.to_owned()], "")
         .command("get --prefix key/")
         .output()
         .unwrap();

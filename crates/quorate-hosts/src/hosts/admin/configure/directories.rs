@@ -3,7 +3,7 @@
 use futures::future::join_all;
 use quorate_api::{BackupPolicy, manifest::hosts::HostSpec};
 
-use super::{Installation, all, shell};
+use super::{Installation, collect_results, shell};
 use crate::hosts::error::Result;
 
 const SANDBOX: &str = include_str!("sandbox.sh");
@@ -35,7 +35,10 @@ impl Installation {
         let store = path.starts_with('/').then_some(path);
 
         let reachable = self.named().filter(|host| self.has_reached(host));
-        all(join_all(reachable.map(|host| grant_on_host(host, store, from_manifest, report))).await).map(drop)
+        collect_results(
+            join_all(reachable.map(|host| grant_on_host(host, store, from_manifest, report))).await,
+        )
+        .map(drop)
     }
 }
 

@@ -47,7 +47,7 @@ impl Binary {
     }
 
     /// Returns whether the host lacks this binary and can run it.
-    pub fn is_due(&self, inspection: &Inspection) -> bool {
+    pub fn needs_upload(&self, inspection: &Inspection) -> bool {
         inspection.has_same_architecture() && !self.is_on(inspection)
     }
 

@@ -11,7 +11,7 @@ use quorate_plan::{
 };
 use tokio::io::empty;
 
-use super::{Binary, Inspection, Installation, all, ssh};
+use super::{Binary, Inspection, Installation, collect_results, ssh};
 use crate::{
     hosts::{
         admin,
@@ -50,7 +50,7 @@ impl Installation {
         let checks = self
             .reached()
             .map(|(host, inspection)| self.check_etcd(host, inspection, &desired, report));
-        all(join_all(checks).await)?;
+        collect_results(join_all(checks).await)?;
 
         Ok(executables)
     }

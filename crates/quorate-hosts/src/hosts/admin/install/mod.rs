@@ -20,7 +20,7 @@ use tokio::io::empty;
 
 pub use self::etcd::default_version;
 use self::{binary::Binary, build::Build};
-use super::{Admin, all, ssh};
+use super::{Admin, collect_results, ssh};
 use crate::{
     hosts::{
         authority::AgentAuthority,
@@ -86,7 +86,7 @@ impl Installation {
             None => AgentAuthority::generate()?,
         };
 
-        Ok(Self { admin: Admin::with(dir, pem, named)?, hosts })
+        Ok(Self { admin: Admin::new(dir, pem, named)?, hosts })
     }
 
     /// Returns whether any reachable host belongs to a cluster.
@@ -100,7 +100,7 @@ impl Installation {
     /// # Errors
     /// Returns an error that lists the hosts with member data.
     pub fn check_empty(&self) -> Result<()> {
-        all(self.reached().map(|(host, inspection)| check_no_data(host, inspection))).map(drop)
+        collect_results(self.reached().map(|(host, inspection)| check_no_data(host, inspection))).map(drop)
     }
 
     /// Checks that the installation would not discard a member by accident. A host whose disk is not mounted
@@ -112,13 +112,13 @@ impl Installation {
         let checks = self
             .reached()
             .map(|(host, inspection)| check_member_kept(state, host, inspection));
-        all(checks).map(drop)
+        collect_results(checks).map(drop)
     }
 
     /// Deletes the agent CA from the hosts that did not become part of the cluster.
     pub async fn withdraw(&self, report: &dyn Fn(&str)) {
         let withdrawals = self.reached().map(|(host, _)| ssh::run(host, &["withdraw"], empty()));
-        if let Err(error) = all(join_all(withdrawals).await) {
+        if let Err(error) = collect_results(join_all(withdrawals).await) {
             report(&format!("warning: cannot delete {AGENT}/agents.pem, so delete it manually on {error}"));
         }
     }
@@ -136,7 +136,7 @@ impl Installation {
             .hosts
             .iter()
             .map(|(host, inspection)| self.uninstall_host(host, inspection, report));
-        all(join_all(removals).await).map(drop)
+        collect_results(join_all(removals).await).map(drop)
     }
 
     async fn uninstall_host(
@@ -179,7 +179,7 @@ impl Installation {
             Err(error) => Err(error.clone()),
             Ok(inspection) => self.check_host(host, inspection),
         });
-        Ok(all(warnings)?.into_iter().flatten().collect())
+        Ok(collect_results(warnings)?.into_iter().flatten().collect())
     }
 
     fn check_cluster(&self, name: &str, inspection: &Inspection) -> Result<()> {
@@ -232,18 +232,18 @@ impl Installation {
         let etcd_binaries = self.required_binaries(binaries, versions, report).await?;
         if !self.admin.folder.is_of_agent() {
             for binary in &etcd_binaries {
-                binary.keep_copy(&self.admin.folder.links()).await?;
+                binary.keep_copy(&self.admin.folder.binary_copies()).await?;
             }
         }
 
         let installations = self.reached().map(async |(host, inspection)| {
-            for binary in etcd_binaries.iter().filter(|binary| binary.is_due(inspection)) {
+            for binary in etcd_binaries.iter().filter(|binary| binary.needs_upload(inspection)) {
                 report(&format!("installing {} on {}", binary.install_path, host.name));
                 binary.put(host).await?;
             }
             ssh::run(host, &["start", UNIT, SHUTDOWN_UNIT], self.admin.pem.reveal().as_bytes()).await
         });
-        all(join_all(installations).await).map(drop)
+        collect_results(join_all(installations).await).map(drop)
     }
 
     /// Reports the binaries that [`Self::install`] would install, without changing anything.
@@ -257,7 +257,7 @@ impl Installation {
         report: &dyn Fn(&str),
     ) -> Result<()> {
         for binary in self.required_binaries(binaries, versions, report).await? {
-            let due = self.reached().filter(|(_, inspection)| binary.is_due(inspection));
+            let due = self.reached().filter(|(_, inspection)| binary.needs_upload(inspection));
             let hosts: Vec<_> = due.map(|(host, _)| host.name.as_str()).collect();
             if !hosts.is_empty() {
                 report(&format!("would install {} on {}", binary.install_path, hosts.join(", ")));
@@ -287,7 +287,7 @@ impl Installation {
             let warnings = foreign
                 .iter()
                 .map(|(host, inspection)| build::check_foreign(host, inspection, &executables, &current));
-            for warning in all(warnings)?.iter().flatten() {
+            for warning in collect_results(warnings)?.iter().flatten() {
                 report(&format!("warning: {warning}"));
             }
         }
@@ -314,7 +314,7 @@ impl Admin {
     /// Returns an error if a host is unreachable over SSH, or if its agent does not respond afterwards.
     pub async fn rekey(&self) -> Result<()> {
         let hosts = self.hosts().await;
-        all(join_all(hosts.iter().map(inspect)).await)?;
+        collect_results(join_all(hosts.iter().map(inspect)).await)?;
 
         let pem = AgentAuthority::generate()?;
         if !self.folder.is_of_agent() {
@@ -324,10 +324,10 @@ impl Admin {
         let restarts = hosts
             .iter()
             .map(|host| ssh::run(host, &["start", UNIT, SHUTDOWN_UNIT], pem.reveal().as_bytes()));
-        all(join_all(restarts).await)?;
+        collect_results(join_all(restarts).await)?;
 
-        let renewed = Self::with(self.folder.clone(), pem, &hosts)?;
-        all(join_all(hosts.iter().map(|host| renewed.await_agent(host))).await).map(drop)
+        let renewed = Self::new(self.folder.clone(), pem, &hosts)?;
+        collect_results(join_all(hosts.iter().map(|host| renewed.await_agent(host))).await).map(drop)
     }
 }
 

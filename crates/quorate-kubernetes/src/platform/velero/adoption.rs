@@ -47,7 +47,7 @@ impl Content {
 
 /// Whether the former cluster can run again on its volumes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum AdoptionDecision {
     /// It can, or only new Pods can show that it cannot.
     Adopt,
     /// That depends on restored Pods that have not responded yet.
@@ -57,16 +57,16 @@ pub(super) enum Verdict {
 }
 
 /// Decides from the content of each restored volume.
-pub(super) fn verdict(volumes: &[Content]) -> Verdict {
+pub(super) fn decide(volumes: &[Content]) -> AdoptionDecision {
     let count = |content| volumes.iter().filter(|volume| **volume == content).count();
     let needed = quorum(volumes.len());
 
     if volumes.len() - count(Content::Empty) < needed {
-        Verdict::Lost
+        AdoptionDecision::Lost
     } else if count(Content::Data) < needed && count(Content::Awaited) > 0 {
-        Verdict::Wait
+        AdoptionDecision::Wait
     } else {
-        Verdict::Adopt
+        AdoptionDecision::Adopt
     }
 }
 
@@ -96,18 +96,18 @@ mod tests {
     #[test]
     fn adoption_needs_a_quorum_of_the_volumes() {
         for (volumes, expected) in [
-            (&[][..], Verdict::Lost),
-            (&[Empty], Verdict::Lost),
-            (&[Data, Empty, Empty], Verdict::Lost),
-            (&[Awaited, Empty, Empty], Verdict::Lost),
-            (&[Data, Awaited, Empty], Verdict::Wait),
-            (&[Awaited, Unknown, Unknown], Verdict::Wait),
-            (&[Data], Verdict::Adopt),
-            (&[Data, Data, Awaited], Verdict::Adopt),
-            (&[Data, Data, Empty], Verdict::Adopt),
-            (&[Unknown, Unknown, Unknown], Verdict::Adopt),
+            (&[][..], AdoptionDecision::Lost),
+            (&[Empty], AdoptionDecision::Lost),
+            (&[Data, Empty, Empty], AdoptionDecision::Lost),
+            (&[Awaited, Empty, Empty], AdoptionDecision::Lost),
+            (&[Data, Awaited, Empty], AdoptionDecision::Wait),
+            (&[Awaited, Unknown, Unknown], AdoptionDecision::Wait),
+            (&[Data], AdoptionDecision::Adopt),
+            (&[Data, Data, Awaited], AdoptionDecision::Adopt),
+            (&[Data, Data, Empty], AdoptionDecision::Adopt),
+            (&[Unknown, Unknown, Unknown], AdoptionDecision::Adopt),
         ] {
-            assert_eq!(verdict(volumes), expected, "{volumes:?}");
+            assert_eq!(decide(volumes), expected, "{volumes:?}");
         }
     }
 }

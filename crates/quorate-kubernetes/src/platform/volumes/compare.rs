@@ -8,11 +8,11 @@ use crate::{cache::cached::PvcView, render::DEFAULT_MODE};
 
 /// The change that makes a member's storage match the spec.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Fit {
+pub enum VolumeChange {
     /// The storage already matches the spec.
-    Fits,
+    Unchanged,
     /// Raise the PVC's request, if its StorageClass allows volume expansion.
-    Larger {
+    Expand {
         /// The size that the PVC requests.
         has: String,
         /// The size in the spec.
@@ -20,7 +20,7 @@ pub enum Fit {
     },
     /// Lower the PVC's request to this size. The volume never reached the requested size, and the spec no
     /// longer asks for it.
-    Lower(Quantity),
+    LowerRequest(Quantity),
     /// Replace the volume. The string describes the difference.
     Replace(String),
 }
@@ -29,32 +29,39 @@ pub enum Fit {
 ///
 /// A PVC is compared directly. An emptyDir is compared through `created`, the storage spec at the time when the
 /// member was created.
-pub fn fit(created: Option<&Storage>, pvc: Option<&PvcView>, desired: Option<&Storage>) -> Fit {
+pub fn required_change(
+    created: Option<&Storage>,
+    pvc: Option<&PvcView>,
+    desired: Option<&Storage>,
+) -> VolumeChange {
     let Some(desired) = desired else {
-        return Fit::Fits;
+        return VolumeChange::Unchanged;
     };
     if let Some(template) = &desired.volume_claim_template {
-        return pvc.map_or(Fit::Fits, |pvc| compare_pvc(pvc, &template.spec));
+        return pvc.map_or(VolumeChange::Unchanged, |pvc| compare_pvc(pvc, &template.spec));
     }
 
     let created = created.and_then(|created| created.empty_dir.as_ref());
     match (created, &desired.empty_dir) {
         (Some(created), Some(desired)) if created != desired => {
-            Fit::Replace("its emptyDir volume does not match spec.storage.emptyDir".into())
+            VolumeChange::Replace("its emptyDir volume does not match spec.storage.emptyDir".into())
         }
-        _ => Fit::Fits,
+        _ => VolumeChange::Unchanged,
     }
 }
 
 /// Returns the replacement that shrinks a volume, if the spec allows it and has dropped below `satisfied`, the
 /// largest size that it has asked of this volume.
-pub fn shrinks(pvc: &PvcView, satisfied: &Quantity, desired: &Storage) -> Option<Fit> {
+pub fn shrink_by_replacement(pvc: &PvcView, satisfied: &Quantity, desired: &Storage) -> Option<VolumeChange> {
     let size = smaller_size(pvc, desired)?;
     if !desired.replaces() || !is_less(&size, satisfied) {
         return None;
     }
 
-    Some(Fit::Replace(format!("its volume has {}, but the spec requests {size}", pvc.requested.as_ref()?)))
+    Some(VolumeChange::Replace(format!(
+        "its volume has {}, but the spec requests {size}",
+        pvc.requested.as_ref()?
+    )))
 }
 
 /// Returns the size in the spec if the PVC requests more.
@@ -78,12 +85,14 @@ pub fn volume_spec_differs(created: Option<&Storage>, desired: Option<&Storage>)
     created.map(volume) != desired.map(volume)
 }
 
-fn compare_pvc(pvc: &PvcView, desired: &ClaimSpec) -> Fit {
+fn compare_pvc(pvc: &PvcView, desired: &ClaimSpec) -> VolumeChange {
     let class = pvc.class.as_deref().unwrap_or_default();
     if let Some(other) = desired.storage_class_name.as_deref()
         && other != class
     {
-        return Fit::Replace(format!("its PVC has StorageClass {class:?}, but the spec requests {other:?}"));
+        return VolumeChange::Replace(format!(
+            "its PVC has StorageClass {class:?}, but the spec requests {other:?}"
+        ));
     }
 
     let default = [DEFAULT_MODE.to_owned()];
@@ -97,19 +106,21 @@ fn compare_pvc(pvc: &PvcView, desired: &ClaimSpec) -> Fit {
     if !has_same_modes {
         let current = pvc.access_modes.join(", ");
         let modes = modes.join(", ");
-        return Fit::Replace(format!("its PVC has access modes {current}, but the spec requests {modes}"));
+        return VolumeChange::Replace(format!(
+            "its PVC has access modes {current}, but the spec requests {modes}"
+        ));
     }
 
     let size = &desired.resources.requests.storage;
     let Some(requested) = pvc.requested.clone().map(Quantity) else {
-        return Fit::Fits;
+        return VolumeChange::Unchanged;
     };
     match requested.compare(size) {
-        Some(Ordering::Less) => Fit::Larger { has: requested.0, wanted: size.clone() },
+        Some(Ordering::Less) => VolumeChange::Expand { has: requested.0, wanted: size.clone() },
         Some(Ordering::Greater) if pvc.requested_by_operator => {
-            lowered_request(pvc, &requested, size).map_or(Fit::Fits, Fit::Lower)
+            lowered_request(pvc, &requested, size).map_or(VolumeChange::Unchanged, VolumeChange::LowerRequest)
         }
-        _ => Fit::Fits,
+        _ => VolumeChange::Unchanged,
     }
 }
 
@@ -133,7 +144,7 @@ fn is_less(size: &Quantity, other: &Quantity) -> bool {
 
 /// Returns a message if a volume is smaller than both its PVC's request and the spec. The expansion is either
 /// in progress or has failed.
-pub fn growing(pvc: &PvcView, desired: Option<&Storage>) -> Option<String> {
+pub fn pending_expansion(pvc: &PvcView, desired: Option<&Storage>) -> Option<String> {
     let requested = Quantity(pvc.requested.clone()?);
     let capacity = Quantity(pvc.capacity.clone()?);
     let desired = desired.and_then(|storage| storage.volume_claim_template.as_ref());
@@ -179,16 +190,17 @@ mod tests {
 
     #[test]
     fn a_pvc_is_compared_only_with_the_fields_that_the_spec_sets() {
-        let larger = |desired: &str| Fit::Larger { has: "1Gi".into(), wanted: Quantity(desired.into()) };
-        let another = |text: &str| Fit::Replace(text.into());
+        let larger =
+            |desired: &str| VolumeChange::Expand { has: "1Gi".into(), wanted: Quantity(desired.into()) };
+        let another = |text: &str| VolumeChange::Replace(text.into());
         let table = [
-            ("", "1Gi", Fit::Fits),
-            ("", "1024Mi", Fit::Fits),
+            ("", "1Gi", VolumeChange::Unchanged),
+            ("", "1024Mi", VolumeChange::Unchanged),
             // A cluster that was restored over larger volumes.
-            ("", "500Mi", Fit::Fits),
+            ("", "500Mi", VolumeChange::Unchanged),
             ("", "2Gi", larger("2Gi")),
             ("storageClassName: standard, ", "2Gi", larger("2Gi")),
-            ("storageClassName: standard, accessModes: [ReadWriteOnce], ", "1Gi", Fit::Fits),
+            ("storageClassName: standard, accessModes: [ReadWriteOnce], ", "1Gi", VolumeChange::Unchanged),
             (
                 "storageClassName: fast, ",
                 "2Gi",
@@ -207,11 +219,19 @@ mod tests {
         ];
         for (fields, size, expected) in table {
             let desired = template(fields, size);
-            assert_eq!(fit(None, Some(&pvc()), Some(&desired)), expected, "{fields}{size}");
+            assert_eq!(required_change(None, Some(&pvc()), Some(&desired)), expected, "{fields}{size}");
         }
         let desired = template("storageClassName: fast, ", "2Gi");
-        assert_eq!(fit(None, None, Some(&desired)), Fit::Fits, "a missing PVC does not count as too small");
-        assert_eq!(fit(None, Some(&pvc()), None), Fit::Fits, "the spec has no storage");
+        assert_eq!(
+            required_change(None, None, Some(&desired)),
+            VolumeChange::Unchanged,
+            "a missing PVC does not count as too small"
+        );
+        assert_eq!(
+            required_change(None, Some(&pvc()), None),
+            VolumeChange::Unchanged,
+            "the spec has no storage"
+        );
     }
 
     #[test]
@@ -223,25 +243,33 @@ mod tests {
                 capacity: has.map(str::to_owned),
                 ..pvc()
             };
-            fit(None, Some(&pvc), Some(&template("", desired)))
+            required_change(None, Some(&pvc), Some(&template("", desired)))
         };
-        let lower = |size: &str| Fit::Lower(Quantity(size.into()));
+        let lower = |size: &str| VolumeChange::LowerRequest(Quantity(size.into()));
         assert_eq!(fits(true, "100Gi", Some("1Gi"), "2Gi"), lower("2Gi"));
         assert_eq!(fits(true, "100Gi", Some("1Gi"), "1Gi"), lower("1073741825"));
         assert_eq!(fits(true, "100Gi", Some("2Gi"), "1Gi"), lower("2147483649"), "the driver rounded up");
-        assert_eq!(fits(true, "1073741825", Some("1Gi"), "1Gi"), Fit::Fits, "once is enough");
-        assert_eq!(fits(true, "2Gi", Some("2Gi"), "1Gi"), Fit::Fits, "it did grow");
-        assert_eq!(fits(true, "2Gi", None, "1Gi"), Fit::Fits, "an unbound PVC cannot be changed");
-        assert_eq!(fits(false, "2Gi", Some("1Gi"), "1Gi"), Fit::Fits, "a user raised the request");
+        assert_eq!(fits(true, "1073741825", Some("1Gi"), "1Gi"), VolumeChange::Unchanged, "once is enough");
+        assert_eq!(fits(true, "2Gi", Some("2Gi"), "1Gi"), VolumeChange::Unchanged, "it did grow");
+        assert_eq!(
+            fits(true, "2Gi", None, "1Gi"),
+            VolumeChange::Unchanged,
+            "an unbound PVC cannot be changed"
+        );
+        assert_eq!(
+            fits(false, "2Gi", Some("1Gi"), "1Gi"),
+            VolumeChange::Unchanged,
+            "a user raised the request"
+        );
     }
 
     #[test]
     fn a_volume_shrinks_only_on_request() {
         let shrinks = |satisfied: &str, desired: &str, policy: &str| {
             let desired = Storage { resize_policy: Some(policy.into()), ..template("", desired) };
-            shrinks(&pvc(), &Quantity(satisfied.into()), &desired)
+            shrink_by_replacement(&pvc(), &Quantity(satisfied.into()), &desired)
         };
-        let replace = Fit::Replace("its volume has 1Gi, but the spec requests 500Mi".into());
+        let replace = VolumeChange::Replace("its volume has 1Gi, but the spec requests 500Mi".into());
         assert_eq!(shrinks("1Gi", "500Mi", "Replace"), Some(replace));
         assert_eq!(shrinks("1Gi", "500Mi", "Expand"), None);
         assert_eq!(shrinks("1Gi", "1Gi", "Replace"), None);
@@ -251,8 +279,8 @@ mod tests {
     #[test]
     fn an_empty_dir_is_compared_with_its_original_spec() {
         let (old, new) = (storage("{emptyDir: {}}"), storage("{emptyDir: {sizeLimit: 1Gi}}"));
-        assert_eq!(fit(Some(&old), None, Some(&old)), Fit::Fits);
-        assert!(matches!(fit(Some(&old), None, Some(&new)), Fit::Replace(_)));
+        assert_eq!(required_change(Some(&old), None, Some(&old)), VolumeChange::Unchanged);
+        assert!(matches!(required_change(Some(&old), None, Some(&new)), VolumeChange::Replace(_)));
     }
 
     #[test]
@@ -273,8 +301,8 @@ mod tests {
                 capacity: has.map(str::to_owned),
                 ..PvcView::default()
             };
-            assert_eq!(growing(&pvc, Some(&template("", "1Gi"))), None, "the spec wants no more");
-            growing(&pvc, Some(&template("", requested)))
+            assert_eq!(pending_expansion(&pvc, Some(&template("", "1Gi"))), None, "the spec wants no more");
+            pending_expansion(&pvc, Some(&template("", requested)))
         };
         assert!(
             sized("2Gi", Some("1Gi"))
