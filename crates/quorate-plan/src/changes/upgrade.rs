@@ -176,7 +176,13 @@ impl MinorChange<'_, '_> {
             return Some(self.wait(format!("the snapshot before the change to etcd {to} failed: {reason}")));
         }
 
-        let name = self.snapshot_source()?.name.clone();
+        let Some(source) = self.snapshot_source() else {
+            return Some(self.wait(format!(
+                "waiting for a healthy member to take the snapshot before the change to etcd {to}"
+            )));
+        };
+
+        let name = source.name.clone();
         let reason = format!("taking a snapshot before the change to etcd {to}");
         Some(self.act(Step::Snapshot { name, to }, reason))
     }

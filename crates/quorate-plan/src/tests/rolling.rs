@@ -352,6 +352,15 @@ fn a_snapshot_is_taken_before_a_minor_version_change() {
 }
 
 #[test]
+fn a_version_change_waits_for_its_snapshot_while_no_member_is_healthy() {
+    let world = versions("3.6.18", "3.5.35")
+        .change(1, unready)
+        .change(2, unready)
+        .change(3, unready);
+    world.waits_for("a healthy member to take the snapshot");
+}
+
+#[test]
 fn a_snapshot_that_lacks_space_waits_for_the_volume_replacement() {
     let failed = |seconds| SnapshotState::Failed { at: ago(seconds), why: "disk full".into() };
     // The volumes cannot be expanded, so their members are due for replacement.
