@@ -306,17 +306,19 @@ impl BackupCheck {
             _ => None,
         };
 
-        let is_conclusive = replayed.is_ok() || unusable.is_some();
-        if is_conclusive {
-            self.is_damaged = Some(unusable.is_some());
+        if replayed.is_ok() || unusable.is_some() {
             let intact = segments.iter().take_while(|name| Some(*name) != unusable);
             self.objects.extend(intact.map(|name| (name.key(), false)));
         }
 
+        // An archived segment cannot be read, so it is not known to be either intact or damaged.
         let is_archived = matches!(&replayed, Err(ReplayError::Store(error)) if error.is_archived());
-        if let Some(name) = unusable
+        if replayed.is_ok() {
+            self.is_damaged = Some(false);
+        } else if let Some(name) = unusable
             && !is_archived
         {
+            self.is_damaged = Some(true);
             self.objects.push((name.key(), true));
         }
 

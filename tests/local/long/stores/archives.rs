@@ -2,9 +2,12 @@
 
 use std::{
     collections::BTreeSet,
+    fs,
+    path::Path,
     sync::{Arc, Mutex},
 };
 
+use quorate_backup::log::SegmentName;
 use quorate_plan::version::Minor;
 use quorate_test::{
     cloud::{Cloud, settings},
@@ -14,7 +17,11 @@ use quorate_test::{
     up::Up,
 };
 
-use crate::backup::{bucket::Bucket, listed, put, restore, restored, with_client};
+use crate::backup::{
+    bucket::Bucket,
+    continuous::{recorded, wait_recorded},
+    listed, put, restore, restored, with_client,
+};
 
 /// `archive` moves the object with a key to the archive tier.
 fn only_needed_objects_matter(bucket: &str, environment: Vec<(String, String)>, archive: impl Fn(&str)) {
@@ -71,4 +78,38 @@ fn in_s3() {
     only_needed_objects_matter("s3://backups", settings(&bucket.url), |key| {
         archived.lock().unwrap().insert(key.to_owned());
     });
+}
+
+#[test]
+fn an_archived_change_log_does_not_mark_its_backup_as_damaged() {
+    let store = tempfile::tempdir().unwrap();
+    let up = recorded(Minor::V3_6, store.path());
+    wait_recorded(store.path(), put(&up, "logged"));
+    drop(up);
+
+    let bucket = Bucket::start(|request, _| {
+        let is_archived = request.method == "GET" && SegmentName::of(&request.key).is_some();
+        is_archived.then_some((403, "InvalidObjectState", "The object is archived"))
+    });
+    upload(store.path(), &bucket, "etcd");
+
+    let mut up = Up::prepare(&binary(Minor::V3_6), 3);
+    up.environment = settings(&bucket.url);
+    let etcd = up.binary.path.to_str().unwrap();
+    let output = up.command(&["backup", "verify", "--store", "s3://backups/etcd", "--etcd", etcd]);
+    assert_contains_all(&format!("{output:?}"), &["restore the object from the archive tier"]);
+
+    let state = bucket.state();
+    assert_eq!(state.objects.keys().find(|key| key.ends_with("failed-audit")), None);
+}
+
+fn upload(dir: &Path, bucket: &Bucket, prefix: &str) {
+    for entry in fs::read_dir(dir).unwrap().map(Result::unwrap) {
+        let key = format!("{prefix}/{}", entry.file_name().display());
+        if entry.path().is_dir() {
+            upload(&entry.path(), bucket, &key);
+        } else {
+            bucket.state().objects.insert(key, fs::read(entry.path()).unwrap());
+        }
+    }
 }
