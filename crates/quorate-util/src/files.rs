@@ -160,6 +160,7 @@ pub fn rename(from: &Path, to: &Path) -> Result<(), FileError> {
 /// Syncs the parent directory of `path`, which makes a rename durable.
 fn sync_parent(path: &Path) -> io::Result<()> {
     match path.parent() {
+        Some(parent) if parent.as_os_str().is_empty() => File::open(".")?.sync_all(),
         Some(parent) => File::open(parent)?.sync_all(),
         None => Ok(()),
     }
@@ -300,6 +301,11 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
+
+    #[test]
+    fn the_parent_of_a_bare_file_name_can_be_synced() {
+        sync_parent(Path::new("x.yaml")).unwrap();
+    }
 
     #[test]
     fn a_value_round_trips_and_a_missing_file_is_none() {
