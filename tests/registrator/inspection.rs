@@ -213,3 +213,18 @@ async fn a_stop_signal_does_not_overtake_the_start_of_a_replacement() {
     stage.expect(&["new"]).await;
     assert!(!stage.registry.counts_since(PREFIX, first).await.contains(&0));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_longest_intervals_do_not_crash_the_registrator() {
+    let arguments = [
+        "-resync=9223372036854775807",
+        "-ttl=9223372036854775807",
+        "-ttl-refresh=9223372036854775806",
+        "-lease-ttl=30",
+    ];
+    let stage = Fixture::new().await.serving(&["web"], &arguments).await;
+
+    // The interval applies from the second list on.
+    eventually("the containers are listed again", async || stage.engine.requests()["list"] >= 2).await;
+    stage.expect(&["web"]).await;
+}

@@ -157,6 +157,8 @@ pub(super) const LEASE_TTL: i64 = 30;
 
 /// The default interval between full syncs.
 const RESYNC: Duration = Duration::from_secs(60);
+/// More than a century, but still safe to add to the current time.
+const MAX_RESYNC: Duration = Duration::from_secs(1 << 32);
 
 /// Parses the arguments that follow the binary's name.
 ///
@@ -267,7 +269,7 @@ fn settings(args: &ParsedArgs, uri: &str, env: &dyn Fn(&str) -> Option<String>) 
         lease_ttl,
         refresh,
         resync: match args.integer("resync") {
-            Some(seconds @ 1..) => Duration::from_secs(seconds.unsigned_abs()),
+            Some(seconds @ 1..) => Duration::from_secs(seconds.unsigned_abs()).min(MAX_RESYNC),
             _ => RESYNC,
         },
         on_success,
@@ -351,7 +353,11 @@ fn lease(args: &ParsedArgs) -> Result<(Option<i64>, Duration), Refusal> {
     }
 
     let third = lease_ttl.unwrap_or(LEASE_TTL) * 1000 / 3;
-    let millis = if refresh > 0 { third.min(refresh * 1000) } else { third };
+    let millis = if refresh > 0 {
+        third.min(refresh.saturating_mul(1000))
+    } else {
+        third
+    };
     Ok((lease_ttl, Duration::from_millis(millis.unsigned_abs())))
 }
 
