@@ -54,7 +54,9 @@ pub(super) fn call_error(server: &str, description: &str, error: &kube::Error) -
             format!("{server} rejected your credentials; log in again, or choose another --context"),
         ),
         kube::Error::Api(status) if status.code == 422 => (AdminError::Refused, status.message.clone()),
-        // Lookups treat a missing object as `None`, so a 404 here means that the CRD is missing.
+        kube::Error::Api(status) if status.code == 404 && names_object(status) => {
+            (AdminError::NotFound, format!("{}; it may have been deleted in the meantime", status.message))
+        }
         kube::Error::Api(status) if status.code == 404 => (
             AdminError::NotFound,
             format!(
@@ -89,6 +91,11 @@ pub(super) fn call_error(server: &str, description: &str, error: &kube::Error) -
     kind(format!("{description}: {reason}"))
 }
 
+/// Returns whether a response is about an object. The response for a missing CRD names none.
+fn names_object(status: &kube::core::Status) -> bool {
+    status.details.as_ref().is_some_and(|details| !details.name.is_empty())
+}
+
 #[cfg(test)]
 mod tests {
     use std::mem::discriminant;
@@ -102,6 +109,8 @@ mod tests {
         let api = |code: u16, message: &str| {
             kube::Error::Api(Box::new(Status { code, message: message.into(), ..Status::default() }))
         };
+        let deleted =
+            serde_json::json!({ "code": 404, "message": "not found", "details": { "name": "demo" } });
         for (error, kind, words) in [
             (
                 api(403, "etcdclusters is forbidden: User \"eve\" cannot list"),
@@ -110,6 +119,11 @@ mod tests {
             ),
             (api(401, "Unauthorized"), AdminError::Failed, "log in again"),
             (api(404, "404 page not found"), AdminError::NotFound, "install Quorate"),
+            (
+                kube::Error::Api(serde_json::from_value(deleted).unwrap()),
+                AdminError::NotFound,
+                "been deleted",
+            ),
             (api(422, "spec.size: use 3, 5, 7 or 9"), AdminError::Refused, "use 3, 5, 7 or 9"),
             (api(409, "the UID in the precondition"), AdminError::Failed, "check its state and try again"),
             (
