@@ -311,8 +311,6 @@ fn member_row(member: &MemberStatus, wide: bool) -> Vec<String> {
 }
 
 /// Colors a condition type: red if it indicates a problem, otherwise green.
-///
-/// Both colors add the same number of invisible characters, so the columns stay aligned.
 fn colored(condition: &Condition) -> String {
     let kind = &condition.kind;
     if !table::use_colors(&stdout()) {

@@ -2,6 +2,10 @@
 
 use std::io::IsTerminal;
 
+const GREEN: &str = "\u{1b}[32m";
+const RED: &str = "\u{1b}[31m";
+const RESET: &str = "\u{1b}[0m";
+
 /// Formats rows under a header, with each column as wide as its widest cell.
 pub(super) fn columns(header: &[&str], rows: &[Vec<String>]) -> String {
     let header: Vec<String> = header.iter().map(|title| (*title).to_owned()).collect();
@@ -12,7 +16,7 @@ pub(super) fn columns(header: &[&str], rows: &[Vec<String>]) -> String {
         let padded: Vec<_> = cells
             .iter()
             .zip(&widths)
-            .map(|(cell, width)| format!("{cell:<width$}"))
+            .map(|(cell, width)| format!("{cell}{}", " ".repeat(width - visible_width(cell))))
             .collect();
         text += &format!("{}\n", padded.join("  ").trim_end());
     }
@@ -50,7 +54,7 @@ pub(super) fn framed(header: &[&str], rows: &[Vec<String>]) -> String {
 
 /// Returns the width of the widest cell in each column, including the title.
 fn widths(header: &[String], rows: &[Vec<String>]) -> Vec<usize> {
-    let width = |cell: &String| cell.chars().count();
+    let width = |cell: &String| visible_width(cell);
     header
         .iter()
         .enumerate()
@@ -61,6 +65,10 @@ fn widths(header: &[String], rows: &[Vec<String>]) -> Vec<usize> {
         .collect()
 }
 
+fn visible_width(cell: &str) -> usize {
+    cell.replace(GREEN, "").replace(RED, "").replace(RESET, "").chars().count()
+}
+
 /// Returns whether to use colors: the stream is a terminal and `NO_COLOR` is unset or empty (no-color.org).
 pub(super) fn use_colors(stream: &impl IsTerminal) -> bool {
     stream.is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
@@ -68,12 +76,12 @@ pub(super) fn use_colors(stream: &impl IsTerminal) -> bool {
 
 /// Colors text green, for a healthy state.
 pub(super) fn green(text: &str) -> String {
-    format!("\u{1b}[32m{text}\u{1b}[0m")
+    format!("{GREEN}{text}{RESET}")
 }
 
 /// Colors text red, for a problem.
 pub(super) fn red(text: &str) -> String {
-    format!("\u{1b}[31m{text}\u{1b}[0m")
+    format!("{RED}{text}{RESET}")
 }
 
 #[cfg(test)]
@@ -85,6 +93,12 @@ mod tests {
         let text =
             columns(&["NAME", "ID"], &[vec!["demo-x".into(), "1".into()], vec!["a".into(), "22".into()]]);
         assert_eq!(text, "NAME    ID\ndemo-x  1\na       22\n");
+    }
+
+    #[test]
+    fn colors_take_no_space() {
+        let text = columns(&["TYPE", "STATUS"], &[vec![green("Ready"), "True".into()]]);
+        assert_eq!(text, format!("TYPE   STATUS\n{}  True\n", green("Ready")));
     }
 
     #[test]
