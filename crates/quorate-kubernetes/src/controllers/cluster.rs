@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc, time::Duration};
 
 use k8s_openapi::api::core::v1::ObjectReference;
 use quorate_api::{API_VERSION, KIND};
-use quorate_engine::{ConnectionLimit, Driver, Engine, Pass, PassError, Platform, Turn};
-use quorate_plan::{Decision, Policy, status::ClusterStatus};
+use quorate_engine::{ConnectionLimit, Driver, Engine, Pass, PassError, Turn};
+use quorate_plan::{Policy, status::ClusterStatus};
 use quorate_telemetry::{
     health::{Health, PassGuard, Unpublished},
     metrics::Metrics,
@@ -23,7 +23,7 @@ use super::{
     slots::{Slot, Slots},
 };
 use crate::{
-    api_server::cluster::{ClusterObjects, cluster_fingerprint},
+    api_server::cluster::cluster_fingerprint,
     cache::store::Key,
     error::KubernetesError,
     events::{EventRecorder, EventSender},
@@ -179,7 +179,6 @@ impl Task {
 
         info!("started reconciling cluster");
         let mut driver = TaskDriver {
-            last_start: PassStart::new(&engine.platform().objects),
             task: self,
             recorder,
             before: None,
@@ -193,28 +192,7 @@ impl Task {
     }
 }
 
-/// The state of a cluster at the start of its last pass.
-struct PassStart {
-    generation: Option<i64>,
-    /// The fingerprint of the cluster's objects, if it was settled. During an operation, they change all the time.
-    objects: Option<u64>,
-}
-
-impl PassStart {
-    fn new(objects: &ClusterObjects) -> Self {
-        let generation = objects.cluster().ok().and_then(|cluster| cluster.metadata.generation);
-        Self { generation, objects: Some(objects.fingerprint()) }
-    }
-
-    /// Returns whether the spec has been edited since, or something has happened to a settled cluster.
-    fn is_outdated(&self, objects: &ClusterObjects) -> bool {
-        let current = Self::new(objects);
-        self.generation != current.generation || (self.objects.is_some() && self.objects != current.objects)
-    }
-}
-
 struct TaskDriver {
-    last_start: PassStart,
     task: Task,
     recorder: EventRecorder,
     /// The status before the pass in progress. Boxed, so that an idle cluster reserves no memory for it.
@@ -244,15 +222,8 @@ impl Driver<KubernetesPlatform> for TaskDriver {
         }
 
         let _waiting = metrics.operator().waiting(NAME);
-        let platform = engine.platform();
-        let is_urgent = async {
-            while !self.last_start.is_outdated(&platform.objects) {
-                platform.changed().await;
-            }
-        };
-        let slot = slots.acquire_in_turn(is_urgent).await;
+        let slot = slots.acquire().await;
 
-        self.last_start = PassStart::new(&platform.objects);
         self.before = engine.status().cloned().map(Box::new);
         self.began_at = Instant::now();
         self.is_published = true;
@@ -301,9 +272,6 @@ impl Driver<KubernetesPlatform> for TaskDriver {
         if self.resynced_at.elapsed() >= MEMBER_RESYNC && !platform.skips_secrets() {
             self.resynced_at = Instant::now();
             self.task.controller.enqueue_members(&self.task.key);
-        }
-        if !result.is_ok_and(|pass| pass.decision == Decision::Settled) {
-            self.last_start.objects = None;
         }
 
         let before = self.before.take();
