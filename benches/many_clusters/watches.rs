@@ -104,10 +104,11 @@ impl Watches {
             let seen = WatchEvent { deleted: gone, at: Instant::now(), object: Arc::new(object) };
             let key = (seen.kind().to_owned(), seen.object.name_any());
             let mut latest = self.latest.lock().unwrap();
-            match gone {
-                true => latest.remove(&key),
-                false => latest.insert(key, Arc::clone(&seen.object)),
-            };
+            if gone {
+                latest.remove(&key);
+            } else {
+                latest.insert(key, Arc::clone(&seen.object));
+            }
             drop(latest);
             let _ = kubelet.send(seen.clone());
             let _ = self.events.send(seen);

@@ -16,6 +16,7 @@ impl Policy {
     pub fn refusing(namespace: &TestNamespace, condition: &str) -> Self {
         let expression = format!("object.metadata.name != 'probe' && !({condition})");
         let spec = json!({ "validations": [{ "expression": expression, "message": REFUSAL }] });
+
         let policy = Self("ValidatingAdmissionPolicy");
         policy.apply(namespace, spec, json!({ "validationActions": ["Deny"] }), "pods");
         policy.wait(namespace, REFUSAL);
@@ -32,6 +33,7 @@ impl Policy {
             patch(path, value)
         );
         let mutation = json!({ "patchType": "JSONPatch", "jsonPatch": { "expression": expression } });
+
         let policy = Self("MutatingAdmissionPolicy");
         policy.apply(
             namespace,
@@ -58,6 +60,7 @@ impl Policy {
             "resourceRules": [rule(resource, &[]), rule("configmaps", &["probe"])],
         });
         binding["policyName"] = json!(name);
+
         let uid = namespace
             .kubectl
             .must(&["get", "namespace", name, "--output=jsonpath={.metadata.uid}"], "");
@@ -66,6 +69,7 @@ impl Policy {
             .must(&["api-resources", "--api-group=admissionregistration.k8s.io"], "");
         let served = kinds.lines().find(|line| line.ends_with(self.0)).expect(self.0);
         let version = served.split_whitespace().nth_back(2);
+
         let owner = json!({ "apiVersion": "v1", "kind": "Namespace", "name": name, "uid": uid });
         for (kind, spec) in [(self.0.to_owned(), policy), (format!("{}Binding", self.0), binding)] {
             let metadata = json!({ "name": name, "ownerReferences": [owner] });

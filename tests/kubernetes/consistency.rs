@@ -22,6 +22,7 @@ pub fn assert_one_state(namespace: &TestNamespace, description: &str) {
         .iter()
         .map(|name| format!("http://{}:2379", namespace.address(name)))
         .collect();
+
     let start = Instant::now();
     let (revision, all) = loop {
         let response = namespace.wait_for(async {
@@ -40,6 +41,7 @@ pub fn assert_one_state(namespace: &TestNamespace, description: &str) {
         }
         std::thread::sleep(Duration::from_millis(200));
     };
+
     let [cluster, others @ ..] = all.as_slice() else {
         panic!("{description}: no members")
     };

@@ -44,7 +44,8 @@ impl EndpointWatch {
     /// Starts watching the client Service of the plain-text cluster `demo`, which need not exist yet.
     pub fn watch(namespace: &TestNamespace) -> Self {
         let seen: Arc<Mutex<EndpointHistory>> = Arc::default();
-        let (shared, namespace) = (Arc::clone(&seen), namespace.kubectl.name().to_owned());
+        let shared = Arc::clone(&seen);
+        let namespace = namespace.kubectl.name().to_owned();
         std::thread::spawn(move || runtime().block_on(follow(&namespace, &shared)));
         Self(seen)
     }
@@ -82,6 +83,7 @@ async fn follow(namespace: &str, seen: &Mutex<EndpointHistory>) {
     let clusters: Api<EtcdCluster> = Api::namespaced(client.clone(), namespace);
     let config = watcher::Config::default().labels("kubernetes.io/service-name=demo");
     let mut events = Box::pin(watcher(Api::<EndpointSlice>::namespaced(client, namespace), config));
+
     loop {
         let (slice, urls) = match events.try_next().await {
             Ok(Some(watcher::Event::Apply(slice) | watcher::Event::InitApply(slice))) => {
@@ -94,6 +96,7 @@ async fn follow(namespace: &str, seen: &Mutex<EndpointHistory>) {
                 continue;
             }
         };
+
         let new: Vec<_> = {
             let mut seen = seen.lock().unwrap();
             let before = seen.urls();
@@ -108,21 +111,23 @@ async fn follow(namespace: &str, seen: &Mutex<EndpointHistory>) {
         if new.is_empty() {
             continue;
         }
+
         // Check immediately, because a violation may last only a moment.
-        let mut wrong = Vec::new();
+        let mut violations = Vec::new();
         let formed = clusters.get_opt("demo").await.expect("the request succeeds");
         if !formed.is_some_and(|item| item.annotations().contains_key(labels::FORMED)) {
-            wrong.push(format!("{new:?} are ready, but the cluster has not formed"));
+            violations.push(format!("{new:?} are ready, but the cluster has not formed"));
         }
         for url in &new {
             match learner(url).await {
                 Some(false) => {}
-                Some(true) => wrong.push(format!("{url} is ready, but is a learner")),
-                None => wrong.push(format!("{url} is ready, but does not respond")),
+                Some(true) => violations.push(format!("{url} is ready, but is a learner")),
+                None => violations.push(format!("{url} is ready, but does not respond")),
             }
         }
+
         let mut seen = seen.lock().unwrap();
-        seen.violations.extend(wrong);
+        seen.violations.extend(violations);
         seen.checking = false;
     }
 }

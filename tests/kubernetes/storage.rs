@@ -13,15 +13,15 @@ pub struct Volumes<N: Deref<Target = TestNamespace>> {
 impl<N: Deref<Target = TestNamespace>> Volumes<N> {
     /// Creates a StorageClass named after the namespace.
     pub fn new(namespace: N) -> Self {
-        Self::of_class(namespace, false)
+        Self::with_class(namespace, false)
     }
 
     /// Like `new`, but the StorageClass allows volume expansion. No driver performs the expansion.
     pub fn expandable(namespace: N) -> Self {
-        Self::of_class(namespace, true)
+        Self::with_class(namespace, true)
     }
 
-    fn of_class(namespace: N, expands: bool) -> Self {
+    fn with_class(namespace: N, expands: bool) -> Self {
         let name = namespace.kubectl.name();
         let class = format!(
             "apiVersion: storage.k8s.io/v1\nkind: StorageClass\nmetadata: {{name: {name}}}\n\
@@ -37,8 +37,9 @@ impl<N: Deref<Target = TestNamespace>> Volumes<N> {
         let dir = self.dir.join(number.to_string());
         fs::create_dir_all(&dir).unwrap();
         fs::set_permissions(&dir, fs::Permissions::from_mode(0o777)).unwrap();
+
         let class = self.namespace.kubectl.name();
-        let only = node.map(|node| {
+        let node_affinity = node.map(|node| {
             format!(
                 "  nodeAffinity: {{required: {{nodeSelectorTerms: [{{matchExpressions: \
                  [{{key: openebs.io/nodeid, operator: In, values: [{node}]}}]}}]}}}}\n"
@@ -49,9 +50,10 @@ impl<N: Deref<Target = TestNamespace>> Volumes<N> {
              \x20 storageClassName: {class}\n\x20 capacity: {{storage: 1Gi}}\n\x20 accessModes: [ReadWriteOnce]\n\
              \x20 persistentVolumeReclaimPolicy: Retain\n\x20 hostPath: {{path: {}}}\n{}",
             dir.display(),
-            only.unwrap_or_default()
+            node_affinity.unwrap_or_default()
         );
         self.namespace.kubectl.must(&["apply", "--filename", "-"], &volume);
+
         dir
     }
 
@@ -78,6 +80,7 @@ impl<N: Deref<Target = TestNamespace>> Drop for Volumes<N> {
                 .kubectl
                 .run(&["delete", "pv", &volume, "--ignore-not-found", "--wait=false"], "");
         }
+
         self.namespace
             .kubectl
             .run(&["delete", "storageclass", class, "--wait=false"], "");

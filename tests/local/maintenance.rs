@@ -34,16 +34,14 @@ pub fn with_client<T>(up: &Up, work: impl AsyncFnOnce(Client) -> T) -> T {
 pub fn fill(up: &Up, key: impl Fn(usize) -> String) -> i64 {
     let revision = with_client(up, async |mut client| {
         for n in 0..1000 {
-            if client
-                .put(key(n), vec![7; 40_000], None)
-                .await
-                .is_err_and(|error| error.to_string().contains("space exceeded"))
-            {
+            let response = client.put(key(n), vec![7; 40_000], None).await;
+            if response.is_err_and(|error| error.to_string().contains("space exceeded")) {
                 break;
             }
         }
         client.get("none", None).await.unwrap().header().unwrap().revision()
     });
+
     up.wait("the alarm", LIMIT, |status| {
         status
             .condition("Degraded")
@@ -65,6 +63,7 @@ fn a_database_full_of_history_recovers_automatically(minor: Minor) {
     );
     let mut up = start(minor, &fields);
     let revision = fill(&up, |_| "same".into());
+
     up.wait("one member to be defragmented", LIMIT, |status| {
         status
             .members
@@ -72,6 +71,7 @@ fn a_database_full_of_history_recovers_automatically(minor: Minor) {
             .filter_map(|member| member.db_size)
             .any(|size| size < 8 << 20)
     });
+
     up.kill();
     up.run();
     wait_for_writes(&up);
@@ -88,15 +88,18 @@ fn a_cluster_wakes_with_the_same_members_and_data(minor: Minor) {
     let mut up = start(minor, "");
     let names = up.names();
     with_client(&up, async |mut client| client.put("kept", "yes", None).await.unwrap());
+
     up.apply("asleep: true", "");
     up.wait("hibernation", LIMIT, |status| status.is("Asleep") && !status.is("Degraded"));
     up.kill();
     assert_eq!(up.processes(), [0; 0]);
+
     up.apply("tls: {client: {extraNames: [etcd.example.org, 'fd00:0::1']}}", "");
     up.run();
     up.wait_ready(3);
     assert_eq!(up.names(), names);
     assert_eq!(with_client(&up, async |mut client| client.get("kept", None).await.unwrap().count()), 1);
+
     let presented = fs::read_to_string(up.member_dir(&names[0]).join("tls/client/tls.crt")).unwrap();
     let presented = Certificate::read(&presented).unwrap().names;
     assert!(

@@ -108,9 +108,10 @@ pub fn majority_lost(kill: bool) {
     std::thread::sleep(Duration::from_secs(10));
     let status = up.status();
     let message = &status.condition("QuorumLost").unwrap().message;
-    let advice = match kill {
-        true => ["to continue with the data of", "`quorate recover`"],
-        false => ["take a snapshot immediately with `etcdctl snapshot save`", "do not stop them"],
+    let advice = if kill {
+        ["to continue with the data of", "`quorate recover`"]
+    } else {
+        ["take a snapshot immediately with `etcdctl snapshot save`", "do not stop them"]
     };
     for expected in [&lost[0], &lost[1], "no member is removed or wiped", advice[0], advice[1]] {
         assert!(message.contains(expected), "{expected:?} is not in {message:?}");

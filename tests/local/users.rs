@@ -26,10 +26,11 @@ fn etcdctl(up: &Up, dir: &Path, expected: &str) -> Command {
     let mut command = Command::new(up.binary.path.with_file_name("etcdctl"));
     command.current_dir(dir).args(["--command-timeout=30s", "--dial-timeout=30s"]);
     let read = |name| fs::read_to_string(dir.join(name)).unwrap();
-    match read("endpoints").starts_with("https") {
-        true => command.args(["--cacert=ca.crt", "--cert=tls.crt", "--key=tls.key"]),
-        false => command.env("ETCDCTL_USER", format!("{}:{}", read("username"), read("password"))),
-    };
+    if read("endpoints").starts_with("https") {
+        command.args(["--cacert=ca.crt", "--cert=tls.crt", "--key=tls.key"]);
+    } else {
+        command.env("ETCDCTL_USER", format!("{}:{}", read("username"), read("password")));
+    }
     command
         .arg("--endpoints")
         .arg(fs::read_to_string(dir.join("endpoints")).unwrap())

@@ -32,9 +32,10 @@ fn container(id: &str, labels: &[(&str, &str)]) -> Container {
 fn keys(labels: &[(&str, &str)]) -> Result<Vec<String>, Vec<String>> {
     let mut known = TrackedContainers::new(frame(vec![output(Format::Plain, "registrator")]));
     let update = known.put(container("e20f9c1a7656", labels), 0);
-    match update.refused.is_empty() {
-        true => Ok(known.desired_keys().entries.keys().map(|key| key.to_string()).collect()),
-        false => Err(update.refused),
+    if update.refused.is_empty() {
+        Ok(known.desired_keys().entries.keys().map(|key| key.to_string()).collect())
+    } else {
+        Err(update.refused)
     }
 }
 

@@ -21,9 +21,12 @@ fn pure_modules_use_no_crate_with_side_effects() {
     let pure: Vec<_> = (files
         .iter()
         .filter(|file| fs::read_to_string(file).unwrap().contains("#![deny(clippy::disallowed_macros")))
-    .map(|file| match file.ends_with("mod.rs") || file.ends_with("lib.rs") {
-        true => file.parent().unwrap().to_owned(),
-        false => file.with_extension(""),
+    .map(|file| {
+        if file.ends_with("mod.rs") || file.ends_with("lib.rs") {
+            file.parent().unwrap().to_owned()
+        } else {
+            file.with_extension("")
+        }
     })
     .collect();
     assert!(pure.contains(&tree::path("crates/quorate-plan/src")), "the planner is not among {pure:?}");

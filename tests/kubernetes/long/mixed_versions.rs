@@ -62,7 +62,7 @@ fn assert_operators_take_over(old: &Path, default_version: &str) {
 fn a_cluster_of_08effe3_with_certificates_in_secrets_keeps_its_pods() {
     let spec = "size: 3\ntls: {peer: {mode: Secret, secretName: leaf}, \
                 client: {mode: Secret, secretName: ca, plaintext: true}}";
-    let scenario = Scenario::of("quorate-mixed-tls", spec);
+    let scenario = Scenario::with_spec("quorate-mixed-tls", spec);
     let (home, now, year) = (&scenario.namespace, Timestamp::now(), SECONDS(365 * 24 * 3600));
     let ca = Authority::generate("ours", now, year).unwrap();
     let peers = format!("demo-peers.{}.svc.cluster.local", home.kubectl.name());

@@ -68,9 +68,11 @@ impl ClusterSnapshot {
             let restarts: Vec<_> = restarts.map(|restart| restart["restartCount"].to_string()).collect();
             format!("{} {} {}", named(item), text(&item["metadata"]["uid"]), restarts.join(" "))
         });
+
         let clusters = found.iter().filter(|object| object["kind"] == "EtcdCluster");
         let members =
             clusters.flat_map(|cluster| cluster["status"]["members"].as_array().cloned().unwrap_or_default());
+
         Self {
             objects: objects.collect(),
             members: members
@@ -106,7 +108,9 @@ pub fn assert_settled(namespace: &Namespace) {
         all.map(|item| format!("{} {}", named(&item), text(&item["metadata"]["resourceVersion"])))
             .collect::<Vec<_>>()
     };
-    let (start, before) = (Instant::now(), versions());
+
+    let start = Instant::now();
+    let before = versions();
     while start.elapsed() < SETTLED {
         thread::sleep(Duration::from_secs(5));
         assert_eq!(versions(), before, "the idle operator modified an object");

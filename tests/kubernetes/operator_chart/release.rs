@@ -6,9 +6,10 @@ use quorate_test::kubectl::{TIMEOUT_FLAG, kubectl_path};
 
 fn stdout(command: &mut Command) -> Result<String, String> {
     let output = command.current_dir(env!("CARGO_MANIFEST_DIR")).output().unwrap();
-    match output.status.success() {
-        true => Ok(String::from_utf8(output.stdout).unwrap()),
-        false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
+    if output.status.success() {
+        Ok(String::from_utf8(output.stdout).unwrap())
+    } else {
+        Err(String::from_utf8_lossy(&output.stderr).into_owned())
     }
 }
 
@@ -48,15 +49,19 @@ impl OlderChart {
             .file_name()
             .and_then(|name| name.to_str())
             .expect("QUORATE_RELEASED ends with the build name");
-        let (tree, values) = (dir.join("source"), format!("--set=image.tag={build}"));
+        let tree = dir.join("source");
+        let values = format!("--set=image.tag={build}");
+
         let chart = tempfile::tempdir().unwrap();
         let from = tree.join("charts/quorate/.");
         stdout(Command::new("cp").arg("-RL").arg(from).arg(chart.path())).unwrap();
+
         let file = chart.path().join("files/crds/quorate.dev_etcdclusters.yaml");
         let newer = fs::read_to_string(&file).unwrap();
         let older = newer.replace("    categories:\n", "    categories:\n    - outdated\n");
         assert_ne!(newer, older);
         fs::write(file, older).unwrap();
+
         Self { chart, values }
     }
 

@@ -43,24 +43,28 @@ pub struct Bucket {
 impl Bucket {
     /// Serves the requests that `reject` lets through.
     pub fn start(reject: impl Fn(&Request, &State) -> Option<Rejection> + Send + Sync + 'static) -> Self {
-        let (state, reject) = (Arc::new(Mutex::new(State::default())), Arc::new(reject));
+        let state = Arc::new(Mutex::new(State::default()));
+        let reject = Arc::new(reject);
         let shared = state.clone();
         let (_, url) = endpoint(move |mut client| {
             let Some(request) = Request::read(&client) else {
                 return;
             };
+
             let mut state = shared.lock().unwrap();
             let (status, headers, body) =
                 reject(&request, &state).map_or_else(|| state.serve(&request), error);
             drop(state);
+
             let head = format!(
                 "HTTP/1.1 {status} Status\r\nConnection: close\r\nETag: \"1\"\r\n{headers}\
                  Last-Modified: Thu, 01 Jan 2026 00:00:00 GMT\r\nContent-Length: {}\r\n\r\n",
                 body.len()
             );
-            let _ = client
-                .write_all(&[head.as_bytes(), if request.method == "HEAD" { &[] } else { &body }].concat());
+            let body: &[u8] = if request.method == "HEAD" { &[] } else { &body };
+            let _ = client.write_all(&[head.as_bytes(), body].concat());
         });
+
         Self { url, state }
     }
 
@@ -78,11 +82,13 @@ impl Request {
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let decode = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
         let query = query.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+
         let headers = head.lines().filter_map(|line| line.split_once(": "));
         let headers: BTreeMap<_, _> =
             headers.map(|(name, value)| (name.to_lowercase(), value.to_owned())).collect();
         let mut body = vec![0; headers.get("content-length").map_or(0, |length| length.parse().unwrap())];
         client.read_exact(&mut body).ok()?;
+
         Some(Self {
             method: method.to_owned(),
             key: decode(path.strip_prefix("/backups/").unwrap_or_default()),
@@ -141,7 +147,8 @@ impl State {
                 ok(format!("<DeleteResult>{}</DeleteResult>", deleted.collect::<Vec<_>>().concat()))
             }
             "DELETE" => {
-                if self.parts.remove(&key).is_none() && !request.has("uploadId") {
+                let had_parts = self.parts.remove(&key).is_some();
+                if !had_parts && !request.has("uploadId") {
                     self.objects.remove(&key);
                 }
                 ok("")
@@ -154,6 +161,7 @@ impl State {
         let Some(object) = self.objects.get(&request.key) else {
             return error((404, "NoSuchKey", "The specified key does not exist."));
         };
+
         let range = request
             .headers
             .get("range")
@@ -161,8 +169,9 @@ impl State {
         let Some((first, last)) = range else {
             return ok(object.clone());
         };
-        let (first, last) =
-            (first.parse().unwrap(), last.parse().unwrap_or(usize::MAX).min(object.len() - 1));
+
+        let first = first.parse().unwrap();
+        let last = last.parse().unwrap_or(usize::MAX).min(object.len() - 1);
         (
             206,
             format!("Content-Range: bytes {first}-{last}/{}\r\n", object.len()),
@@ -172,10 +181,13 @@ impl State {
 
     fn list(&mut self, request: &Request) -> Response {
         self.listings += 1;
+
         let parameter = |name| request.query.get(name).map_or("", String::as_str);
-        let (prefix, after) = (parameter("prefix"), parameter("start-after"));
-        let (token, limit) =
-            (parameter("continuation-token"), parameter("max-keys").parse().unwrap_or(PAGE).min(PAGE));
+        let prefix = parameter("prefix");
+        let after = parameter("start-after");
+        let token = parameter("continuation-token");
+        let limit = parameter("max-keys").parse().unwrap_or(PAGE).min(PAGE);
+
         let keys = self
             .objects
             .range(prefix.max(after).max(token).to_owned()..)
@@ -183,17 +195,24 @@ impl State {
         let keys = keys
             .take_while(|key| key.starts_with(prefix))
             .filter(|key| key.as_str() > after);
-        let entries =
-            keys.map(|key| match key[prefix.len()..].find('/').filter(|_| request.has("delimiter")) {
-                Some(slash) => &key[..=prefix.len() + slash],
-                None => key,
-            });
-        let mut previous = token;
-        let entries =
-            entries.filter(|entry| *entry > token && std::mem::replace(&mut previous, entry) != *entry);
-        let entries: Vec<_> = entries.take(limit + 1).collect();
+
+        let mut entries: Vec<&str> = Vec::new();
+        for key in keys {
+            let entry = match key[prefix.len()..].find('/') {
+                Some(slash) if request.has("delimiter") => &key[..=prefix.len() + slash],
+                _ => key.as_str(),
+            };
+            if entry > token && entries.last() != Some(&entry) {
+                entries.push(entry);
+            }
+            if entries.len() > limit {
+                break;
+            }
+        }
         let page: Vec<_> = entries.iter().take(limit).collect();
-        let (mut contents, mut prefixes) = (String::new(), String::new());
+
+        let mut contents = String::new();
+        let mut prefixes = String::new();
         for entry in &page {
             match self.objects.get(**entry) {
                 Some(object) => contents.push_str(&format!(
@@ -206,8 +225,12 @@ impl State {
                 }
             }
         }
-        let next = page.last().filter(|_| entries.len() > limit);
-        let next = next.map(|last| format!("<NextContinuationToken>{last}</NextContinuationToken>"));
-        ok(format!("<ListBucketResult>{contents}{prefixes}{}</ListBucketResult>", next.unwrap_or_default()))
+
+        let is_truncated = entries.len() > limit;
+        let next = match page.last() {
+            Some(last) if is_truncated => format!("<NextContinuationToken>{last}</NextContinuationToken>"),
+            _ => String::new(),
+        };
+        ok(format!("<ListBucketResult>{contents}{prefixes}{next}</ListBucketResult>"))
     }
 }

@@ -48,9 +48,12 @@ pub fn marks(store: &Path) -> Vec<Mark> {
 
 fn objects<T>(store: &Path, parse: fn(&str) -> Option<T>) -> Vec<T> {
     let entries = fs::read_dir(store).into_iter().flatten().map(|entry| entry.unwrap().path());
-    let found = entries.flat_map(|path| match path.is_dir() {
-        true => objects(&path, parse),
-        false => parse(path.to_str().unwrap()).into_iter().collect(),
+    let found = entries.flat_map(|path| {
+        if path.is_dir() {
+            objects(&path, parse)
+        } else {
+            parse(path.to_str().unwrap()).into_iter().collect()
+        }
     });
     found.collect()
 }

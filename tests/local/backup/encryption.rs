@@ -24,9 +24,10 @@ use crate::bad_input::wait_for;
 /// Returns the files below `dir` that contain `text`.
 pub fn containing(dir: &Path, text: &str) -> Vec<PathBuf> {
     let entries = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
-    let found = entries.flat_map(|path| match path.is_dir() {
-        true => containing(&path, text),
-        false => {
+    let found = entries.flat_map(|path| {
+        if path.is_dir() {
+            containing(&path, text)
+        } else {
             let bytes = fs::read(&path).unwrap_or_default();
             Vec::from_iter(String::from_utf8_lossy(&bytes).contains(text).then_some(path))
         }

@@ -20,6 +20,7 @@ pub fn lists_are_alike(up: &Up) {
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8(output.stdout).unwrap()
     };
+
     for format in ["simple", "table"] {
         let ours = up.succeed(&["member", "list", "-w", format]);
         let theirs = theirs(format);
@@ -27,9 +28,10 @@ pub fn lists_are_alike(up: &Up) {
         // etcdctl sorts by the ID or not at all, depending on its version.
         assert_eq!(lines(&ours), lines(&theirs), "{ours}\n{theirs}");
     }
+
     let json = |text: &str| serde_json::from_str::<serde_json::Value>(text).unwrap();
-    let (mut ours, mut theirs) =
-        (json(&up.succeed(&["member", "list", "-o", "json"])), json(&theirs("json")));
+    let mut ours = json(&up.succeed(&["member", "list", "-o", "json"]));
+    let mut theirs = json(&theirs("json"));
     for list in [&mut ours, &mut theirs] {
         // The responding member may differ.
         assert!(list["header"]["member_id"].take().is_u64());
@@ -46,9 +48,11 @@ pub fn takes_flags_beside_variables(up: &Up) {
     let dir = tempfile::tempdir().unwrap();
     let own = dir.path().join("etcdctl");
     symlink(env!("CARGO_BIN_EXE_quorate"), &own).unwrap();
+
     let files = [("cacert", "ca.crt"), ("cert", "client.crt"), ("key", "client.key")];
     let files = files.map(|(name, file)| (name, up.dir().join("tls").join(file).display().to_string()));
     let endpoint = endpoints(&up.dir()).remove(0);
+
     for minor in Minor::ALL {
         let theirs = binary(minor).path.with_file_name("etcdctl");
         let run = |path: &[&std::path::Path], variables: &[(&str, &str)], flags: &[String]| {
@@ -65,6 +69,7 @@ pub fn takes_flags_beside_variables(up: &Up) {
                 .output()
                 .unwrap()
         };
+
         let flag = |name: &str, value: &str| format!("--{name}={value}");
         let all: Vec<_> = files.iter().map(|(name, file)| flag(name, file)).collect();
         let endpoints = vec![flag("endpoints", &endpoint)];
@@ -78,6 +83,7 @@ pub fn takes_flags_beside_variables(up: &Up) {
             let output = run(&path, variables, &flags);
             assert!(output.status.success(), "etcdctl {minor} {variables:?} {flags:?}: {output:?}");
         }
+
         let alone = run(&path[..1], &[], &[]);
         assert_eq!(alone.status.code(), Some(4), "{alone:?}");
         assert!(String::from_utf8_lossy(&alone.stderr).contains("cannot find etcdctl in PATH"), "{alone:?}");

@@ -68,12 +68,13 @@ fn proxy(tls: bool) -> (u16, mpsc::Receiver<String>, String) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     let (sender, receiver) = mpsc::channel();
-    let serve = move |stream: TcpStream| match tls {
-        true => {
+    let serve = move |stream: TcpStream| {
+        if tls {
             let session = ServerConnection::new(Arc::clone(&config)).unwrap();
             relay(StreamOwned::new(session, stream), &sender)
+        } else {
+            relay(stream, &sender)
         }
-        false => relay(stream, &sender),
     };
     // The command opens one connection at a time. The thread runs until the test binary exits.
     thread::spawn(move || listener.incoming().flatten().map(serve).for_each(drop));
@@ -116,10 +117,11 @@ fn the_api_server_is_reached_through_the_proxy_that_kubectl_uses() {
     ] {
         let (port, requested, authority) = proxy(scheme == "https");
         let url = format!("{scheme}://{credentials}127.0.0.1:{port}");
-        let output = match by_environment {
-            true => status("", &[("HTTP_PROXY", &url)], &authority),
+        let output = if by_environment {
+            status("", &[("HTTP_PROXY", &url)], &authority)
+        } else {
             // The proxy-url in the kubeconfig overrides the environment.
-            false => status(&url, &[("HTTP_PROXY", "http://127.0.0.1:1"), ("NO_PROXY", "*")], &authority),
+            status(&url, &[("HTTP_PROXY", "http://127.0.0.1:1"), ("NO_PROXY", "*")], &authority)
         };
         assert_contains_all(&assert_exit_code(&output, 4), &["no EtcdCluster found in namespace a"]);
         assert_contains_all(&requested.try_recv().unwrap(), &[expected]);

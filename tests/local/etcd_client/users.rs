@@ -32,6 +32,7 @@ pub async fn alarms_and_users(seen: &mut RowCoverage) {
     assert_eq!(seen.record_raw(Call::AddLearner, &full), Class::Refused);
     let report = member.report().await.unwrap();
     assert_eq!((report.alarms, report.ready), (vec!["NOSPACE".to_owned()], true));
+
     let maintenance = kv.maintenance_client();
     let alarm = |action, alarm| {
         let mut maintenance = maintenance.clone();
@@ -46,6 +47,7 @@ pub async fn alarms_and_users(seen: &mut RowCoverage) {
     assert_eq!(seen.record_raw(Call::AddLearner, &error), Class::Broken);
     let report = member.report().await.unwrap();
     assert_eq!((report.alarms, report.ready), (vec!["CORRUPT".to_owned()], true));
+
     alarm(AlarmAction::Deactivate, AlarmType::Corrupt).await;
     assert!(member.report().await.unwrap().alarms.is_empty());
     kv.compact(member.report().await.unwrap().revision, None).await.unwrap();
@@ -77,12 +79,14 @@ pub async fn alarms_and_users(seen: &mut RowCoverage) {
     kv.user_grant_role("plain", "some").await.unwrap();
     let nobody = kv.user_get("nobody").await.unwrap_err();
     assert_eq!(seen.record_raw(Call::Remove, &nobody), Class::Forbidden);
+
     let open = member.report().await.unwrap();
     kv.auth_enable().await.unwrap();
     fails_as(member.members().await, Class::Forbidden, seen);
     fails_as(member.read_database().await, Class::Forbidden, seen);
     fails_as(member.hash_kv(0).await, Class::Forbidden, seen);
     assert_eq!(member.unconfirmed_members().await.unwrap().len(), 1);
+
     // Without credentials, the report is assembled from endpoints that need no authentication.
     let anonymous = member.report().await.unwrap();
     let known = |report: &Report| {
@@ -95,11 +99,13 @@ pub async fn alarms_and_users(seen: &mut RowCoverage) {
             && anonymous.applied_index > 0,
         "{anonymous:?}"
     );
+
     // That also works if the peer port is unreachable.
     let unreachable_peer =
         Endpoint { peer_url: "https://127.0.0.1:1".into(), ..endpoint(&cluster.members[0]) };
     let anonymous = MemberClient::new(unreachable_peer, Http::new(), None).report().await.unwrap();
     assert_eq!(known(&anonymous), known(&open));
+
     let url = cluster.members[0].client_url.clone();
     let login = |user: &str, password: &str| {
         let options = ConnectOptions::new().with_user(user, password).with_auto_token_refresh(false);
@@ -113,10 +119,12 @@ pub async fn alarms_and_users(seen: &mut RowCoverage) {
     assert_eq!(seen.record_raw(Call::Remove, &denied), Class::Forbidden);
     let denied = plain.hash_kv(0).await.unwrap_err();
     assert_eq!(seen.record_raw(Call::HashKv, &denied), Class::Forbidden);
+
     let mut root = login("root", "secret").await.unwrap();
     root.put("key", "value", None).await.unwrap();
     let overtaken = Box::pin(stale_auth_error(&root)).await;
     assert_eq!(seen.record_raw(Call::Remove, &overtaken), Class::RetryAfter(MILLIS(100)));
+
     // The token expires two seconds after its last use.
     let stale = loop {
         sleep(MILLIS(3_500)).await;

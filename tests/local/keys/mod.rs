@@ -44,13 +44,12 @@ fn with_client<T>(up: &Up, operation: impl AsyncFnOnce(&mut Client) -> T) -> T {
     let url = endpoints(&up.dir()).remove(0);
     let login = |name| fs::read_to_string(up.dir().join("login").join(name)).ok();
     runtime().block_on(async {
-        let mut client = match url.starts_with("https") {
-            true => connect_with(&url, &up.dir().join("tls")).await.unwrap(),
-            false => {
-                let login = login("username").zip(login("password"));
-                let options = login.map(|(user, password)| ConnectOptions::new().with_user(user, password));
-                Client::connect([&url], options).await.unwrap()
-            }
+        let mut client = if url.starts_with("https") {
+            connect_with(&url, &up.dir().join("tls")).await.unwrap()
+        } else {
+            let login = login("username").zip(login("password"));
+            let options = login.map(|(user, password)| ConnectOptions::new().with_user(user, password));
+            Client::connect([&url], options).await.unwrap()
         };
         operation(&mut client).await
     })

@@ -37,6 +37,7 @@ fn untrusted_clients_and_peers_are_rejected(minor: Minor) {
     // A new cluster uses TLS by default.
     let up = start(minor, UNSET);
     assert!(urls(&up).iter().all(|url| url.starts_with("https://")), "{:?}", urls(&up));
+
     // Run etcdctl with the `export` line that `up` logged, as a user would.
     let printed = || up.log().lines().find_map(|line| Some(line.split_once("export ")?.1.to_owned()));
     wait_until("the export line for etcdctl", || printed().is_some());
@@ -56,6 +57,7 @@ fn untrusted_clients_and_peers_are_rejected(minor: Minor) {
     let peer = of(&authority(&up, "peer"));
     let foreign = of(&Authority::generate("demo client authority", Timestamp::now(), DAY).unwrap());
     let good = of(&authority(&up, "client"));
+
     runtime().block_on(async {
         let accepts = async |key_pair: Option<(&str, &SecretKey)>| {
             serves(connect_as(&url, tls_config(&ca, key_pair).unwrap()).await).await
@@ -73,6 +75,7 @@ fn untrusted_clients_and_peers_are_rejected(minor: Minor) {
         );
         assert!(!serves(connect(&url.replace("https", "http")).await).await, "plain text");
     });
+
     let peer_url = up.status().members[0].peer_url.clone();
     peer_port_accepts_only_peers(
         &peer_url,
@@ -87,6 +90,7 @@ fn untrusted_clients_and_peers_are_rejected(minor: Minor) {
     for url in [&url, &peer_url] {
         assert_eq!(alert_for_tls_1_1(url), Some(70), "TLS 1.1 at {url}: protocol_version");
     }
+
     only_the_owner_reads_keys(&up);
 }
 
@@ -101,6 +105,7 @@ fn members_are_observed_without_credentials(minor: Minor) {
     let issued = authority.issue(&request, Timestamp::now(), DAY).unwrap();
     let own = tls_config(authority.certificate(), Some((&issued.certificate, &issued.key))).unwrap();
     let platform = ProcessPlatform::new(ClusterDir::new(up.dir()), Binaries::default(), 0);
+
     runtime().block_on(async {
         let mut root = connect(&up.status().members[0].client_url).await.unwrap();
         root.user_add("root", "", Some(etcd_client::UserAddOptions::new().with_no_pwd()))
@@ -109,17 +114,20 @@ fn members_are_observed_without_credentials(minor: Minor) {
         root.role_add("root").await.unwrap();
         root.user_grant_role("root", "root").await.unwrap();
         root.auth_enable().await.unwrap();
+
         let mut observed = quorate_hosts::process::probe(&platform).unwrap();
         observed.credentials.peer = Some(own.into());
         let members = format!("{}/members", up.status().members[0].peer_url);
         let reported = Http::with(observed.credentials.clone()).get(&members, SECONDS(10)).await;
         assert!(matches!(reported, Err(HttpError::NotSent(_) | HttpError::Lost(_))), "{reported:?}");
+
         let mut clients = Clients::new(Metrics::default().into());
         let world = observe_world(observed, &mut clients, Policy::default(), None).await;
         let Membership::Known(list) = &world.membership else {
             panic!("{:?}", world.membership)
         };
         assert_eq!(list.len(), 3, "{list:?}");
+
         let now = Timestamp::now();
         let status = plan::status::describe(&world, &plan::decide(&world, now), None, None, now);
         assert!(status.ready == "3/3" && status.is("Available") && status.leader.is_some(), "{status:?}");
@@ -142,6 +150,7 @@ fn peer_port_accepts_only_peers(url: &str, ca: &str, peer: &Issued, others: &[(&
                 .await
                 .map(|reply| reply.status)
         };
+
         assert_eq!(response(Some(peer)).await, Ok(200), "another certificate from the peer CA");
         for (description, own) in others {
             let response = response(*own).await;
@@ -152,6 +161,7 @@ fn peer_port_accepts_only_peers(url: &str, ca: &str, peer: &Issued, others: &[(&
             );
         }
     });
+
     assert_ne!(http_status(&members.replace("https", "http")), Some(200), "plain text");
 }
 
@@ -159,6 +169,7 @@ fn peer_port_accepts_only_peers(url: &str, ca: &str, peer: &Issued, others: &[(&
 fn alert_for_tls_1_1(url: &str) -> Option<u8> {
     let mut stream = TcpStream::connect(url.trim_start_matches("https://")).unwrap();
     stream.set_read_timeout(Some(SECONDS(10))).unwrap();
+
     let extensions: &[u8] = &[
         0, 10, 0, 4, 0, 2, 0, 23, // supported_groups: secp256r1
         0, 11, 0, 2, 1, 0, // ec_point_formats: uncompressed
@@ -168,13 +179,16 @@ fn alert_for_tls_1_1(url: &str) -> Option<u8> {
     hello.extend([0, 0, 4, 0xc0, 0x09, 0xc0, 0x0a, 1, 0]);
     hello.extend(u16::try_from(extensions.len()).unwrap().to_be_bytes());
     hello.extend(extensions);
+
     let mut handshake = vec![1, 0];
     handshake.extend(u16::try_from(hello.len()).unwrap().to_be_bytes());
     handshake.extend(hello);
+
     let mut record = vec![22, 3, 1];
     record.extend(u16::try_from(handshake.len()).unwrap().to_be_bytes());
     record.extend(handshake);
     stream.write_all(&record).unwrap();
+
     let mut response = [0; 7];
     stream.read_exact(&mut response).unwrap();
     (response[0] == 21).then_some(response[6])
@@ -201,6 +215,7 @@ pub fn assert_no_key_is_leaked(up: &Up) {
     // Search for a single line of each key, because a leak might not preserve line breaks.
     let canaries: Vec<&str> = keys.iter().filter_map(|key| key.lines().nth(1)).collect();
     assert!(canaries.len() >= 2 + 1 + 5 * 2 && canaries.iter().all(|line| line.len() > 40));
+
     let mut outputs = vec![
         ("the log of up".to_owned(), up.log()),
         ("quorate explain".to_owned(), up.succeed(&["explain"])),
@@ -218,6 +233,7 @@ pub fn assert_no_key_is_leaked(up: &Up) {
             String::from_utf8_lossy(&fs::read(&path).unwrap()).into_owned(),
         ));
     }
+
     assert!(up.log().contains("TRACE"), "trace logging is enabled");
     for (location, text) in outputs {
         assert!(!text.contains("PRIVATE KEY"), "{location}");

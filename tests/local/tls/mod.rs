@@ -73,14 +73,17 @@ fn under_load(up: &Up, description: &str, done: impl Fn(&ClusterStatus) -> bool,
     let before = up.status();
     let load = Load::start(&up.dir(), RATE);
     std::thread::sleep(SECONDS(1));
+
     let watch = Watch::begin(up);
     act(up);
     let elapsed = up.wait(description, CHANGE_TIMEOUT, done);
     let lowest = watch.lowest();
+
     std::thread::sleep(SECONDS(1));
     let outcome = load.finish();
     let terms = up.status().term.unwrap() - before.term.unwrap();
     println!("{description}: {elapsed:.1?}, {outcome}, term +{terms}, {lowest}");
+
     outcome.assert_uninterrupted(description);
     assert!(
         outcome.rejected * 100 < outcome.puts,
@@ -92,6 +95,7 @@ fn under_load(up: &Up, description: &str, done: impl Fn(&ClusterStatus) -> bool,
         lowest.by_status == 2 && lowest.by_readyz >= 2,
         "{description}: one member restarts at a time, {lowest}"
     );
+
     let ids =
         |status: &ClusterStatus| status.members.iter().map(|member| member.id.clone()).collect::<Vec<_>>();
     assert_eq!(ids(&before), ids(&up.status()), "{description}: no member was replaced");

@@ -31,9 +31,11 @@ fn settled(_: &World, decision: &Decision) -> bool {
 quorate_test::test_each_version!(certificates_are_renewed_without_a_restart);
 
 fn certificates_are_renewed_without_a_restart(minor: Minor) {
-    let (up, runtime) = (prepare(minor, SECURED), runtime());
+    let up = prepare(minor, SECURED);
+    let runtime = runtime();
     let world = runtime.block_on(reconcile_until(&up, settled));
     let pids = processes_below(&up.dir());
+
     let tls = up.dir().join("tls");
     let names: Vec<_> = world.incarnations.iter().map(|member| member.name.clone()).collect();
     let expiries = || {
@@ -46,6 +48,7 @@ fn certificates_are_renewed_without_a_restart(minor: Minor) {
             .collect::<Vec<_>>()
     };
     let first = expiries();
+
     let urls: Vec<_> = world.incarnations.iter().map(|member| member.client_url.clone()).collect();
     let load = Load::secured(Arc::new(move || urls.clone()), tls.clone(), RATE);
     // Run until all of the original certificates have expired.
@@ -53,6 +56,7 @@ fn certificates_are_renewed_without_a_restart(minor: Minor) {
     runtime.block_on(reconcile_until(&up, |_, _| Timestamp::now() > end));
     let outcome = load.finish();
     println!("{minor}: certificates renewed; {outcome}");
+
     assert!(expiries().iter().zip(&first).all(|(now, first)| now > first), "all certificates were renewed");
     assert_eq!(processes_below(&up.dir()), pids, "no process was restarted");
     assert_eq!((outcome.lost, outcome.rejected), (0, 0), "{outcome}");
@@ -67,6 +71,7 @@ fn certificates_are_renewed_without_a_restart(minor: Minor) {
             && up.member_pid(&restarted.0) != old
             && world.incarnations.iter().all(|member| member.report.is_some())
     }));
+
     let url = &world
         .incarnations
         .iter()
@@ -84,6 +89,7 @@ pub fn rotate_cas(up: &Up, description: &str) {
         up.succeed(&["rotate-certificates", "--wait", "--timeout", "5m"]);
         assert!(rotated(up, &before)(&up.status()), "the command returned too early");
     });
+
     for member in up.names() {
         for side in ["peer", "client"] {
             let new = authority(up, side);

@@ -7,9 +7,10 @@ use quorate_test::tree::{output_text, path, read, run};
 fn files(dir: &Path, root: &Path, found: &mut Vec<String>) {
     for entry in fs::read_dir(dir).unwrap() {
         let entry = entry.unwrap().path();
-        match entry.is_dir() {
-            true => files(&entry, root, found),
-            false => found.push(entry.strip_prefix(root).unwrap().to_str().unwrap().to_owned()),
+        if entry.is_dir() {
+            files(&entry, root, found);
+        } else {
+            found.push(entry.strip_prefix(root).unwrap().to_str().unwrap().to_owned());
         }
     }
 }

@@ -61,9 +61,11 @@ impl Link {
 
 impl Server {
     pub fn client(&self, link: &Link) -> Client {
-        let (server, link) = (self.clone(), link.clone());
+        let server = self.clone();
+        let link = link.clone();
         let service = service_fn(move |request| {
-            let (server, link) = (server.clone(), link.clone());
+            let server = server.clone();
+            let link = link.clone();
             async move { server.through(&link, request).await }
         });
         Client::new(service, "default")
@@ -85,8 +87,10 @@ impl Server {
     async fn through(&self, link: &Link, request: Request<Body>) -> Result<Response<Body>, BoxError> {
         let method = request.method().to_string();
         let body = request.into_body().collect_bytes().await?;
+
         let pause = Duration::from_millis(link.rng().u64(1..30));
         sleep(pause).await;
+
         match link.mode() {
             Mode::Unreachable => return std::future::pending().await,
             Mode::Slow(delay) if method != "GET" => sleep(delay).await,
@@ -122,6 +126,7 @@ impl Server {
                 }
             }
         }
+
         let response = self.handle(&method, &body);
         let pause = Duration::from_millis(link.rng().u64(1..30));
         sleep(pause).await;
@@ -131,6 +136,7 @@ impl Server {
     fn handle(&self, method: &str, body: &[u8]) -> Response<Body> {
         let mut store = self.0.lock().unwrap();
         store.calls += 1;
+
         let sent: Value = serde_json::from_slice(body).unwrap_or_default();
         match (method, store.lease.clone()) {
             ("GET" | "PATCH", None) => status(404, "NotFound"),
@@ -148,6 +154,7 @@ impl Server {
                 if *version != lease["metadata"]["resourceVersion"] {
                     return status(409, "Conflict");
                 }
+
                 for (field, value) in sent["spec"].as_object().unwrap() {
                     lease["spec"][field] = value.clone();
                 }

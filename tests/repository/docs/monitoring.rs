@@ -76,7 +76,7 @@ fn alerts_and_dashboard_use_metrics_that_exist() {
     known.extend(series::agent_metrics());
     known.extend(series::registrator_metrics());
     // Every supported etcd version must have the metrics.
-    let members: Vec<Families> = binaries().iter().map(series::of_etcd).collect();
+    let members: Vec<Families> = binaries().iter().map(series::etcd_member_metrics).collect();
     assert!(
         members.len() >= 3,
         "only {} versions of etcd are installed: `make test` fetches them",
@@ -195,10 +195,11 @@ fn every_alert_is_tested_to_fire_and_to_stay_silent() {
             .flat_map(|test| test["alert_rule_test"].as_array().into_iter().flatten())
         {
             let name = check["alertname"].as_str().unwrap().to_owned();
-            match check["exp_alerts"].as_array().is_some_and(|all| !all.is_empty()) {
-                true => fires.insert(name),
-                false => silent.insert(name),
-            };
+            if check["exp_alerts"].as_array().is_some_and(|all| !all.is_empty()) {
+                fires.insert(name);
+            } else {
+                silent.insert(name);
+            }
         }
     }
     let names: BTreeSet<_> = alerts().into_iter().map(|alert| alert.name).collect();

@@ -124,9 +124,10 @@ fn section(
         } else {
             ""
         };
-        let label = match field["properties"].is_object() || field["items"]["properties"].is_object() {
-            true => format!("[`{name}`](#{})", anchor(&format!("{path}.{name}"))),
-            false => format!("`{name}`"),
+        let label = if field["properties"].is_object() || field["items"]["properties"].is_object() {
+            format!("[`{name}`](#{})", anchor(&format!("{path}.{name}")))
+        } else {
+            format!("`{name}`")
         };
         writeln!(page, "| {label} | {}{must} | {} |", kind(field), meaning.trim()).unwrap();
     }
@@ -351,7 +352,7 @@ fn the_metrics_page_matches_the_registries() {
                     This page lists Quorate's own metrics. Each member also serves etcd's metrics. See \
                     [Set up monitoring](../guides/monitoring.md).\n"
         .to_owned();
-    let mut local = series::of_local_mode();
+    let mut local = series::local_mode_metrics();
     let (shared, operator): (Families, Families) = series::operator_metrics()
         .into_iter()
         .partition(|(name, family)| local.get(name) == Some(family));

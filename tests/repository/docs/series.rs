@@ -48,6 +48,7 @@ pub fn read(page: &str) -> Families {
             _ => {}
         }
     }
+
     let mut families = Families::new();
     for line in page.lines().filter(|line| !line.starts_with('#') && !line.is_empty()) {
         let name = line.split(['{', ' ']).next().unwrap();
@@ -62,6 +63,7 @@ pub fn read(page: &str) -> Families {
             "_total" | "_info" => name,
             _ => base,
         };
+
         let family = families.entry(reported.to_owned()).or_insert_with(|| described[base].clone());
         if let Some((_, rest)) = line.split_once('{') {
             let labels = rest.rsplit_once('}').unwrap().0;
@@ -73,6 +75,7 @@ pub fn read(page: &str) -> Families {
             );
         }
     }
+
     families
 }
 
@@ -98,6 +101,7 @@ fn status(leader: &str) -> ClusterStatus {
         authority_expires: Some("2036-01-01T00:00:00Z".into()),
         ..SideStatus::default()
     };
+
     ClusterStatus {
         leader: Some(leader.into()),
         members: vec![member],
@@ -139,6 +143,7 @@ fn count_into(metrics: &Arc<telemetry::metrics::Metrics>) {
         unfit: Vec::new(),
         pod: None,
     };
+
     metrics.step("Start", "done");
     metrics.record_pass(Duration::ZERO, &desired, &status("a"));
     let base = Base { revision: 1, time: jiff::Timestamp::UNIX_EPOCH, bytes: 1 };
@@ -149,7 +154,7 @@ fn count_into(metrics: &Arc<telemetry::metrics::Metrics>) {
 }
 
 /// The metrics of `quorate up`.
-pub fn of_local_mode() -> Families {
+pub fn local_mode_metrics() -> Families {
     let metrics = telemetry::metrics::Metrics::default().of_cluster("", "demo");
     count_into(&metrics);
     read(&metrics.render().unwrap())
@@ -158,7 +163,7 @@ pub fn of_local_mode() -> Families {
 /// The metrics that an agent has in addition to those of `quorate up`.
 pub fn agent_metrics() -> Families {
     let mut own = read(&telemetry::metrics::Metrics::of_agent(false).render().unwrap());
-    let local = of_local_mode();
+    let local = local_mode_metrics();
     own.retain(|name, _| !local.contains_key(name));
     own
 }
@@ -168,12 +173,14 @@ pub fn operator_metrics() -> Families {
     let metrics = telemetry::metrics::Metrics::of_operator();
     let cluster = metrics.of_cluster("default", "demo");
     count_into(&cluster);
+
     let operator = metrics.operator();
     operator.leader(true);
     operator.reconciled("clusters", "done");
     drop(operator.waiting("clusters"));
     operator.called("get", "pods".into(), "200".into(), Duration::ZERO);
     operator.event("sent");
+
     read(&metrics.render().unwrap())
 }
 
@@ -193,9 +200,10 @@ pub fn registrator_metrics() -> Families {
 }
 
 /// The metrics of a real member that has peers.
-pub fn of_etcd(binary: &Binary) -> Families {
+pub fn etcd_member_metrics(binary: &Binary) -> Families {
     let cluster = Cluster::start(binary, 3, &[]);
     let address = cluster.members[0].metrics_url.strip_prefix("http://").unwrap().to_owned();
+
     let mut page = String::new();
     // Round trips to peers are measured only after the members have connected.
     quorate_test::etcd::wait_until("round trips are measured", || {
@@ -205,5 +213,6 @@ pub fn of_etcd(binary: &Binary) -> Families {
         stream.read_to_string(&mut page).unwrap();
         page.contains("\netcd_network_peer_round_trip_time_seconds_bucket{")
     });
+
     read(page.split_once("\r\n\r\n").unwrap().1)
 }

@@ -128,11 +128,14 @@ impl Model {
         let divergent = self
             .divergent_voter()
             .is_some_and(|uid| question.members.iter().any(|(_, id)| *id == id_of(uid)));
-        let outcome = match divergent && question.members.len() > 1 {
-            _ if self.faulty && self.rng.per_mille(150) => Outcome::Unclear("they compacted".into()),
-            true => Outcome::Differ(Vec::new()),
-            false if all => Outcome::Agree,
-            false => Outcome::Unclear("somebody is silent".into()),
+        let outcome = if self.faulty && self.rng.per_mille(150) {
+            Outcome::Unclear("they compacted".into())
+        } else if divergent && question.members.len() > 1 {
+            Outcome::Differ(Vec::new())
+        } else if all {
+            Outcome::Agree
+        } else {
+            Outcome::Unclear("somebody is silent".into())
         };
         let end = now + self.rng.between(50, 3000);
         self.comparisons.running = Some((end, question.answered(at(end), Duration::ZERO, outcome)));

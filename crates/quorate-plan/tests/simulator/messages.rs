@@ -27,9 +27,10 @@ pub fn check(world: &World, now: Timestamp) -> Result<(), Violation> {
     let expected = results(world, now);
     let restore = |text: String, (random, original): &(String, String)| text.replace(random, original);
     let found = originals.iter().fold(results(&scrambled, now), restore);
-    match found == expected {
-        true => Ok(()),
-        false => Err(Violation::new("messages decide nothing", format!("{expected}\nbecame\n{found}"))),
+    if found == expected {
+        Ok(())
+    } else {
+        Err(Violation::new("messages decide nothing", format!("{expected}\nbecame\n{found}")))
     }
 }
 

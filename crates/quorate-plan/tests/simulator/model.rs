@@ -296,13 +296,13 @@ impl Model {
                     Process::Blocked { why: "its port is taken".into(), at: at(*when) }
                 }
             },
-            data: match self.is_cut_off() {
+            data: if self.is_cut_off() {
                 // While the members are unreachable, only what has been recorded is known.
-                true => Data::known(member.started && self.formed.is_some(), member.started),
-                false if member.corrupt && member.has_data && member.exits >= 2 && !member.running() => {
-                    Data { started: member.started, contents: Contents::Inspected(Integrity::CorruptLog) }
-                }
-                false => Data::known(member.started, member.has_data),
+                Data::known(member.started && self.formed.is_some(), member.started)
+            } else if member.corrupt && member.has_data && member.exits >= 2 && !member.running() {
+                Data { started: member.started, contents: Contents::Inspected(Integrity::CorruptLog) }
+            } else {
+                Data::known(member.started, member.has_data)
             },
             supervised: self.supervised,
             supervisor_responded: self.in_place.is_edited(),

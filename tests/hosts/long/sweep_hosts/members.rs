@@ -24,13 +24,17 @@ impl Members {
         for tracked in self.0.values_mut().filter(|tracked| !on.contains(&tracked.host)) {
             tracked.member.state = State::Down;
         }
-        on.iter().for_each(|host| self.observe_host(hosts, *host));
+        for host in on {
+            self.observe_host(hosts, *host);
+        }
+
         let mut up = self.0.values().filter(|tracked| tracked.member.state == State::Up);
         if let Some(voters) = up.find_map(|tracked| voters(hosts, tracked.host)) {
-            self.0
-                .iter_mut()
-                .for_each(|(name, tracked)| tracked.member.is_voter = voters.contains(name));
+            for (name, tracked) in &mut self.0 {
+                tracked.member.is_voter = voters.contains(name);
+            }
         }
+
         self.0.values().map(|tracked| tracked.member.clone()).collect()
     }
 
@@ -49,12 +53,14 @@ impl Members {
                done"#
         ));
         let found = BTreeMap::from_iter(lines.lines().map(|line| line.split_once(' ').unwrap()));
+
         for (name, tracked) in self.0.iter_mut().filter(|(_, tracked)| tracked.host == host) {
             tracked.member.has_data = found.contains_key(name.as_str());
             if !tracked.member.has_data {
                 tracked.member.state = State::Stopped;
             }
         }
+
         for (name, numbers) in found {
             let now: [u32; 3] = Vec::from_iter(numbers.split(' ').map(|number| number.parse().unwrap()))
                 .try_into()
@@ -68,6 +74,7 @@ impl Members {
             };
             let Tracked { member, last_up, .. } =
                 self.0.entry(name.into()).or_insert(Tracked { host, member, last_up: now });
+
             let [pid, signals, crashes] = now;
             if member.state == State::Up && pid != last_up[0] {
                 member.state = if signals <= last_up[1] && crashes > last_up[2] {
@@ -76,8 +83,10 @@ impl Members {
                     State::Stopped
                 };
             }
+
             if member.state != State::Up && pid != 0 && is_live(hosts, host) {
-                (member.state, *last_up) = (State::Up, now);
+                member.state = State::Up;
+                *last_up = now;
             }
         }
     }
@@ -102,6 +111,10 @@ fn voters(hosts: &Hosts, host: usize) -> Option<Vec<String>> {
             hosts.address(host)
         ),
     );
+    if list.is_empty() {
+        return None;
+    }
+
     let voters = list.lines().filter(|line| line.ends_with("false"));
-    (!list.is_empty()).then(|| voters.map(|line| line.split(", ").nth(2).unwrap().to_owned()).collect())
+    Some(voters.map(|line| line.split(", ").nth(2).unwrap().to_owned()).collect())
 }

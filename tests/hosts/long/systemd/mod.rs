@@ -24,6 +24,7 @@ fn etcd_pids(hosts: &Hosts) -> [String; 3] {
 /// Reboots hosts at once, and asserts that each shutdown stopped etcd in time and in the right order.
 fn reboot_cleanly(hosts: &Hosts, rebooted: &[usize]) {
     hosts.reboot(rebooted);
+
     for host in rebooted {
         let journal = hosts.sh(*host, "journalctl --boot -1 --output cat");
         let order = ["Stopped quorate.service", "etcd is stopped", "Stopping networking.service"];
@@ -37,10 +38,12 @@ fn reboot_cleanly(hosts: &Hosts, rebooted: &[usize]) {
 
 /// Reboots the leader's host without a drain, and asserts that etcd handed over its leadership.
 fn reboot_leader(hosts: &Hosts) {
-    let (members, leader) = (hosts.wait_healthy(), hosts.leader());
+    let members = hosts.wait_healthy();
+    let leader = hosts.leader();
     let count = format!("grep -c 'leadership transfer finished' {MEMBERS}/demo-*/etcd.log || true");
     let transfers = || hosts.sh(leader, &count).parse::<u32>().unwrap();
     let before = transfers();
+
     reboot_cleanly(hosts, &[leader]);
     assert_eq!(transfers(), before + 1);
     assert_eq!(hosts.wait_healthy(), members);

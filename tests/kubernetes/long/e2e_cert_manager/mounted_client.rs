@@ -31,9 +31,10 @@ impl<'n> Mount<'n> {
     /// Updates the files if the Secret has changed.
     pub fn refresh(&self) {
         let data = secret(self.namespace, "demo-client").unwrap();
-        if self.current.replace(data.clone()) != data {
-            let (files, link) =
-                (tempfile::tempdir_in(&self.dir).unwrap().keep(), self.dir.path().join("..new"));
+        let previous = self.current.replace(data.clone());
+        if previous != data {
+            let files = tempfile::tempdir_in(&self.dir).unwrap().keep();
+            let link = self.dir.path().join("..new");
             clients::fetch(self.namespace, &files);
             symlink(files, &link).unwrap();
             fs::rename(link, self.dir.path().join("..data")).unwrap();

@@ -60,7 +60,7 @@ impl Connection {
     }
 
     /// Sets the process to kill.
-    pub fn of(&self, pid: u32) {
+    pub fn set_pid(&self, pid: u32) {
         self.0.lock().unwrap().pid = Some(pid);
     }
 
@@ -103,40 +103,47 @@ impl Connection {
         if state.dead {
             return Action::Never;
         }
+
         if call.watches() {
             let kind = call.path.split('?').next().unwrap_or_default().to_owned();
-            state.resumed_watches += usize::from(!state.followed.insert(kind.clone()));
+            let is_first_watch = state.followed.insert(kind.clone());
+            if !is_first_watch {
+                state.resumed_watches += 1;
+            }
             return if state.expired.remove(&kind) {
                 Action::Expired
             } else {
                 Action::Pass
             };
         }
+
         if call.lists()
             && let Some(old) = state.script.stale.remove(&call.path)
         {
             state.faults += 1;
             return Action::Recorded(old);
         }
+
         if call.writes() {
             state.writes += 1;
-            match state.script.kill {
-                Some(kill) if kill.at == state.writes => {
-                    // No later call of this process is forwarded.
-                    state.dead = true;
-                    return Action::Die(kill.forwarded);
-                }
-                _ => {}
+            if let Some(kill) = state.script.kill
+                && kill.at == state.writes
+            {
+                // No later call of this process is forwarded.
+                state.dead = true;
+                return Action::Die(kill.forwarded);
             }
             if state.script.lost == Some(state.writes) {
                 state.faults += 1;
                 return Action::Inject(Fault::Cut(true));
             }
         }
+
         if state.rng.u64(..100) < state.script.faults {
             state.faults += 1;
             return Action::Inject(Fault::any(&mut state.rng, call.writes()));
         }
+
         Action::Pass
     }
 
@@ -151,24 +158,28 @@ impl Connection {
             Action::Recorded(old) => json(200, old),
             Action::Expired => status(410),
             Action::Never => std::future::pending().await,
-            Action::Die(first) => {
+            Action::Die(forward_first) => {
                 // Two writes may arrive together, and the earlier one must complete before the kill.
                 while self.0.lock().unwrap().in_flight > 0 {
                     tokio::time::sleep(Duration::from_millis(2)).await;
                 }
-                if first {
+                if forward_first {
                     self.pass(&call, response).await;
                 }
+
                 let pid = self.0.lock().unwrap().pid.expect("the PID is set before the first write");
                 // The process may have exited already.
                 let _ = kill_process(Pid::from_raw(pid.cast_signed()).unwrap(), Signal::KILL);
                 std::future::pending().await
             }
             Action::Inject(fault) => {
-                let (Fault::Respond(_, first) | Fault::Cut(first) | Fault::Silence(first)) = fault;
-                if first {
+                let (Fault::Respond(_, forward_first)
+                | Fault::Cut(forward_first)
+                | Fault::Silence(forward_first)) = fault;
+                if forward_first {
                     self.pass(&call, response).await;
                 }
+
                 match fault {
                     Fault::Respond(code, _) => status(code),
                     Fault::Cut(_) => cut(),
@@ -185,6 +196,7 @@ impl Connection {
         let Ok(response) = response else {
             cut()
         };
+
         let (mut parts, body) = response.into_parts();
         parts.headers.remove(header::CONTENT_LENGTH);
         parts.headers.remove(header::TRANSFER_ENCODING);
@@ -195,10 +207,12 @@ impl Connection {
             };
             return Response::from_parts(parts, watches::follow(body, watches, rng));
         }
+
         let Ok(body) = body.collect().await else {
             cut()
         };
         let body = body.to_bytes();
+
         let mut state = self.0.lock().unwrap();
         if call.writes() && parts.status.is_success() {
             let path = call.path.split('?').next().unwrap_or_default();
@@ -207,6 +221,7 @@ impl Connection {
         if call.lists() && parts.status.is_success() {
             state.recorded.insert(call.path.clone(), body.to_vec());
         }
+
         Response::from_parts(parts, Body::from(body))
     }
 }

@@ -33,7 +33,11 @@ impl<'w> CrashLoop<'w> {
     /// Restarts the operator whenever it is killed, until `done` returns true, and prints the number of
     /// restarts.
     pub fn until(&mut self, description: &str, done: impl Fn(&Observation) -> bool + Send) -> Observation {
-        let (start, runs, killed, writes) = (Instant::now(), self.runs, self.killed, self.writes);
+        let start = Instant::now();
+        let runs = self.runs;
+        let killed = self.killed;
+        let writes = self.writes;
+
         let scenario = self.scenario;
         std::thread::scope(|scope| {
             // An observation takes longer than a process lives, and must not delay the next process.
@@ -43,6 +47,7 @@ impl<'w> CrashLoop<'w> {
                 std::thread::sleep(Duration::from_millis(5));
             }
             let observed = observing.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+
             scenario.report(&format!(
                 "{description}: {} started, {} killed, {} writes, {:.1} s",
                 self.runs - runs,
@@ -71,10 +76,12 @@ impl<'w> CrashLoop<'w> {
                 "the operator exited without being killed\n{}",
                 operator.log()
             );
+
             self.killed += 1;
             self.faults += operator.connection.faults();
             self.writes += operator.connection.writes().len();
         }
+
         self.runs += 1;
         self.current = Some(self.scenario.operator((self.script)(self.runs)));
     }

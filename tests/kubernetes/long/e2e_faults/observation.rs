@@ -62,7 +62,7 @@ fn names(objects: &Objects) -> Vec<&str> {
 
 impl Observation {
     /// Observes the cluster `demo`.
-    pub fn of(namespace: &TestNamespace) -> Self {
+    pub fn take(namespace: &TestNamespace) -> Self {
         namespace.wait_for(async {
             let pods: Vec<Pod> = all(namespace).await;
             let ips = pods.iter().filter_map(|pod| pod.status.as_ref()?.pod_ip.clone());
@@ -87,8 +87,8 @@ impl Observation {
 
     /// Returns the etcd cluster ID recorded in the EtcdCluster's annotation.
     pub fn recorded(&self) -> Option<u64> {
-        let written = self.cluster.as_ref()?.annotations().get(labels::FORMED)?;
-        u64::from_str_radix(written.split_once('/')?.1, 16).ok()
+        let annotation = self.cluster.as_ref()?.annotations().get(labels::FORMED)?;
+        u64::from_str_radix(annotation.split_once('/')?.1, 16).ok()
     }
 
     /// Returns whether the status is up to date with the spec and reports `size` ready members.
@@ -99,6 +99,7 @@ impl Observation {
         let Some(status) = &cluster.status else {
             return false;
         };
+
         status.is("Ready")
             && status.observed_generation == cluster.metadata.generation
             && (status.size, status.ready_members) == (size, size)
@@ -112,7 +113,7 @@ impl Observation {
 
     /// Describes each difference from a settled cluster of `size` members.
     pub fn deviations(&self, size: i64) -> Vec<String> {
-        let mut wrong = Vec::new();
+        let mut deviations = Vec::new();
         let status = self
             .cluster
             .as_ref()
@@ -120,25 +121,29 @@ impl Observation {
             .unwrap_or_default();
         let expected: Vec<_> = status.members.iter().map(|member| member.name.as_str()).collect();
         if !self.ready(size) {
-            wrong.push(format!("the status is {}", serde_json::to_string(&status).unwrap()));
+            deviations.push(format!("the status is {}", serde_json::to_string(&status).unwrap()));
         }
+
         let kinds = [("EtcdMembers", &self.members), ("Pods", &self.pods), ("PVCs", &self.pvcs)];
         for (kind, present) in kinds {
             if names(present) != expected {
-                wrong.push(format!("the {kind} are {:?}, but the members are {expected:?}", names(present)));
+                deviations
+                    .push(format!("the {kind} are {:?}, but the members are {expected:?}", names(present)));
             }
         }
         if names(&self.services) != ["demo", "demo-peers"] || self.budgets.len() != 1 {
-            wrong.push(format!(
+            deviations.push(format!(
                 "Services {:?}, PodDisruptionBudgets {:?}",
                 names(&self.services),
                 names(&self.budgets)
             ));
         }
+
         let secrets = self.expected_secrets(&expected);
         if names(&self.secrets) != secrets {
-            wrong.push(format!("the Secrets are {:?}, expected {secrets:?}", names(&self.secrets)));
+            deviations.push(format!("the Secrets are {:?}, expected {secrets:?}", names(&self.secrets)));
         }
+
         let etcd = self.etcd.clone().unwrap_or_default();
         let mut voters: Vec<_> = etcd
             .members
@@ -148,16 +153,17 @@ impl Observation {
             .collect();
         voters.sort_unstable();
         if voters != expected || etcd.members.len() != voters.len() {
-            wrong.push(format!("etcd lists {:x?}, but the members are {expected:?}", etcd.members));
+            deviations.push(format!("etcd lists {:x?}, but the members are {expected:?}", etcd.members));
         }
         if self.recorded() != Some(etcd.cluster) {
-            wrong.push(format!(
+            deviations.push(format!(
                 "etcd's cluster ID is {:x}, but {:x?} is recorded",
                 etcd.cluster,
                 self.recorded()
             ));
         }
-        wrong
+
+        deviations
     }
 
     /// Returns the sorted names of the Secrets expected for these members. A plain-text cluster has none.
@@ -167,6 +173,7 @@ impl Observation {
         if mode == Some("Disabled") {
             return Vec::new();
         }
+
         let own = ["demo-client", "demo-client-ca", "demo-peer-ca"].map(str::to_owned);
         let mut all: Vec<_> = members.iter().map(|name| format!("{name}-tls")).chain(own).collect();
         all.sort_unstable();

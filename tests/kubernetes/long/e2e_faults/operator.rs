@@ -42,8 +42,10 @@ impl Operator {
     ) -> Self {
         let (connection, server) = proxy.connect(script);
         let dir = tempfile::tempdir().unwrap();
-        let (kubeconfig, log) = (dir.path().join("kubeconfig"), dir.path().join("log"));
+        let kubeconfig = dir.path().join("kubeconfig");
+        let log = dir.path().join("log");
         std::fs::write(&kubeconfig, config(&server)).unwrap();
+
         let address = format!("127.0.0.1:{}", free_port());
         let mut command = Command::new(binary);
         command
@@ -57,8 +59,9 @@ impl Operator {
             Some(identity) => command.args(["--identity", identity]),
             None => command.arg("--no-leader-election"),
         };
+
         let child = command.spawn().unwrap();
-        connection.of(child.id());
+        connection.set_pid(child.id());
         Self { child, log, address, connection, _dir: dir }
     }
 

@@ -37,6 +37,7 @@ impl Proxy {
             .enable_all()
             .build()
             .unwrap();
+
         let connections = Connections::default();
         let listener = runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).unwrap();
         let address = listener.local_addr().unwrap();
@@ -45,6 +46,7 @@ impl Proxy {
             .fallback(any(forward))
             .with_state((client, Arc::clone(&connections)));
         runtime.spawn(async move { axum::serve(listener, app).await });
+
         Self { address, connections, _runtime: runtime }
     }
 
@@ -76,17 +78,19 @@ async fn forward(
     let path = parts.uri.path_and_query().map(ToString::to_string).unwrap_or_default();
     let (number, rest) = path[1..].split_once('/').unwrap_or_else(|| panic!("{path} names no process"));
     let connection = connections.lock().unwrap()[number.parse::<usize>().unwrap()].clone();
+
     let path = format!("/{rest}");
     let body = axum::body::to_bytes(body, LIMIT).await.unwrap_or_default();
-    let mut onward = Request::builder().method(parts.method.clone()).uri(&path);
+    let mut upstream_request = Request::builder().method(parts.method.clone()).uri(&path);
     for (name, value) in &parts.headers {
         if ![header::HOST, header::CONNECTION, header::CONTENT_LENGTH].contains(name) {
-            onward = onward.header(name, value);
+            upstream_request = upstream_request.header(name, value);
         }
     }
-    let onward = onward.body(kube::client::Body::from(body)).unwrap();
+    let upstream_request = upstream_request.body(kube::client::Body::from(body)).unwrap();
+
     let call = Call { method: parts.method, path };
     // Use a separate task, so that the call completes even if the caller disconnects.
-    let carried = tokio::spawn(connection.forward(call, async move { client.send(onward).await }));
-    carried.await.unwrap_or_else(|error| resume_unwind(error.into_panic()))
+    let task = tokio::spawn(connection.forward(call, async move { client.send(upstream_request).await }));
+    task.await.unwrap_or_else(|error| resume_unwind(error.into_panic()))
 }

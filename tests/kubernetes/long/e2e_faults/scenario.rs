@@ -30,29 +30,40 @@ struct History {
     keys: usize,
 }
 
+impl History {
+    fn assert_same_cluster(&mut self, id: u64, observed: &Observation) {
+        if self.former == Some(id) {
+            return;
+        }
+
+        let first = *self.cluster_id.get_or_insert(id);
+        assert_eq!(id, first, "the cluster ID changed from {first:x} to {id:x}\n{observed:#?}");
+    }
+}
+
 pub struct Scenario {
     pub namespace: TestNamespace,
     pub proxy: Proxy,
-    seen: Mutex<History>,
+    history: Mutex<History>,
     started_at: Instant,
 }
 
 impl Scenario {
     /// Applies a plain-text cluster of three members. No operator is running yet.
     pub fn new(prefix: &str) -> Self {
-        Self::of(prefix, "size: 3")
+        Self::with_spec(prefix, "size: 3")
     }
 
     /// Like `new`, with TLS. The test observes etcd through the plain-text client port.
     pub fn under_tls(prefix: &str) -> Self {
-        Self::of(prefix, TLS)
+        Self::with_spec(prefix, TLS)
     }
 
     /// Like `new`, with another spec.
-    pub fn of(prefix: &str, spec: &str) -> Self {
+    pub fn with_spec(prefix: &str, spec: &str) -> Self {
         let namespace = TestNamespace::new(prefix);
         namespace.apply("demo", spec);
-        Self { namespace, proxy: Proxy::start(), seen: Mutex::default(), started_at: Instant::now() }
+        Self { namespace, proxy: Proxy::start(), history: Mutex::default(), started_at: Instant::now() }
     }
 
     /// Starts an operator without leader election.
@@ -81,34 +92,32 @@ impl Scenario {
 
     /// Observes the cluster and asserts that its ID has not changed.
     pub fn observe(&self) -> Observation {
-        let observed = Observation::of(&self.namespace);
-        let mut seen = self.seen.lock().unwrap();
-        let etcd = observed.etcd.as_ref().map(|etcd| etcd.cluster);
-        for id in [observed.recorded(), etcd.filter(|_| observed.recorded().is_some())]
-            .into_iter()
-            .flatten()
-        {
-            if seen.former == Some(id) {
-                continue;
+        let observed = Observation::take(&self.namespace);
+        let mut history = self.history.lock().unwrap();
+
+        if let Some(recorded_id) = observed.recorded() {
+            history.assert_same_cluster(recorded_id, &observed);
+            if let Some(etcd) = &observed.etcd {
+                history.assert_same_cluster(etcd.cluster, &observed);
             }
-            let first = *seen.cluster_id.get_or_insert(id);
-            assert_eq!(id, first, "the cluster ID changed from {first:x} to {id:x}\n{observed:#?}");
         }
+
         if let Some(etcd) = &observed.etcd {
-            seen.member_ids.extend(etcd.members.iter().map(|(id, _, _)| id));
+            history.member_ids.extend(etcd.members.iter().map(|(id, _, _)| id));
         }
+
         observed
     }
 
     /// Allows the cluster ID to change once.
     pub fn expect_another_cluster(&self) {
-        let mut seen = self.seen.lock().unwrap();
-        seen.former = seen.cluster_id.take();
+        let mut history = self.history.lock().unwrap();
+        history.former = history.cluster_id.take();
     }
 
     /// Returns how many distinct member IDs have been observed.
     pub fn member_ids(&self) -> usize {
-        self.seen.lock().unwrap().member_ids.len()
+        self.history.lock().unwrap().member_ids.len()
     }
 
     /// Observes the cluster until `done` returns true.
@@ -173,6 +182,7 @@ impl Scenario {
             }
             None
         };
+
         self.namespace
             .wait_for(find)
             .unwrap_or_else(|| panic!("no member responds\n{}", self.diagnostics(&observed)))
@@ -181,14 +191,14 @@ impl Scenario {
     /// Writes keys that `assert_nothing_lost` later checks.
     pub fn write(&self) {
         let mut client = self.client();
-        let first = self.seen.lock().unwrap().keys;
+        let first = self.history.lock().unwrap().keys;
         for number in first..first + KEYS {
             let put = client.put(format!("kept/{number:04}"), "a value", None);
             self.namespace
                 .wait_for(put)
                 .unwrap_or_else(|error| panic!("failed to write key {number}: {error}"));
         }
-        self.seen.lock().unwrap().keys = first + KEYS;
+        self.history.lock().unwrap().keys = first + KEYS;
     }
 
     /// Asserts that all keys from `write` still exist.
@@ -198,7 +208,7 @@ impl Scenario {
             .namespace
             .wait_for(self.client().get("kept/", Some(options)))
             .expect("a linearizable read");
-        let written = self.seen.lock().unwrap().keys;
+        let written = self.history.lock().unwrap().keys;
         assert_eq!(found.kvs().len(), written, "written keys were lost");
     }
 

@@ -45,8 +45,8 @@ pub struct Script {
 
 impl Script {
     /// Returns a script that kills the operator at write number `index`.
-    pub fn kill_at(index: usize, carried_out: bool) -> Self {
-        Self { kill: Some(Kill { at: index, forwarded: carried_out }), ..Self::default() }
+    pub fn kill_at(index: usize, forwarded: bool) -> Self {
+        Self { kill: Some(Kill { at: index, forwarded }), ..Self::default() }
     }
 }
 
@@ -88,8 +88,8 @@ impl Call {
     /// Returns whether the call is a write. Leases, Events and dry runs do not count, because they do not affect
     /// clusters.
     pub fn writes(&self) -> bool {
-        let apart = ["/leases", "/events", "dryRun="].iter().any(|kind| self.path.contains(kind));
-        self.method != Method::GET && !apart
+        let is_exempt = ["/leases", "/events", "dryRun="].iter().any(|kind| self.path.contains(kind));
+        self.method != Method::GET && !is_exempt
     }
 
     pub fn watches(&self) -> bool {

@@ -20,19 +20,21 @@ pub fn follow(body: kube::client::Body, watches: Watches, mut rng: Rng) -> Body 
     let (sender, lines) = mpsc::unbounded();
     tokio::spawn(async move {
         sleep(watches.initial_delay).await;
-        let complete = if watches.cut {
+
+        let lifetime = if watches.cut {
             Duration::from_millis(rng.u64(2000..5000))
         } else {
             FOREVER
         };
         // The client resumes from the last event that it received, so the withheld events are only delayed.
-        let silent = Instant::now() + complete - Duration::from_millis(rng.u64(0..1000)).min(complete);
-        let end = Instant::now() + complete;
-        let broken = rng.bool();
+        let silent_from = Instant::now() + lifetime - Duration::from_millis(rng.u64(0..1000)).min(lifetime);
+        let end = Instant::now() + lifetime;
+        let ends_with_reset = rng.bool();
+
         tokio::select! {
-            () = pass(body, watches, rng, silent, &sender) => {}
+            () = pass(body, watches, rng, silent_from, &sender) => {}
             () = sleep_until(end) => {
-                if broken {
+                if ends_with_reset {
                     let _ = sender.unbounded_send(Err(io::ErrorKind::ConnectionReset.into()));
                 }
             }
@@ -49,7 +51,13 @@ async fn closed(sender: &Lines) {
     }
 }
 
-async fn pass(body: kube::client::Body, watches: Watches, mut rng: Rng, silent: Instant, sender: &Lines) {
+async fn pass(
+    body: kube::client::Body,
+    watches: Watches,
+    mut rng: Rng,
+    silent_from: Instant,
+    sender: &Lines,
+) {
     let mut frames = body.into_data_stream();
     let mut rest = Vec::new();
     while let Some(Ok(bytes)) = frames.next().await {
@@ -62,9 +70,10 @@ async fn pass(body: kube::client::Body, watches: Watches, mut rng: Rng, silent: 
             if rng.u64(..100) < watches.dropped {
                 continue;
             }
-            if watches.cut && Instant::now() > silent {
+            if watches.cut && Instant::now() > silent_from {
                 return std::future::pending().await;
             }
+
             let _ = sender.unbounded_send(Ok(line));
         }
     }

@@ -49,6 +49,7 @@ impl Site {
             "{{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {{name: backups}}, spec: {claim}}}"
         );
         namespace.kubectl.must(&["apply", "--filename", "-"], &format!("---\n{store}"));
+
         let own = format!(
             "size: 3\nstorage: {{volumeClaimTemplate: {{spec: {claim}}}}}\npodTemplate: {{spec: {{{placement}}}}}"
         );
@@ -83,6 +84,7 @@ impl Site {
     pub fn revision(&self) -> i64 {
         let mut stream = TcpStream::connect(self.forward(&self.namespace.leader(), 2381).unwrap()).unwrap();
         stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
+
         let mut lines = BufReader::new(stream).lines().map(Result::unwrap);
         let value = lines
             .find_map(|line| line.strip_prefix("etcd_debugging_mvcc_current_revision ")?.parse::<f64>().ok());
@@ -105,6 +107,7 @@ impl Site {
             .stderr(Stdio::null())
             .spawn()
             .unwrap();
+
         let mut line = String::new();
         BufReader::new(forward.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
         self.forwards.borrow_mut().push(forward);
@@ -134,7 +137,8 @@ impl Drop for Site {
     fn drop(&mut self) {
         for mut forward in self.forwards.take() {
             // The process may have exited with its Pod.
-            let _ = (forward.kill(), forward.wait());
+            let _ = forward.kill();
+            let _ = forward.wait();
         }
     }
 }

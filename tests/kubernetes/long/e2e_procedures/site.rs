@@ -58,6 +58,7 @@ impl Site {
             .set("NAMESPACE", namespace)
             .set("CLUSTER", "demo");
         terminal.set("my-bucket", "backups").set("PREFIX", "/app/");
+
         home.kubectl.must(&APPLY, &app("app", "secret: {}"));
         home.apply("demo", &format!("size: 3\nauth: {{mode: Enabled}}\n{more}"));
         home.wait_applied();
@@ -66,6 +67,7 @@ impl Site {
         for (name, value) in _cloud.settings().iter().filter(|(name, _)| name.starts_with("AWS_")) {
             terminal.export(name, value);
         }
+
         let recipient = terminal.sh("age-keygen -o key.txt 2>/dev/null; age-keygen -y key.txt");
         let mut spec: Value =
             serde_json::from_str(&home.kubectl.must(&["get", "etcd/demo", "-o=jsonpath={.spec}"], ""))
@@ -76,6 +78,7 @@ impl Site {
             "continuous": true,
             "encryption": {"recipients": [recipient.trim()], "includeCredentials": true},
         });
+
         let store_secret = secret.replace("name: s3", "name: backup-keys");
         let site = Self { home, _cloud, terminal, store_secret, spec };
         site.create_store_secret();
@@ -118,6 +121,7 @@ impl Site {
     pub fn fetch_credentials(&self) {
         let ca = |name| secret(&self.home, name).map(|data| data["ca.crt"].clone());
         until("the user has the current CA", || ca("app-etcd") == ca("demo-client"), |same| *same);
+
         for (name, text) in secret(&self.home, "app-etcd").unwrap() {
             fs::write(self.terminal.path(&name.replace("tls.", "client.")), text).unwrap();
         }
@@ -157,13 +161,15 @@ impl Site {
     /// Connects the terminal's etcdctl to a member.
     pub fn connect(&self, member: &str) -> Forward {
         let terminal = self.terminal.set("MEMBER", member).set("23790", &free_port().to_string());
-        let (code, log) = (terminal.code(ETCDCTL, "port-forward"), terminal.path("forward.log"));
+        let code = terminal.code(ETCDCTL, "port-forward");
+        let log = terminal.path("forward.log");
         let mut command = Command::new(kubectl_path());
         command
             .args(code.split_whitespace().skip(1))
             .stdout(fs::File::create(&log).unwrap());
         let forward = Forward(command.spawn().unwrap());
         until("the port is forwarded", || fs::read_to_string(&log).unwrap(), |log| !log.is_empty());
+
         terminal.export("TMPDIR", terminal.path("").to_str().unwrap());
         terminal.step(ETCDCTL, "mktemp");
         forward

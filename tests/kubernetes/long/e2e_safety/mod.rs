@@ -27,12 +27,13 @@ fn wait_for(namespace: &TestNamespace, condition: &str, expected: &[&str]) {
         let Some(found) = status.condition(condition) else {
             return false;
         };
+
         let text = format!("{} {}: {}", found.status, found.reason, found.message);
-        expected
-            .iter()
-            .all(|part| text.contains(part))
-            .then(|| println!("{condition}={text}"))
-            .is_some()
+        let is_match = expected.iter().all(|part| text.contains(part));
+        if is_match {
+            println!("{condition}={text}");
+        }
+        is_match
     });
 }
 

@@ -29,17 +29,17 @@ pub struct Processes {
 
 impl Processes {
     /// Finds the etcd that advertises the address of a member in `namespace`.
-    pub fn of(namespace: &str, member: &str) -> Option<Self> {
+    pub fn find(namespace: &str, member: &str) -> Option<Self> {
         let flag = format!("--advertise-client-urls=http://{member}.demo-peers.{namespace}.svc");
         fs::read_dir("/proc").unwrap().flatten().find_map(|entry| {
             let etcd = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
             let stat = fs::read_to_string(entry.path().join("stat")).ok()?;
             let mut fields = stat.split_once(" (etcd) ")?.1.split(' ');
-            let (is_frozen, guard) = (fields.next()? == "T", Pid::from_raw(fields.next()?.parse().ok()?)?);
-            fs::read_to_string(entry.path().join("cmdline"))
-                .ok()?
-                .contains(&flag)
-                .then_some(Self { etcd, guard, is_frozen })
+            let is_frozen = fields.next()? == "T";
+            let guard = Pid::from_raw(fields.next()?.parse().ok()?)?;
+
+            let command_line = fs::read_to_string(entry.path().join("cmdline")).ok()?;
+            command_line.contains(&flag).then_some(Self { etcd, guard, is_frozen })
         })
     }
 
@@ -89,6 +89,7 @@ pub fn inject(fault: Fault, volume: &Path, crash: impl Fn()) {
             if file.exists() {
                 fs::hard_link(&file, volume.join("intact")).unwrap();
             }
+
             // A read at the start of this file fails with EIO.
             symlink("/proc/self/mem", volume.join("broken")).unwrap();
             fs::rename(volume.join("broken"), file).unwrap();

@@ -85,7 +85,7 @@ impl Cluster {
     }
 
     fn processes(&self, member: &str) -> Option<Processes> {
-        Processes::of(self.namespace.kubectl.name(), member)
+        Processes::find(self.namespace.kubectl.name(), member)
     }
 
     fn freeze(&self, member: &str) {

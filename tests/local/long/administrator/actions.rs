@@ -132,19 +132,28 @@ pub fn draw(seed: u64, length: usize) -> Vec<Action> {
         Edit::Upgrade,
         Edit::Upgrade,
     ];
-    let mut actions: Vec<_> = edits.into_iter().filter(|_| flip(rng)).map(Action::Set).collect();
+    let mut actions = Vec::new();
+    for edit in edits {
+        if flip(rng) {
+            actions.push(Action::Set(edit));
+        }
+    }
     actions.extend([Action::Write(20), Action::Backup]);
+
     // A generator of their own leaves the other actions of the fixed seeds as they were chosen.
     let bad_days = &mut Rng::new(!seed);
     for _ in 0..length {
         let next = action(rng, &actions);
-        actions.extend((bad_days.below(3) == 0).then(|| bad_day(bad_days)));
+        if bad_days.below(3) == 0 {
+            actions.push(bad_day(bad_days));
+        }
         actions.push(next);
         // A wrong history shows only if the histories differ.
         if flip(rng) {
             actions.push(Action::Write(pick(rng, &[1, 5, 20, 300])));
         }
     }
+
     actions
 }
 
@@ -156,9 +165,11 @@ fn action(rng: &mut Rng, earlier: &[Action]) -> Action {
         last(true) <= last(false)
     };
     let toggle = |edit: fn(bool) -> Edit| Action::Set(edit(is_off(edit)));
-    let (saved, delay) = (earlier.contains(&Action::SaveDisk), pick(rng, &[100, 300, 900]));
+    let saved = earlier.contains(&Action::SaveDisk);
+    let delay = pick(rng, &[100, 300, 900]);
     let victims = [Victim::Quorate, Victim::Leader, Victim::Disk, Victim::Everything, Victim::Backup(delay)];
     let then = pick(rng, &[Comeback::Restore, Comeback::Bootstrap, Comeback::EmptyFirst]);
+
     let weighted = [
         (1, toggle(Edit::ChangeLog)),
         (1, toggle(Edit::Auth)),
@@ -187,6 +198,7 @@ fn action(rng: &mut Rng, earlier: &[Action]) -> Action {
         (1, Action::Sleep),
         (3, Action::Kill(pick(rng, &victims))),
     ];
+
     pick(rng, &weighted.map(|(weight, action)| vec![action; weight]).concat())
 }
 

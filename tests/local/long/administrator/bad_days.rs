@@ -27,18 +27,23 @@ impl Administrator {
         (0..3).try_for_each(|_| self.write())?;
         self.model.action_ended();
         self.catch_up()?;
-        let (before, output) = (self.count_backups(), self.production.up.command(&["backup"]));
+
+        let before = self.count_backups();
+        let output = self.production.up.command(&["backup"]);
         self.set_clock(0);
         if !output.status.success() {
             return Kind::Command.fail(String::from_utf8_lossy(&output.stderr));
         }
         self.model.stored(false);
+
         self.write()?;
         self.production.succeed(&["backup", "--keep", "1h"])?;
         self.model.stored(false);
-        match self.count_backups() >= before + 2 {
-            true => Ok(()),
-            false => Kind::Refused.fail("retention has deleted a backup that is not an hour old"),
+
+        if self.count_backups() >= before + 2 {
+            Ok(())
+        } else {
+            Kind::Refused.fail("retention has deleted a backup that is not an hour old")
         }
     }
 
@@ -57,6 +62,7 @@ impl Administrator {
         let Some((newest, revision)) = self.newest_backup()? else {
             return Ok(());
         };
+
         let last = log(newest.timeline_dir().as_ref()).into_iter().max_by_key(|name| name.last);
         let (file, first) = match last.filter(|name| segment && name.last > revision) {
             Some(name) => (name.key().into(), name.first),
@@ -72,11 +78,13 @@ impl Administrator {
                 )
             }
         };
+
         let mut bytes = fs::read(&file).unwrap();
         *bytes.last_mut().unwrap() ^= 1;
         fs::write(&file, bytes).unwrap();
         self.model.lost_from(first);
         self.has_damage = true;
+
         let keys = self.keys.iter().flat_map(|(file, _)| ["--identity", file]);
         let outcome = self
             .production
@@ -84,13 +92,18 @@ impl Administrator {
         if outcome.code != Some(1) {
             return Kind::FalselyBackedUp.fail(outcome);
         }
+
         self.wait_for_repair(&newest)
     }
 
     pub fn fill_store(&mut self) -> Checked {
-        let Some((newest, _)) = self.newest_backup()?.filter(|_| !self.has_damage) else {
+        let Some((newest, _)) = self.newest_backup()? else {
             return Ok(());
         };
+        if self.has_damage {
+            return Ok(());
+        }
+
         let own = manifests(newest.timeline_dir().as_ref()).into_iter();
         let verified = own.filter(|(_, manifest)| manifest.verified.is_some());
         let (oldest, _) = verified
@@ -99,10 +112,12 @@ impl Administrator {
         if oldest.time.as_second() < 1_600_000_000 {
             return Ok(());
         }
+
         let expired = [1, 2].map(|day| backdated_copy(&oldest, day));
         fs::write(format!("{}.zst", expired[0].snapshot()), vec![1; 64 << 20]).unwrap();
         let usage = rustix::fs::statvfs(self.safe("store")).unwrap();
         self.remount(&format!("size={}", (usage.f_blocks - usage.f_bfree + 2) * usage.f_frsize));
+
         let result = self
             .write()
             .and_then(|()| self.production.succeed(&["backup", "--keep", "14d"]));
@@ -128,13 +143,17 @@ impl Administrator {
         let Some(version) = self.production.manifest.version.checked_sub(1) else {
             return Ok(());
         };
-        let (newest, generation) = (self.newest_backup()?, self.production.status().observed_generation);
-        (self.production.manifest.version, self.disk) = (version, None);
+
+        let newest = self.newest_backup()?;
+        let generation = self.production.status().observed_generation;
+        self.production.manifest.version = version;
+        self.disk = None;
         self.production.write_manifest();
         self.production
             .wait("the edit is accepted", |status| status.observed_generation > generation)?;
         self.production.settle()?;
         self.model.lost_from(0);
+
         let is_readable = |location: &BackupLocation| {
             let (_, manifest) = manifests(location.folder.as_ref()).remove(0);
             quorate_plan::version::Minor::of(&manifest.etcd_version) <= Some(super::site::VERSIONS[version])
@@ -148,7 +167,8 @@ impl Administrator {
     pub fn choose(&mut self) -> Checked {
         self.back_up()?;
         self.production.succeed(&["backup", "choose"])?;
-        (self.model.has_rival, self.model.in_doubt) = (false, false);
+        self.model.has_rival = false;
+        self.model.in_doubt = false;
         Ok(())
     }
 
@@ -157,6 +177,7 @@ impl Administrator {
         if self.model.has_rival || !self.model.protected || !self.production.status().is("BackedUp") {
             return Ok(None);
         }
+
         // The status learns of a rollback or of a backup by the recorder only at its next check.
         let since = jiff::Timestamp::now().to_string();
         Kind::FalselyBackedUp.unless_within(HANG_TIMEOUT, || {

@@ -24,10 +24,12 @@ impl Administrator {
         if data != self.model.now().data {
             return Kind::WrongData.fail(self.model.mismatch(&data, &self.model.now().data));
         }
+
         self.cluster_ids.extend(self.production.ready.cluster_id.clone());
         self.cluster_ids.dedup();
         self.model.action_ended();
         copy(&self.production.up.dir().join("login"), &self.safe("login"));
+
         self.check_clients()?;
         if self.production.manifest.change_log {
             self.production.wait("changes are recorded", |status| status.is("Recording"))?;
@@ -43,8 +45,8 @@ impl Administrator {
         let dir = self.production.up.dir();
         for &user in self.production.manifest.users() {
             let work = |client: &mut Caller| {
-                let ((credentials, endpoints), key) =
-                    (Published::of_user(&dir, user), format!("{PREFIX}absent"));
+                let (credentials, endpoints) = Published::for_user(&dir, user);
+                let key = format!("{PREFIX}absent");
                 let at = |url| {
                     // This write adds no revision, so that idle clusters are tested too.
                     client.call(url, &credentials, async |etcd| {
@@ -58,7 +60,9 @@ impl Administrator {
                     .try_for_each(at)
                     .map_err(|error| format!("user {user}: {error}"))
             };
-            let (running, mut new) = (self.running.entry(user).or_default(), Caller::default());
+
+            let running = self.running.entry(user).or_default();
+            let mut new = Caller::default();
             Kind::RunningClient.unless_within(SECONDS(45), || work(running))?;
             Kind::NewClient.unless_within(SECONDS(45), || work(&mut new))?;
             // The newest token is the one that a restore is most likely to break.
@@ -72,19 +76,22 @@ impl Administrator {
         // Quorate learns of a lost store only at its next check.
         let backed_up = Kind::FalselyBackedUp.unless_within(HANG_TIMEOUT, || {
             let status = self.production.status();
-            match status.is("BackedUp") {
-                false if !self.model.has_rival && message(&status, "BackedUp").contains("backup choose") => {
-                    Err("the status asks for a choice that was declared".to_owned())
-                }
-                true if !self.model.protected && !self.listing().contains("restorable") => {
-                    Err("the store has no backup".to_owned())
-                }
-                holds => Ok(holds),
+            let is_backed_up = status.is("BackedUp");
+            if !is_backed_up
+                && !self.model.has_rival
+                && message(&status, "BackedUp").contains("backup choose")
+            {
+                return Err("the status asks for a choice that was declared".to_owned());
             }
+            if is_backed_up && !self.model.protected && !self.listing().contains("restorable") {
+                return Err("the store has no backup".to_owned());
+            }
+            Ok(is_backed_up)
         })?;
         if !backed_up {
             return Ok(());
         }
+
         let mut meant = self.model.meant(Target::Latest);
         meant.in_store = true;
         let site = self.copy_site(Manifest { store: None, ..self.production.manifest.clone() });
@@ -104,6 +111,7 @@ impl Administrator {
         let Some(outcome) = restored else {
             return Ok(());
         };
+
         self.identify(&meant, &read_stopped(&site), &outcome).map(drop)
     }
 
@@ -118,6 +126,7 @@ impl Administrator {
         if !self.production.manifest.change_log {
             return Ok(());
         }
+
         let revision = self.model.now().revision.to_string();
         Kind::NotRecorded.unless_within(SECONDS(150), || {
             let listing = self.listing();
@@ -129,10 +138,13 @@ impl Administrator {
                 let range = line.split_whitespace().skip_while(|word| *word != "restorable").nth(1);
                 range.and_then(|range| range.rsplit('-').next()) == Some(&revision)
             };
-            own.any(reaches)
-                .then_some(())
-                .ok_or_else(|| format!("revision {revision} is not restorable"))
+            if own.any(reaches) {
+                Ok(())
+            } else {
+                Err(format!("revision {revision} is not restorable"))
+            }
         })?;
+
         self.model.stored(true);
         Ok(())
     }
@@ -143,6 +155,7 @@ fn read_stopped(site: &Site) -> Data {
     let member = fs::read_dir(site.up.dir().join("members")).unwrap().next().unwrap().unwrap();
     let name = MemberName(member.file_name().into_string().unwrap());
     let binaries = EtcdBinaries::locate(&binary(VERSIONS[site.manifest.version]).path).unwrap();
+
     RUNTIME.block_on(async {
         let flags = ["--heartbeat-interval=20", "--election-timeout=100"];
         let etcd = TemporaryEtcd::start(&binaries, &name, &member.path(), &flags).await.unwrap();

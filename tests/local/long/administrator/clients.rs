@@ -30,20 +30,24 @@ pub struct Published {
 }
 
 impl Published {
-    pub fn of_admin(dir: &Path, logs_in: bool) -> Self {
+    pub fn for_admin(dir: &Path, logs_in: bool) -> Self {
         let read = |name| fs::read_to_string(dir.join(name)).ok();
         Self {
             ca: read("tls/ca.crt"),
             key_pair: read("tls/client.crt").zip(read("tls/client.key")),
-            login: read("login/username").zip(read("login/password")).filter(|_| logs_in),
+            login: if logs_in {
+                read("login/username").zip(read("login/password"))
+            } else {
+                None
+            },
         }
     }
 
     /// Also returns the user's endpoints.
-    pub fn of_user(dir: &Path, user: &str) -> (Self, String) {
+    pub fn for_user(dir: &Path, user: &str) -> (Self, String) {
         let read = |name| fs::read_to_string(dir.join("users").join(user).join(name)).ok();
-        let (key_pair, login) =
-            (read("tls.crt").zip(read("tls.key")), read("username").zip(read("password")));
+        let key_pair = read("tls.crt").zip(read("tls.key"));
+        let login = read("username").zip(read("password"));
         (Self { ca: read("ca.crt"), key_pair, login }, read("endpoints").unwrap_or_default())
     }
 }
@@ -64,6 +68,7 @@ impl Caller {
     ) -> Result<T, String> {
         let work = async { request(&mut self.connect(url, credentials).await?).await };
         let response = RUNTIME.block_on(async { tokio::time::timeout(SECONDS(15), work).await });
+
         response.map_err(|_| format!("{url} does not respond"))?.map_err(|error| {
             let rejections = [Code::Unauthenticated, Code::InvalidArgument];
             if matches!(&error, Error::GRpcStatus(status) if rejections.contains(&status.code())) {
@@ -84,7 +89,9 @@ impl Caller {
             let client = Client::from_channel(self.channel(url, credentials)?, None).await?;
             self.connections.insert(key.clone(), client);
         }
-        let (client, has_token) = (self.connections[&key].clone(), self.token.lock().is_some());
+
+        let client = self.connections[&key].clone();
+        let has_token = self.token.lock().is_some();
         match credentials.login.clone() {
             None => *self.token.lock() = None,
             Some(_) if has_token => {}
@@ -94,6 +101,7 @@ impl Caller {
                 response => *self.token.lock() = response?.token().parse().ok(),
             },
         }
+
         Ok(client)
     }
 
@@ -116,6 +124,7 @@ impl Caller {
                 Endpoint::from_shared(url.to_owned())?.connect_lazy().map_err(BoxError::from),
             )
         };
+
         let token = Arc::clone(&self.token);
         Ok(Channel::Custom(BoxCloneSyncService::new(inner.map_request(move |mut request: Request<Body>| {
             if let Some(token) = token.lock().clone() {

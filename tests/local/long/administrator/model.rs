@@ -82,9 +82,13 @@ impl Model {
         } else {
             index
         };
-        self.states[first..].iter_mut().for_each(|state| state.stored = true);
+        for state in &mut self.states[first..] {
+            state.stored = true;
+        }
+
         self.states[index].time.get_or_insert_with(Timestamp::now);
-        (self.floor, self.protected) = (index, true);
+        self.floor = index;
+        self.protected = true;
     }
 
     pub fn compacted(&mut self) {
@@ -94,17 +98,21 @@ impl Model {
     /// Notes that production continues with this data, without the history before it.
     pub fn began(&mut self, revision: i64, data: Data) {
         self.states.push(State { revision, data, ..State::default() });
-        (self.history, self.logged) = (self.index(), None);
+        self.history = self.index();
+        self.logged = None;
     }
 
     /// Notes a restore of production. What it has undone must never return as `latest`.
     pub fn restored(&mut self, revision: i64, data: Data) {
         self.began(revision, data);
-        (self.floor, self.in_doubt) = (self.index(), false);
+        self.floor = self.index();
+        self.in_doubt = false;
     }
 
     pub fn abandon_after(&mut self, index: usize) {
-        self.states[index + 1..].iter_mut().for_each(|state| state.named = false);
+        for state in &mut self.states[index + 1..] {
+            state.named = false;
+        }
     }
 
     /// Notes the rollback of a disk, which the store learns of only with the next backup or recording.
@@ -115,25 +123,32 @@ impl Model {
     }
 
     pub fn lost_store(&mut self) {
-        self.states.iter_mut().for_each(|state| state.stored = false);
-        (self.floor, self.logged, self.protected) = (self.index(), None, false);
-        (self.has_rival, self.in_doubt) = (false, false);
+        for state in &mut self.states {
+            state.stored = false;
+        }
+        self.floor = self.index();
+        self.logged = None;
+        self.protected = false;
+        self.has_rival = false;
+        self.in_doubt = false;
     }
 
     /// Notes that the store may not be able to return the states from this revision on.
     pub fn lost_from(&mut self, revision: i64) {
-        self.states
-            .iter_mut()
-            .for_each(|state| state.stored &= state.revision < revision);
+        for state in &mut self.states {
+            if state.revision >= revision {
+                state.stored = false;
+            }
+        }
         self.logged = None;
     }
 
     pub fn meant(&self, target: Target) -> Meant {
         let all = || self.states.iter().enumerate();
-        let choose = |back: usize, fits: fn(&State) -> bool| {
+        let choose = |back: usize, is_eligible: fn(&State) -> bool| {
             all()
                 .rev()
-                .filter(|(_, state)| state.named && fits(state))
+                .filter(|(_, state)| state.named && is_eligible(state))
                 .take(back + 1)
                 .last()
         };
@@ -143,10 +158,15 @@ impl Model {
             Target::Stored(back) => choose(back, |state| state.stored),
             Target::Time(back) => choose(back, |state| state.time.is_some()),
         };
+
         match chosen {
             Some((index, state)) => Meant {
                 at: state.revision.to_string(),
-                time: state.time.filter(|_| matches!(target, Target::Time(_))),
+                time: if matches!(target, Target::Time(_)) {
+                    state.time
+                } else {
+                    None
+                },
                 states: vec![(index, state.clone())],
                 in_store: state.stored,
                 in_history: index >= self.history,

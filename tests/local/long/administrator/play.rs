@@ -46,12 +46,14 @@ pub struct Administrator {
 
 /// Plays a sequence on a new cluster. A failure comes with the number of actions that led to it.
 pub fn run(actions: &[Action]) -> Result<(), (usize, Failure)> {
-    let (mut admin, start) = (Administrator::new(actions), Instant::now());
+    let mut admin = Administrator::new(actions);
+    let start = Instant::now();
     let mut played = 0;
     while let Some(Action::Set(edit)) = actions.get(played) {
         admin.edit(*edit);
         played += 1;
     }
+
     let result = admin.create().and_then(|()| {
         actions[played..].iter().try_for_each(|action| {
             played += 1;
@@ -64,6 +66,7 @@ pub fn run(actions: &[Action]) -> Result<(), (usize, Failure)> {
             admin.check()
         })
     });
+
     result.map_err(|mut failure| {
         let log = admin.production.up.log();
         let last: Vec<_> = log.lines().skip(log.lines().count().saturating_sub(25)).collect();
@@ -74,29 +77,32 @@ pub fn run(actions: &[Action]) -> Result<(), (usize, Failure)> {
 
 impl Administrator {
     fn new(actions: &[Action]) -> Self {
-        let (safe, keygen) = (tempfile::tempdir().unwrap(), tree::tool("age").with_file_name("age-keygen"));
+        let safe = tempfile::tempdir().unwrap();
+        let keygen = tree::tool("age").with_file_name("age-keygen");
         let _mounted = actions.contains(&Action::FillStore).then(|| Mounted::new(safe.path(), ROOMY));
         let clock = actions
             .iter()
             .any(|action| matches!(action, Action::JumpClock(_)))
             .then(Clock::find);
+
         let keys = ["first.key", "second.key"].map(|name| {
             let file = safe.path().join(name).display().to_string();
             assert!(tree::run(&keygen, &["-o", &file]).status.success());
             let recipient = String::from_utf8(tree::run(&keygen, &["-y", &file]).stdout).unwrap();
             (file, recipient.trim().to_owned())
         });
+
         fs::create_dir(safe.path().join("store")).unwrap();
         let mut production =
             Site::new(Manifest { store: Some(safe.path().join("store")), ..Manifest::default() });
         production.up.environment.extend(clock.iter().flat_map(Clock::environment));
         let declares_intent = production.run(&["restore", "--help"]).stdout.contains("--supersede");
-        let (model, cluster_ids, running) = Default::default();
+
         Self {
             production,
-            model,
-            cluster_ids,
-            running,
+            model: Model::default(),
+            cluster_ids: Vec::new(),
+            running: BTreeMap::new(),
             declares_intent,
             keys,
             disk: None,
@@ -180,15 +186,10 @@ impl Administrator {
             Action::RollBackDisk => self.roll_back(),
             Action::LoseMajority => self.recover(),
             Action::LoseEverything { trial, then } => self.lose_everything(trial, then),
-            Action::Sleep => [true, false].into_iter().try_for_each(|asleep| {
-                self.production.manifest.asleep = asleep;
-                self.production.write_manifest();
-                let site = &self.production;
-                site.wait("the members follow spec.asleep", |status| {
-                    status.is("Asleep") == asleep && site.up.processes().is_empty() == asleep
-                })
-                .map(drop)
-            }),
+            Action::Sleep => {
+                self.set_asleep(true)?;
+                self.set_asleep(false)
+            }
             Action::Kill(victim) => self.kill(victim),
             Action::JumpClock(hours) => self.jump_clock(hours),
             Action::Damage { segment } => self.damage(segment),
@@ -201,13 +202,27 @@ impl Administrator {
         }
     }
 
+    fn set_asleep(&mut self, asleep: bool) -> Checked {
+        self.production.manifest.asleep = asleep;
+        self.production.write_manifest();
+
+        let site = &self.production;
+        site.wait("the members follow spec.asleep", |status| {
+            status.is("Asleep") == asleep && site.up.processes().is_empty() == asleep
+        })?;
+        Ok(())
+    }
+
     fn edit(&mut self, edit: Edit) {
-        let (password, file) = (self.unique(), self.safe("app-password"));
+        let password = self.unique();
+        let file = self.safe("app-password");
         let manifest = &mut self.production.manifest;
         match edit {
             Edit::ChangeLog(on) => {
                 manifest.change_log = on;
-                self.model.logged.take_if(|_| !on);
+                if !on {
+                    self.model.logged = None;
+                }
             }
             Edit::Auth(on) => manifest.auth = on,
             Edit::Tls(tls) => manifest.tls = tls,
@@ -221,15 +236,17 @@ impl Administrator {
             }
             Edit::Upgrade => {}
         }
+
         manifest.auth |= manifest.tls == Tls::ServerOnly;
     }
 
     fn apply(&mut self, edit: Edit) -> Checked {
-        let (before, generation) =
-            (self.production.manifest.clone(), self.production.status().observed_generation);
+        let before = self.production.manifest.clone();
+        let generation = self.production.status().observed_generation;
         self.edit(edit);
         let site = &self.production;
         site.write_manifest();
+
         if edit == Edit::UserPassword {
             let read = |file: PathBuf| fs::read(file).ok();
             site.wait("the password is published", |_| {
@@ -278,6 +295,7 @@ impl Administrator {
         for batch in puts.chunks(128) {
             self.production.call(async |etcd| etcd.txn(Txn::new().and_then(batch)).await)?;
         }
+
         self.delete(&prefix)?;
         self.store_now()
     }
@@ -293,6 +311,7 @@ impl Administrator {
         else {
             return Ok(());
         };
+
         self.production
             .call(async |etcd| done_if(Code::NotFound, etcd.lease_revoke(lease).await))?;
         self.model
@@ -306,15 +325,18 @@ impl Administrator {
             let lease = etcd.lease_grant(2, None).await?.id();
             etcd.put(&*key, "", Some(PutOptions::new().with_lease(lease))).await
         })?;
+
         let revision = Kind::WrongData.unless_within(HANG_TIMEOUT, || {
             let found = self
                 .production
                 .call(async |etcd| etcd.get(&*key, None).await)
                 .map_err(|failure| failure.details)?;
-            (found.count() == 0)
-                .then(|| found.header().unwrap().revision())
-                .ok_or("the lease did not expire".to_owned())
+            if found.count() != 0 {
+                return Err("the lease did not expire".to_owned());
+            }
+            Ok(found.header().unwrap().revision())
         })?;
+
         self.model.wrote(revision, |_| {});
         self.store_now()
     }
@@ -360,14 +382,17 @@ impl Administrator {
         let Some((manifest, index, cluster_id)) = self.disk.clone() else {
             return Ok(());
         };
+
         self.production.cut_power();
         copy(&self.safe("disk"), &self.production.up.dir());
         self.production.manifest = manifest;
         self.model.rolled_back(index);
         // A cluster that was declared to have a successor is back.
         if cluster_id != self.production.ready.cluster_id {
-            (self.model.has_rival, self.model.in_doubt) = (true, true);
+            self.model.has_rival = true;
+            self.model.in_doubt = true;
         }
+
         // The clients are rolled back with the machine. etcd itself would not respond to a token from its future.
         self.running.clear();
         self.production.start()
@@ -391,6 +416,7 @@ impl Administrator {
             }
             Victim::Backup(milliseconds) => _ = site.run_for(milliseconds as f64 / 1e3, &["backup"]),
         }
+
         if matches!(victim, Victim::Quorate | Victim::Everything) {
             site.start()
         } else {

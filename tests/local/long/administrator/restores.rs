@@ -14,7 +14,7 @@ use super::{
 /// Asks for a state, and becomes more specific after each justified refusal. `attempt` receives the values for `--at`
 /// and `--timeline`. If the model finds the store ambiguous, `own` has production's cluster IDs, for choosing among the
 /// timelines that a refusal lists. Returns `None` if the state is out of reach.
-fn insist(
+fn request_state(
     meant: &Meant,
     own: Option<&[String]>,
     mut attempt: impl FnMut(&str, Option<&str>) -> Checked<Outcome>,
@@ -29,6 +29,7 @@ fn insist(
             refusals += &outcome.to_string();
             outcome = attempt(&at, Some(&timeline))?;
         }
+
         match outcome.code {
             Some(0) => return Ok(Some(outcome)),
             // Damage inside an object shows only while it is read.
@@ -38,6 +39,7 @@ fn insist(
         }
         println!("          refused: {:.200}", outcome.transcript.lines().nth(1).unwrap_or_default());
     }
+
     if meant.in_store {
         Kind::Refused.fail(refusals)
     } else {
@@ -64,7 +66,7 @@ impl Administrator {
         ambiguous: bool,
         flags: &[&str],
     ) -> Checked<Option<Outcome>> {
-        insist(meant, ambiguous.then_some(&self.cluster_ids), |at, timeline| {
+        request_state(meant, ambiguous.then_some(&self.cluster_ids), |at, timeline| {
             let mut arguments = [&["restore", "--yes", "--at", at], flags].concat();
             arguments.extend(self.keys.iter().flat_map(|(file, _)| ["--identity", file]));
             arguments.extend(timeline.into_iter().flat_map(|timeline| ["--timeline", timeline]));
@@ -85,9 +87,12 @@ impl Administrator {
         intent: Option<&str>,
         ambiguous: bool,
     ) -> Checked<Option<Outcome>> {
-        let (store, port) = (self.safe("store"), site.up.port.to_string());
+        let store = self.safe("store");
+        let port = site.up.port.to_string();
         let mut flags = vec!["--from", store.to_str().unwrap(), "--port", &port];
-        flags.extend(intent.filter(|_| self.declares_intent));
+        if self.declares_intent {
+            flags.extend(intent);
+        }
         self.restore(site, meant, ambiguous, &flags)
     }
 
@@ -112,10 +117,13 @@ impl Administrator {
         if !self.model.protected {
             return Ok(());
         }
-        let (meant, mut site) = (self.model.meant(at), self.copy_site(self.production.manifest.clone()));
+
+        let meant = self.model.meant(at);
+        let mut site = self.copy_site(self.production.manifest.clone());
         let Some(outcome) = self.restore_new(&site, &meant, marked.then_some("--drill"))? else {
             return Ok(());
         };
+
         site.start()?;
         self.identify(&meant, &site.settle()?.1, &outcome)?;
         self.model.has_rival |= !(marked && self.declares_intent);
@@ -126,22 +134,28 @@ impl Administrator {
         if !self.model.protected {
             return Ok(());
         }
-        let (meant, mut site) = (self.model.meant(at), self.copy_site(self.production.manifest.clone()));
-        let (files, port) = (self.keys.each_ref().map(|(file, _)| file), site.up.port.to_string());
-        let outcome = insist(&meant, self.model.has_rival.then_some(&self.cluster_ids), |at, timeline| {
-            site.manifest.bootstrap = Some(json!({
-                "store": {"url": self.safe("store")}, "at": at, "timeline": timeline, "drill": true,
-                "identity": {"files": files},
-            }));
-            site.write_manifest();
-            Ok(site.run(&["restore", "--port", &port]))
-        })?;
+
+        let meant = self.model.meant(at);
+        let mut site = self.copy_site(self.production.manifest.clone());
+        let files = self.keys.each_ref().map(|(file, _)| file);
+        let port = site.up.port.to_string();
+        let outcome =
+            request_state(&meant, self.model.has_rival.then_some(&self.cluster_ids), |at, timeline| {
+                site.manifest.bootstrap = Some(json!({
+                    "store": {"url": self.safe("store")}, "at": at, "timeline": timeline, "drill": true,
+                    "identity": {"files": files},
+                }));
+                site.write_manifest();
+                Ok(site.run(&["restore", "--port", &port]))
+            })?;
         let Some(outcome) = outcome else {
             return Ok(());
         };
+
         site.start()?;
         self.identify(&meant, &site.settle()?.1, &outcome)?;
         write_and_back_up(&mut site, "drill")?;
+
         if again {
             let timeline = newest_timeline(&self.cluster_ids, &self.listing()).unwrap();
             let latest = self.model.meant(Target::Latest);
@@ -158,6 +172,7 @@ impl Administrator {
         } else if at != Target::Latest {
             self.catch_up()?;
         }
+
         let meant = self.model.meant(at);
         let outcome = self.restore(&self.production, &meant, self.is_ambiguous_in_place(), &[])?;
         if stopped {
@@ -166,6 +181,7 @@ impl Administrator {
         let Some(outcome) = outcome else {
             return Ok(());
         };
+
         let (revision, data) = self.production.settle()?;
         self.identify(&meant, &data, &outcome)?;
         self.replaced(revision, data)
@@ -183,13 +199,16 @@ impl Administrator {
             return Kind::WrongData
                 .fail(format!("the cluster is at revision {revision}, but clients have seen {seen}"));
         }
+
         self.model.restored(revision, data);
         Ok(())
     }
 
     pub fn undo(&mut self, at: Target) -> Checked {
         self.catch_up()?;
-        let (mut meant, prefix) = (self.model.meant(at), format!("{PREFIX}orders/"));
+
+        let mut meant = self.model.meant(at);
+        let prefix = format!("{PREFIX}orders/");
         meant.in_store |= meant.in_history;
         for (_, state) in &mut meant.states {
             state.data.retain(|key, _| key.starts_with(&prefix));
@@ -202,11 +221,13 @@ impl Administrator {
                     .filter(|(key, _)| !key.starts_with(&prefix)),
             );
         }
+
         let flags = ["--prefix", &prefix, "--delete-newer"];
         let Some(outcome) = self.restore(&self.production, &meant, self.is_ambiguous_in_place(), &flags)?
         else {
             return Ok(());
         };
+
         let (revision, found) = self.production.settle()?;
         self.identify(&meant, &found, &outcome)?;
         self.model.wrote(revision, |data| *data = found);
@@ -216,9 +237,10 @@ impl Administrator {
     pub fn recover(&mut self) -> Checked {
         self.stop()?;
         let site = &mut self.production;
-        site.ready.members[1..]
-            .iter()
-            .for_each(|member| site.up.delete_data(&member.name));
+        for member in &site.ready.members[1..] {
+            site.up.delete_data(&member.name);
+        }
+
         site.succeed(&["recover", "--yes"])?;
         site.start()?;
         self.model.began(site.settle()?.0, self.model.now().data.clone());
@@ -229,17 +251,20 @@ impl Administrator {
         if !self.model.protected {
             return Ok(());
         }
+
         self.production.cut_power();
         let dir = self.production.up.dir();
         files::create_empty_dir(&dir).unwrap();
         self.production.manifest.bootstrap = None;
         self.production.write_manifest();
+
         if let Some(at) = trial {
             self.drill(at, false)?;
         }
         if then != Comeback::EmptyFirst {
             copy(&self.safe("login"), &dir.join("login"));
         }
+
         let meant = self.model.meant(Target::Latest);
         let outcome = match then {
             Comeback::Restore => {
@@ -255,6 +280,7 @@ impl Administrator {
                 self.restore(&self.production, &meant, true, &[])?
             }
         };
+
         let (revision, data) = self.production.settle()?;
         let index = self.identify(&meant, &data, &outcome.expect("a reachable state is restored"))?;
         self.model.abandon_after(index);
@@ -267,7 +293,7 @@ impl Administrator {
         let files = self.keys.each_ref().map(|(file, _)| file);
         let mut from =
             json!({"store": {"url": self.safe("store")}, "optional": true, "identity": {"files": files}});
-        insist(meant, self.model.has_rival.then_some(&self.cluster_ids), |_, timeline| {
+        request_state(meant, self.model.has_rival.then_some(&self.cluster_ids), |_, timeline| {
             if let Some(timeline) = timeline {
                 from["timeline"] = timeline.into();
             }

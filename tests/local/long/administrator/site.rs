@@ -72,6 +72,7 @@ impl Manifest {
         if let Some(from) = &self.bootstrap {
             spec["bootstrap"] = json!({ "from": from });
         }
+
         let document = |kind: &str, name: &str, spec: Value| {
             format!(
                 "apiVersion: quorate.dev/v1alpha1\nkind: {kind}\nmetadata: {{name: {name}}}\nspec: {spec}\n"
@@ -80,11 +81,14 @@ impl Manifest {
         let mut documents = vec![document("EtcdCluster", "demo", spec)];
         for &user in self.users() {
             let mut spec = json!({"cluster": "demo", "access": [{"prefix": PREFIX, "may": "ReadWrite"}]});
-            if let Some(file) = self.password_file.as_ref().filter(|_| user == "app") {
+            if user == "app"
+                && let Some(file) = &self.password_file
+            {
                 spec["password"] = json!({ "file": file });
             }
             documents.push(document("EtcdUser", user, spec));
         }
+
         documents.join("---\n")
     }
 }
@@ -117,6 +121,7 @@ impl Site {
         if let Some(program) = env::var_os("QUORATE_ADMIN_PROGRAM") {
             up.quorate = program.into();
         }
+
         let site = Self { up, manifest, ready: ClusterStatus::default(), admin: Caller::default() };
         site.write_manifest();
         site
@@ -135,6 +140,7 @@ impl Site {
             .args(arguments);
         command.env("QUORATE_ETCD", env::join_paths(VERSIONS.map(|minor| binary(minor).path)).unwrap());
         let output = command.env("QUORATE_DIR", self.up.dir()).stdin(Stdio::null()).output().unwrap();
+
         Outcome {
             code: output.status.code(),
             stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
@@ -167,19 +173,24 @@ impl Site {
     pub fn try_start(&mut self) -> Checked<Outcome> {
         let file = self.up.dir().join("status.yaml");
         let written = || fs::metadata(&file).and_then(|file| file.modified()).ok();
-        let (before, logged) = (written(), self.up.log().len());
+        let before = written();
+        let logged = self.up.log().len();
+
         self.up.run();
         let code = Kind::NotReady.unless_within(SECONDS(300), || {
-            if fs::read_to_string(format!("/proc/{}/stat", self.up.pid()))
-                .unwrap()
-                .contains(") Z ")
-            {
+            let stat = fs::read_to_string(format!("/proc/{}/stat", self.up.pid())).unwrap();
+            let has_exited = stat.contains(") Z ");
+            if has_exited {
                 return Ok(self.up.join());
             }
-            (written() > before)
-                .then_some(Some(0))
-                .ok_or("`quorate up` wrote no status".to_owned())
+
+            if written() > before {
+                Ok(Some(0))
+            } else {
+                Err("`quorate up` wrote no status".to_owned())
+            }
         })?;
+
         Ok(Outcome {
             code,
             stdout: String::new(),
@@ -214,7 +225,14 @@ impl Site {
     }
 
     pub fn wait(&self, what: &str, done: impl Fn(&ClusterStatus) -> bool) -> Checked<ClusterStatus> {
-        let attempt = || Some(self.status()).filter(&done).ok_or_else(|| format!("waiting until {what}"));
+        let attempt = || {
+            let status = self.status();
+            if done(&status) {
+                Ok(status)
+            } else {
+                Err(format!("waiting until {what}"))
+            }
+        };
         Kind::NotReady.unless_within(SECONDS(480), attempt).or_else(|failure| {
             Kind::NotReady.fail(format!("{}\n{}", failure.details, self.run(&["status"]).stdout))
         })
@@ -226,6 +244,7 @@ impl Site {
         self.ready =
             self.wait("the cluster is ready", |status| settled.iter().all(|kind| status.is(kind)))?;
         self.admin = Caller::default();
+
         let mut found = Vec::new();
         for member in 0..3 {
             let all = self.call_member(member, async |etcd| {
@@ -237,6 +256,7 @@ impl Site {
                 .map(|kv| (kv.key_str().unwrap().into(), (kv.value_str().unwrap().into(), kv.lease())));
             found.push((all.header().unwrap().revision(), entries.collect()));
         }
+
         found.dedup();
         if found.len() == 1 {
             Ok(found.remove(0))
@@ -256,10 +276,11 @@ impl Site {
         request: impl AsyncFn(&mut Client) -> Result<T, Error>,
     ) -> Checked<T> {
         Kind::NewClient.unless_within(HANG_TIMEOUT, || {
-            let credentials = Published::of_admin(&self.up.dir(), self.manifest.admin_logs_in());
+            let credentials = Published::for_admin(&self.up.dir(), self.manifest.admin_logs_in());
             let response = self.admin.call(&self.ready.members[index].client_url, &credentials, &request);
             response.map_err(|error| {
-                if let Some(status) = Some(self.status()).filter(|status| status.is("Ready")) {
+                let status = self.status();
+                if status.is("Ready") {
                     self.ready = status;
                 }
                 format!("the administrator: {error}")

@@ -56,14 +56,14 @@ fn with_kills(of_old: bool, abandoned: bool) {
             if ["Reserve", "AddLearner", "Admit", "Promote", "RecordJoin", "Retire", "Remove", "MoveLeader"]
                 .contains(&step.kind())
             {
-                match of_old {
-                    true => old
-                        .members
+                if of_old {
+                    old.members
                         .iter_mut()
                         .filter(|member| !retired.contains(&member.name))
                         .take(1)
-                        .for_each(Etcd::restart),
-                    false => new.into_iter().for_each(|item| up.signal_member(&item.name.0, Signal::KILL)),
+                        .for_each(Etcd::restart);
+                } else {
+                    new.into_iter().for_each(|item| up.signal_member(&item.name.0, Signal::KILL));
                 }
             }
             let again = steps.last() == Some(&step.kind());

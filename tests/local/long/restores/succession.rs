@@ -125,14 +125,10 @@ fn a_cluster_that_still_writes_is_not_superseded() {
         wait_for(&copy, "Recording", "True", &[]);
         wait_recorded(&directory, put(&production, "/order"));
         let output = restore(&Up::prepare(&production.binary, 3), url, &[]);
-        match drill {
-            true => {
-                assert_contains_all(&succeeds(&output), &[&format!("parent    timeline {}", id(&production))])
-            }
-            false => assert_contains_all(
-                &assert_exit_code(&output, 3),
-                &["several timelines", "successor, copied"],
-            ),
+        if drill {
+            assert_contains_all(&succeeds(&output), &[&format!("parent    timeline {}", id(&production))]);
+        } else {
+            assert_contains_all(&assert_exit_code(&output, 3), &["several timelines", "successor, copied"]);
         }
     }
     assert_contains_all(&assert_exit_code(&restore(&production, url, &[]), 3), &["will be REPLACED"]);

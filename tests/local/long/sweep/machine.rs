@@ -23,6 +23,7 @@ pub fn with_private_mounts(test: impl FnOnce()) {
     if std::env::var_os(INSIDE).is_some() {
         return test();
     }
+
     let mut command = Command::new("unshare");
     command.arg("--mount").arg(std::env::current_exe().unwrap()).env(INSIDE, "1");
     command.args(["--exact", "--nocapture", std::thread::current().name().unwrap()]);
@@ -38,8 +39,8 @@ pub struct Machine {
 impl Machine {
     pub fn new() -> Self {
         let mut machine = Self { up: Up::prepare(&binary(Minor::V3_6), 3), remedy: String::new() };
-        let (quorate, etcd) =
-            (machine.up.quorate.display(), machine.up.binary.path.parent().unwrap().display());
+        let quorate = machine.up.quorate.display();
+        let etcd = machine.up.binary.path.parent().unwrap().display();
         // The user may have no access to the directories that the programs are in.
         machine.sh(&format!(
             r#"chmod 755 .; mkdir programs bin store tmp; touch quorate; chown {USER} store tmp
@@ -48,6 +49,7 @@ impl Machine {
                printf '#!/bin/sh\nTMPDIR=%s/tmp exec setpriv --reuid {USER} --regid {USER} --clear-groups %s/quorate "$@"' "$PWD" "$PWD" >as-user
                chmod 755 as-user"#
         ));
+
         machine.up.quorate = machine.path("as-user");
         machine.up.binary.path = machine.path("bin/etcd");
         machine.up.environment.push(("QUORATE_TEST_TIMERS".into(), "short".into()));
@@ -168,8 +170,10 @@ impl Machine {
             }
             (Fault::AdmissionRefusal, _) => unreachable!("the cell is excluded"),
         };
+
         self.sh(&start);
         self.remedy = remedy;
+
         self.sh(&each(&match (fault, scope) {
             (Fault::PermissionDenied, _) => probes::denied(USER, "$m/data"),
             (Fault::IoError, _) => probes::unreadable("$m/data/member/snap/db"),
@@ -179,6 +183,7 @@ impl Machine {
             (Fault::MissingFile, Scope::All) => probes::missing("bin/etcd"),
             _ => unreachable!("{fault:?} has no probe"),
         }));
+
         phrases
     }
 

@@ -81,9 +81,10 @@ impl Local {
     }
 
     fn client(&self, url: &str) -> (Login, Endpoint) {
-        let login = match url.starts_with("https") {
-            true => Login::certificate(&read_files(&self.machine.up.dir(), &["tls"])).unwrap(),
-            false => Login::None,
+        let login = if url.starts_with("https") {
+            Login::certificate(&read_files(&self.machine.up.dir(), &["tls"])).unwrap()
+        } else {
+            Login::None
         };
         (login, Endpoint { url: url.into(), server_name: None })
     }

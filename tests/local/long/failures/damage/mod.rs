@@ -35,11 +35,14 @@ fn segment(data: &Path) -> PathBuf {
 /// Changes the part of a file that is not preallocated. `change` receives the sectors that are in use.
 fn edit(path: &Path, change: impl FnOnce(&mut [u8])) {
     use std::os::unix::fs::FileExt;
+
     let bytes = fs::read(path).unwrap();
     let sectors = bytes.chunks(SECTOR).rposition(|sector| sector != [0; SECTOR]).unwrap() + 1;
     let mut used = bytes[..bytes.len().min(sectors * SECTOR)].to_vec();
+
     change(&mut used);
     assert!(!bytes.starts_with(&used), "the file is changed");
+
     fs::File::options()
         .write(true)
         .open(path)

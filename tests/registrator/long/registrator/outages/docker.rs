@@ -22,9 +22,11 @@ pub fn on_private_host(test: impl FnOnce(Docker)) {
     if env::var_os("QUORATE_PRIVATE_HOST").is_some() {
         return test(Docker::new());
     }
+
     let mut command = Command::new(tree::path("scripts/testbed/run-on-private-host"));
     command.arg(env::current_exe().unwrap());
     command.args(["--exact", std::thread::current().name().unwrap(), "--nocapture"]);
+
     let output = command.stderr(std::io::stderr()).output().unwrap();
     let summary = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success() && summary.contains(" 1 passed"), "{summary}");
@@ -51,9 +53,10 @@ pub fn until_ok<T>(mut check: impl FnMut() -> Result<T, String>) -> T {
 /// Runs a command. Returns its stdout, or its stderr if it fails.
 pub fn output(command: &mut Command) -> Result<String, String> {
     let output = command.output().unwrap();
-    match output.status.success() {
-        true => Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned()),
-        false => Err(format!("{command:?}: {}", String::from_utf8_lossy(&output.stderr))),
+    if output.status.success() {
+        Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+    } else {
+        Err(format!("{command:?}: {}", String::from_utf8_lossy(&output.stderr)))
     }
 }
 
@@ -62,6 +65,7 @@ pub fn responder(address: &str) -> Option<String> {
     let mut stream = TcpStream::connect_timeout(&address.parse().ok()?, SECONDS(5)).ok()?;
     stream.set_read_timeout(Some(SECONDS(5))).ok()?;
     stream.write_all(b"GET /hostname HTTP/1.0\r\n\r\n").ok()?;
+
     let mut response = String::new();
     stream.read_to_string(&mut response).ok()?;
     Some(response.split_once("\r\n\r\n")?.1.trim().to_owned())
@@ -94,26 +98,32 @@ impl Docker {
     fn new() -> Self {
         let is_podman = env::var("QUORATE_TEST_ENGINE").is_ok_and(|name| name == "podman");
         let dir = tempfile::tempdir().unwrap();
+
         let mut containerd = Command::new("containerd");
         fs::write("/run/containerd.toml", "version = 2\ndisabled_plugins = ['io.containerd.grpc.v1.cri']")
             .unwrap();
         containerd.args(["--config=/run/containerd.toml", "--log-level=error"]);
         let _containerd = (!is_podman).then(|| Process::start(&mut containerd, "/dev/null".into()));
+
         let mut docker = Self { is_podman, daemon: None, _containerd, dir };
         docker.start();
         eprintln!("engine version {}", docker.run("version --format {{.Server.Version}}"));
+
         let import = r#"tar -ch /bin/busybox $(ldd /bin/busybox "$0" | grep -o '/[^ ]*\.so[^ ]*' | sort -u) |
             docker import - "$1""#;
         output(Command::new("sh").args(["-c", import, &registrator_binary(), IMAGE])).unwrap();
+
         docker
     }
 
     pub fn start(&mut self) {
         let mut command = Command::new(if self.is_podman { "podman" } else { "dockerd" });
-        match self.is_podman {
-            true => command.args(["system", "service", "--time=0", "unix:///run/docker.sock"]),
-            false => command.args(["--containerd=/run/containerd/containerd.sock", "--log-level=error"]),
-        };
+        if self.is_podman {
+            command.args(["system", "service", "--time=0", "unix:///run/docker.sock"]);
+        } else {
+            command.args(["--containerd=/run/containerd/containerd.sock", "--log-level=error"]);
+        }
+
         let _ = fs::remove_file("/run/docker.sock");
         self.daemon = Some(Process::start(&mut command, self.dir.path().join("engine.log")));
         until_ok(|| self.try_run("ps"));
@@ -128,16 +138,20 @@ impl Docker {
 
     /// Sets `live-restore`. Podman's containers always outlive its API service.
     pub fn set_live_restore(&self, is_on: bool) {
-        if !self.is_podman {
-            fs::write("/etc/docker/daemon.json", format!(r#"{{"live-restore": {is_on}}}"#)).unwrap();
-            until_ok(|| {
-                kill_process(Pid::from_child(&self.daemon.as_ref().unwrap().child), Signal::HUP).unwrap();
-                let found = self.run("info --format {{.LiveRestoreEnabled}}");
-                (found == is_on.to_string())
-                    .then_some(())
-                    .ok_or(format!("live-restore is {found}"))
-            });
+        if self.is_podman {
+            return;
         }
+
+        fs::write("/etc/docker/daemon.json", format!(r#"{{"live-restore": {is_on}}}"#)).unwrap();
+        until_ok(|| {
+            kill_process(Pid::from_child(&self.daemon.as_ref().unwrap().child), Signal::HUP).unwrap();
+            let found = self.run("info --format {{.LiveRestoreEnabled}}");
+            if found == is_on.to_string() {
+                Ok(())
+            } else {
+                Err(format!("live-restore is {found}"))
+            }
+        });
     }
 
     /// Runs the `docker` command with arguments that are separated by spaces.

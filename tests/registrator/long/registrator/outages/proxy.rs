@@ -96,8 +96,10 @@ impl Proxy {
         let mut etcd = TcpStream::connect(ETCD).await?;
         client.set_nodelay(true)?;
         etcd.set_nodelay(true)?;
+
         loop {
-            let (mut request, mut response) = (Vec::with_capacity(1 << 16), Vec::with_capacity(1 << 16));
+            let mut request = Vec::with_capacity(1 << 16);
+            let mut response = Vec::with_capacity(1 << 16);
             let length = tokio::select! {
                 biased;
                 length = etcd.read_buf(&mut response) => length?,
@@ -110,6 +112,7 @@ impl Proxy {
                 client.write_all(&response).await?;
                 continue;
             }
+
             // A request may arrive in several parts.
             while let Ok(Ok(1..)) = timeout(MILLIS(2), client.read_buf(&mut request)).await {}
             match self.fault_for(&request) {

@@ -247,10 +247,11 @@ impl Host {
         self.docker.set_live_restore(live_restore);
         let mut serving = self.docker.web_containers();
         self.docker.stop(signal);
-        match live_restore || signal == Signal::KILL || self.docker.is_podman {
+        if live_restore || signal == Signal::KILL || self.docker.is_podman {
             // The keys would expire in this time if the registrator had exited.
-            true => std::thread::sleep(SECONDS(TTL + 2)),
-            false => serving.clear(),
+            std::thread::sleep(SECONDS(TTL + 2));
+        } else {
+            serving.clear();
         }
         until_ok(|| self.check(&serving));
         until_ok(|| expect_ready(false));

@@ -29,6 +29,7 @@ impl Stage {
         let listen = format!("--listen-client-urls={},http://{ETCD}", etcd.client_url);
         etcd.start("new", &[etcd.peer()], &[&[&*listen], flags].concat());
         etcd.wait_ready();
+
         let runtime = Runtime::new().unwrap();
         Self { registry: runtime.block_on(Registry::connect(&etcd.client_url)), etcd, runtime, docker }
     }
@@ -61,6 +62,7 @@ impl Stage {
                 .block_on(kv.get(prefix, options.clone()))
                 .map_err(|error| error.to_string())
         });
+
         found
             .take_kvs()
             .into_iter()
@@ -100,6 +102,7 @@ impl Stage {
         let mut client = self.registry.client.maintenance_client();
         let mut options = AlarmOptions::new();
         options.with_member(self.runtime.block_on(client.status()).unwrap().header().unwrap().member_id());
+
         let action = if is_full {
             AlarmAction::Activate
         } else {
@@ -129,10 +132,10 @@ pub fn wait_for_readiness(is_ready: bool) {
 #[track_caller]
 pub fn wait_for_log(registrator: &RegistratorProcess, text: &str) {
     until_ok(|| {
-        registrator
-            .log()
-            .contains(text)
-            .then_some(())
-            .ok_or(format!("the log lacks {text:?}"))
+        if registrator.log().contains(text) {
+            Ok(())
+        } else {
+            Err(format!("the log lacks {text:?}"))
+        }
     });
 }

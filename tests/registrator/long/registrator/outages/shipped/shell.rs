@@ -34,6 +34,7 @@ impl Shell {
         let dir = docker.dir.path().to_owned();
         fs::create_dir(dir.join("cli-plugins")).unwrap();
         symlink(tree::tool("docker-compose"), dir.join("cli-plugins/docker-compose")).unwrap();
+
         let variables = vec![
             ("DOCKER_CONFIG", dir.display().to_string()),
             ("REGISTRY", "registry.example.com/you".into()),
@@ -45,6 +46,7 @@ impl Shell {
         ];
         let shell = Self { dir, variables };
         shell.run("hostname host1");
+
         shell.import(
             "$REGISTRY/quorate-registrator:0.1.0",
             Path::new(&registrator_binary()),
@@ -52,9 +54,11 @@ impl Shell {
             r#"["/program"]"#,
         );
         shell.run("docker tag $REGISTRY/quorate-registrator:0.1.0 quorate-registrator:0.1.0");
+
         let applets =
             "mkdir bin; for name in sh sleep mkdir hostname httpd wget; do ln program bin/$name; done";
         shell.import("busybox:1.37", Path::new("/bin/busybox"), applets, "[]");
+
         shell
     }
 

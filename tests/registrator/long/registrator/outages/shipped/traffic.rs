@@ -58,12 +58,15 @@ pub fn consumers(dir: &Path, cluster: Option<&Up>) -> [Process; 2] {
                  entryPoints: {web: {address: '127.0.0.1:8000'}}\n";
     fs::write(dir.join("Corefile"), corefile).unwrap();
     fs::write(dir.join("traefik.yaml"), providers + local).unwrap();
+
     let key = rcgen::KeyPair::generate().unwrap();
     let certificate = rcgen::CertificateParams::default().self_signed(&key).unwrap();
     fs::write(dir.join("default.crt"), certificate.pem()).unwrap();
     fs::write(dir.join("default.key"), key.serialize_pem()).unwrap();
+
     let dynamic = ["web@etcd", "defaultCertificate"].map(|text| guide.block(text)).join("\n");
     fs::write(dir.join("routers.yaml"), dynamic.replace("/etc/traefik/", "")).unwrap();
+
     [(find("coredns").unwrap(), "-conf=Corefile"), (tree::tool("traefik"), "--configFile=traefik.yaml")].map(
         |(program, flag)| {
             Process::start(Command::new(program).current_dir(dir).arg(flag), dir.join("consumers.log"))
@@ -94,8 +97,10 @@ pub fn assert_no_request_fails(routes: &[Route], deploy: impl FnOnce()) {
         });
         (running, client)
     }));
+
     deploy();
     thread::sleep(SECONDS(1));
+
     for (route, (running, client)) in clients.into_iter().enumerate() {
         drop(running);
         let responses = client.join().unwrap();
