@@ -54,7 +54,8 @@ fn is_within_any(path: &str, outer: &BTreeSet<&str>) -> bool {
     outer.contains(path) || parents.any(|parent| outer.contains(parent))
 }
 
-fn is_within(path: &str, parent: &str) -> bool {
+/// Returns whether a field is `parent` or lies below `parent`.
+pub(super) fn is_within(path: &str, parent: &str) -> bool {
     path.strip_prefix(parent)
         .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
 }

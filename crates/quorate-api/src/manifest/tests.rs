@@ -174,6 +174,20 @@ fn a_quorate_document_needs_a_known_kind() {
 }
 
 #[test]
+fn a_user_may_have_any_metadata_and_status_but_no_similar_field() {
+    let with = |field: &str| {
+        let user = "kind: EtcdUser\nmetadata: {name: app, labels: {a: b}}\nspec: {cluster: c, access: [{prefix: /a, may: ReadWrite}]}";
+        users::read_users(&format!("{user}\n{field}\n"), "c")
+    };
+
+    assert!(with("status: {ready: true}").unwrap().contains_key("app"));
+    for field in ["metadataa", "statuses"] {
+        let message = with(&format!("{field}: x")).unwrap_err().to_string();
+        assert!(message.contains(&format!("unknown field {field}")), "{message}");
+    }
+}
+
+#[test]
 fn positions_are_relative_to_the_whole_file() {
     let text = format!("kind: A\napiVersion: v1\n---\n{SMALLEST}spec:\n  size: three\n");
     assert!(refused(&text).starts_with("line 8, column 9: spec.size"), "{}", refused(&text));

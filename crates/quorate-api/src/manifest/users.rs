@@ -87,7 +87,7 @@ pub(super) fn read_extended(
 fn check_document(user: &Document, kind: &str, ignored: &[String], cluster: &str) -> Result<(), String> {
     let unknown = ignored
         .iter()
-        .find(|field| !field.starts_with("metadata") && !field.starts_with("status"));
+        .find(|field| !added::is_within(field, "metadata") && !added::is_within(field, "status"));
     if let Some(field) = unknown {
         return Err(format!("unknown field {field}"));
     }

@@ -15,7 +15,7 @@ use crate::{
     added::{self, is_default, merge},
     manifest::{
         ManifestError,
-        added::{read as read_fields, read_spec},
+        added::{is_within, read as read_fields, read_spec},
         error, kind_of,
     },
 };
@@ -186,7 +186,7 @@ fn documents(text: &str) -> Result<Vec<Document>, ManifestError> {
 
         // Only the position of an error needs a copy of the whole text.
         let (root, ignored) = parse(document.alone()).or_else(|_| parse(&document.in_place()))?;
-        if let Some(field) = ignored.iter().find(|field| !field.starts_with("metadata")) {
+        if let Some(field) = ignored.iter().find(|field| !is_within(field, "metadata")) {
             let known = "the fields are hosts, port, tls, login, requireClientCertificates and \
                          credentialGroups, and a host has name, address, ssh, zone, port, listen and listenPeer";
             return Err(invalid(field, format!("unknown field in {KIND}: {known}")));

@@ -43,6 +43,7 @@ fn hosts_are_read_or_refused_with_the_cause() {
     }
     for (field, cause) in [
         ("tls: {secretName: ca}", "set only folder"),
+        ("metadataa: {name: a}", "unknown field"),
         ("credentialGroups: {pg: 'a;b'}", "not a valid name of a Unix group"),
     ] {
         let message = read(&format!("kind: EtcdHosts\n{field}")).unwrap_err().to_string();
