@@ -66,8 +66,7 @@ pub(super) async fn update(
         let changes = update.changes();
         manifest::show_changes(name, &changes)?;
 
-        let mut risks: Vec<_> = changes.iter().filter_map(|change| change.risk).collect();
-        risks.dedup();
+        let risks = distinct(changes.iter().filter_map(|change| change.risk));
         // Scripts keep working without --yes.
         let skip_prompt = risks.is_empty() || args.yes || args.dry_run || !stdin().is_terminal();
         confirm(&format!("{} {}", file.display(), risks.join(" and ")), skip_prompt)?;
@@ -112,4 +111,24 @@ async fn until_or_rejected(
         result = Box::pin(wait) => result,
         Some(cause) = Box::pin(admin::rejection(admin, &state)) => Err(not_in_effect(&cause)),
     }
+}
+
+/// Returns each risk once, in the order of its first occurrence.
+fn distinct<'a>(risks: impl IntoIterator<Item = &'a str>) -> Vec<&'a str> {
+    let mut distinct = Vec::new();
+    for risk in risks {
+        if !distinct.contains(&risk) {
+            distinct.push(risk);
+        }
+    }
+
+    distinct
+}
+
+#[cfg(test)]
+#[test]
+fn a_risk_of_several_hosts_is_named_once() {
+    let returns = "brings back a removed host";
+    let listens = "listens on all addresses";
+    assert_eq!(distinct([returns, listens, returns]), [returns, listens]);
 }
