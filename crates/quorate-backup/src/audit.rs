@@ -200,6 +200,7 @@ impl Audit<'_> {
                 }
             }
 
+            // Only the markers that have to change are reported.
             check
                 .objects
                 .retain(|(key, is_damaged)| *is_damaged != timeline.damaged.contains(key));

@@ -477,9 +477,12 @@ impl<'s> Session<'s> {
             elapsed = start.elapsed();
             self.meter.follow(&current);
 
-            let Some(range) = current.ranges().pop().filter(|range| range.until.revision >= last) else {
-                warn!(timeline = %id, "the backup store has lost the base backup or a part of the change log");
-                return Ok(());
+            let range = match current.ranges().pop() {
+                Some(range) if range.until.revision >= last => range,
+                _ => {
+                    warn!(timeline = %id, "the backup store has lost the base backup or a part of the change log");
+                    return Ok(());
+                }
             };
 
             let known = &mut self.written.lock().segments;

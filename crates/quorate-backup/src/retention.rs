@@ -228,16 +228,19 @@ async fn delete_expired(
     }
 
     // With a change log, the last intact backup before `oldest` is the base for a recovery target just after `oldest`.
-    let position = expired
+    let base_index = expired
         .iter()
         .rposition(|backup| is_intact(timeline, backup) || timeline.details(backup).archived);
-    let base = position.and_then(|position| expired.get(position).copied());
-    let is_needed = |name: &SegmentName| base.is_none_or(|base| follows_backup(timeline, name, base));
+    let base = base_index.and_then(|index| expired.get(index).copied());
+    let is_needed = |name: &SegmentName| is_segment_needed(timeline, name, base);
 
     let mut log = store.start_of_log(&timeline.directory, is_needed).await?;
     let has_segments = log.iter().any(|key| SegmentName::of(key).is_some());
     if has_segments {
-        expired.truncate(position.unwrap_or_default());
+        match base_index {
+            Some(index) => expired.truncate(index),
+            None => expired.clear(),
+        }
     }
 
     expired.retain(|backup| timeline.details(backup).hold.is_none());
@@ -253,12 +256,16 @@ async fn delete_expired(
     Ok(expired.len())
 }
 
-/// Returns whether a segment may hold changes that a backup lacks.
-fn follows_backup(timeline: &StoredTimeline, segment: &SegmentName, backup: &Backup) -> bool {
-    match timeline.revision_of(backup) {
+/// Returns whether a segment may hold changes that the base backup lacks. Without a base, the whole log is needed.
+fn is_segment_needed(timeline: &StoredTimeline, segment: &SegmentName, base: Option<&Backup>) -> bool {
+    let Some(base) = base else {
+        return true;
+    };
+
+    match timeline.revision_of(base) {
         Some(revision) => segment.last > revision,
         // The manifest is archived, so the log is kept from well before its time.
-        None => segment.time >= before_uploads(backup.place.time),
+        None => segment.time >= before_uploads(base.place.time),
     }
 }
 

@@ -45,18 +45,21 @@ impl ServerOnlyGate {
     /// Applies [`server_only::restrict`], unless the cluster is exposed already or was restored from an exposed one.
     fn restrict_by_version(&mut self, world: &mut World, platform: &impl Platform) {
         let is_exposed = server_only::is_cluster_exposed(world);
-        // A restore replaces the data, and must not lock out the clients that the cluster had.
-        let is_on = is_exposed.is_some() && world.incarnations.iter().all(|member| member.server_only);
-        let is_restored = !is_on && self.has_replaced_exposed_cluster(world, platform);
-
         if is_exposed == Some(true) {
             self.exposed = world.record.cluster_id;
-        } else if !is_restored {
-            if is_exposed == Some(false) {
-                self.exposed = None;
-            }
-            server_only::restrict(world);
+            return;
         }
+
+        // A restore replaces the data, and must not lock out the clients that the cluster had.
+        let is_on = is_exposed.is_some() && world.incarnations.iter().all(|member| member.server_only);
+        if !is_on && self.has_replaced_exposed_cluster(world, platform) {
+            return;
+        }
+
+        if is_exposed == Some(false) {
+            self.exposed = None;
+        }
+        server_only::restrict(world);
     }
 
     fn has_replaced_exposed_cluster(&self, world: &World, platform: &impl Platform) -> bool {

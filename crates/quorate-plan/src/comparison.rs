@@ -51,14 +51,18 @@ pub fn due(world: &World, now: Timestamp) -> Option<Comparison> {
     let mut members = Vec::new();
     for entry in compared_voters(&view) {
         let is_leaving = entry.incarnation.is_some_and(|member| is_in_planned_stop(&view, member));
-        if is_leaving && !(is_awaited && entry.is_serving(world)) {
+        let may_include_leaving = is_awaited && entry.is_serving(world);
+        if is_leaving && !may_include_leaving {
             return None;
         }
 
-        match entry.incarnation.zip(entry.report()) {
-            Some((member, report)) if report.id == entry.listed.id => members.push((member, report)),
-            _ if is_awaited => {}
-            _ => return None,
+        if let Some(member) = entry.incarnation
+            && let Some(report) = entry.report()
+            && report.id == entry.listed.id
+        {
+            members.push((member, report));
+        } else if !is_awaited {
+            return None;
         }
     }
 

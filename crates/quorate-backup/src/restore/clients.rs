@@ -162,10 +162,14 @@ impl ClientAccess {
         etcd: &TemporaryEtcd,
         is_enabled: bool,
     ) -> Result<bool, ToolError> {
-        // The status reports a password that etcd would refuse. It must not keep the data from being restored.
-        let Some(password) = self.admin.as_ref().filter(|password| !password.is_too_long()) else {
+        let Some(password) = &self.admin else {
             return Ok(false);
         };
+
+        // The status reports a password that etcd would refuse. It must not keep the data from being restored.
+        if password.is_too_long() {
+            return Ok(false);
+        }
 
         let client = etcd.client();
         let is_required = is_enabled && self.needs_admin;

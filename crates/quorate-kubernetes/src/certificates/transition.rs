@@ -161,7 +161,9 @@ impl SourceRecord {
         desired: &Candidate,
         now: Timestamp,
     ) -> Option<CaChange> {
-        let current = current.filter(|current| self.cas.contains_key(&current.issuer));
+        // A source whose CA the members do not trust does not work either.
+        let is_trusted = current.is_some_and(|current| self.cas.contains_key(&current.issuer));
+        let current = if is_trusted { current } else { None };
 
         for (id, pem) in &desired.cas {
             if self.cas.insert(id.clone(), pem.clone()).is_none() {
@@ -169,7 +171,8 @@ impl SourceRecord {
             }
         }
 
-        if self.external != desired.files && current.is_none_or(|current| current.is_renewed_by(desired)) {
+        let needs_preparation = current.is_some_and(|current| !current.is_renewed_by(desired));
+        if self.external != desired.files && !needs_preparation {
             self.switch(current, desired, now);
         }
 

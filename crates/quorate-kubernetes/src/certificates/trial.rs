@@ -124,14 +124,15 @@ fn judge(name: &str, participants: &[Participant]) -> TrialDecision {
         .filter(|member| member.can_go_first())
         .min_by_key(|member| (!member.has_failed(), !member.is_ready, !member.is_updated, &member.name));
     match first {
-        Some(first) if first.name != name => TrialDecision::Wait,
+        Some(first) if first.name == name => TrialDecision::Replace,
+        Some(_) => TrialDecision::Wait,
         None if participants.iter().any(|member| member.is_ready) => TrialDecision::Rejected(
             "the new certificate cannot be tried, because no member completes a TLS handshake with the operator; check \
              that NetworkPolicies allow the operator to reach all member ports"
                 .into(),
         ),
         // If no member serves, the new certificate may be the repair.
-        _ => TrialDecision::Replace,
+        None => TrialDecision::Replace,
     }
 }
 

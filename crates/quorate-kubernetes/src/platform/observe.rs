@@ -112,6 +112,8 @@ impl KubernetesPlatform {
             );
         }
 
+        // In a formed cluster, a PVC that has lost its EtcdMember still holds a member's data, so it counts as a member.
+        // Before that, such a PVC is left over from an earlier cluster.
         let without_member = owned.iter().filter(|pvc| {
             !pvc.identity.deleting && !members.iter().any(|member| member.identity.name == pvc.identity.name)
         });

@@ -244,9 +244,15 @@ impl KubernetesPlatform {
         let first_start = is_first_start(member, guard.as_ref()) && !incarnation.data.is_unreadable();
         let ready = pod.as_ref().is_some_and(|pod| !pod.identity.deleting && pod.ready.is);
         let endpoint = pod.and_then(|pod| endpoint(member, &pod));
-        let (snapshots, restored) = guard
-            .map(|guard| (guard.snapshots, formed.and(guard.restored)))
-            .unwrap_or_default();
+
+        let mut snapshots = Vec::new();
+        let mut restored = None;
+        if let Some(guard) = guard {
+            snapshots = guard.snapshots;
+            if formed.is_some() {
+                restored = guard.restored;
+            }
+        }
 
         ObservedMember {
             incarnation,

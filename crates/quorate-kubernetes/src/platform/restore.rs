@@ -23,13 +23,19 @@ pub(super) fn successor(
     members: &[Arc<MemberView>],
     incarnations: &mut Vec<Incarnation>,
 ) -> Option<Successor> {
-    parsed.record.cluster_id?;
+    let has_formed = parsed.record.cluster_id.is_some();
+    if !has_formed {
+        return None;
+    }
+
     let volume = parsed.request.as_ref()?.from.store.claim_name.as_ref();
 
-    let next = members.iter().find(|member| render::succeeds(&member.object, &parsed.cluster));
-    let index =
-        next.and_then(|next| incarnations.iter().position(|member| member.name.0 == next.identity.name));
-    let member = index.map(|at| incarnations.remove(at));
+    let mut member = None;
+    if let Some(next) = members.iter().find(|member| render::succeeds(&member.object, &parsed.cluster))
+        && let Some(index) = incarnations.iter().position(|member| member.name.0 == next.identity.name)
+    {
+        member = Some(incarnations.remove(index));
+    }
 
     // A volume without data is not worth removing any member for.
     let source = incarnations.iter().find(|member| Some(&member.name.0) == volume);

@@ -81,10 +81,11 @@ impl Log {
         }
 
         let bytes = segment.read(start, length + padding)?;
-        let record = match bytes.get(..size(length)?).map(Record::decode) {
-            Some(Ok(record)) if record.kind == CRC || record.crc == self.checksum(&record.data) => record,
-            _ if has_empty_sector(start, &bytes)? => return Ok(RecordOutcome::Torn),
-            _ => return Ok(RecordOutcome::Corrupt),
+        let Some(record) = self.decode_intact(&bytes, size(length)?) else {
+            if has_empty_sector(start, &bytes)? {
+                return Ok(RecordOutcome::Torn);
+            }
+            return Ok(RecordOutcome::Corrupt);
         };
 
         let is_valid = self.accept(&record);
@@ -92,6 +93,16 @@ impl Log {
             return Ok(RecordOutcome::Corrupt);
         }
         Ok(RecordOutcome::Valid { next_offset })
+    }
+
+    /// Decodes the record in the first `length` bytes, unless the record is malformed or has the wrong checksum.
+    fn decode_intact(&self, bytes: &[u8], length: usize) -> Option<Record> {
+        let Some(Ok(record)) = bytes.get(..length).map(Record::decode) else {
+            return None;
+        };
+
+        let is_intact = record.kind == CRC || record.crc == self.checksum(&record.data);
+        is_intact.then_some(record)
     }
 
     /// Returns the index of the raft snapshot from which etcd starts, or 0, and checks that the log continues from there.

@@ -73,9 +73,13 @@ pub fn usable<'a>(view: &View<'a>) -> Vec<&'a Incarnation> {
         .filter(|entry| entry.data_loss_evidence().is_none())
         .count();
     let is_short = intact + view.learners.len() < view.world.desired_size();
-    let minimum = usize::from(is_short);
-    members.truncate(needed(view).max(minimum));
 
+    let mut count = needed(view);
+    if count == 0 && is_short {
+        count = 1;
+    }
+
+    members.truncate(count);
     members
 }
 

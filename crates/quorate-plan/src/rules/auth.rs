@@ -270,17 +270,21 @@ fn certificate_administrators<'a>(store: &'a AuthStore, world: &'a World) -> Vec
     }
     names.dedup();
 
-    names.retain(|&user| {
+    let mut administrators = Vec::new();
+    for user in names {
         let gets_new_certificate = ca_change.is_some() && (user == CLIENT || next_operator == Some(user));
         if store.enabled && !gets_new_certificate {
-            return false;
+            continue;
         }
 
         let is_required = desired.auth == Some(true) && required.contains(&user);
         let has_no_roles = store.users.get(user).is_none_or(Vec::is_empty);
-        is_required || has_no_roles
-    });
-    names
+        if is_required || has_no_roles {
+            administrators.push(user);
+        }
+    }
+
+    administrators
 }
 
 /// Returns whether it is safe to give the `root` role to the user of the shared client certificate.

@@ -20,15 +20,20 @@ pub fn update_early(world: &World, now: Timestamp) -> Option<Decision> {
         return None;
     }
 
-    let restored = world.successor.as_ref().and_then(|successor| successor.member.as_ref());
     let member = world
         .incarnations
         .iter()
         .filter(|member| may_update_early(world, member, now))
         .min_by_key(|member| (serves(member), member.unready_since))
-        .or(restored.filter(|member| member.in_place.due.is_some()))?;
+        .or_else(|| due_restored_member(world))?;
 
     Some(update(member, "the change may help a member to serve"))
+}
+
+/// Returns the member that a restore prepares, if it has a change due. That member is not yet part of the cluster.
+fn due_restored_member(world: &World) -> Option<&Incarnation> {
+    let member = world.successor.as_ref()?.member.as_ref()?;
+    member.in_place.due.is_some().then_some(member)
 }
 
 fn may_update_early(world: &World, member: &Incarnation, now: Timestamp) -> bool {

@@ -85,6 +85,16 @@ fn would_serve_again(member: &Incarnation) -> bool {
     member.data.started && !is_failing_to_start(member)
 }
 
+/// Returns what a member is recreated from next, but with the minor version that the member has.
+fn next_without_quorum(world: &World, member: &Incarnation) -> Option<MemberConfig> {
+    let config = template::next(world, member)?;
+    if config.version.minor() == member.version.minor() {
+        return Some(config);
+    }
+
+    within_minor(world, config, member)
+}
+
 /// Recreates one member while there is no quorum, in case its configuration is the cause. The minor version is never
 /// changed.
 pub fn without_quorum(world: &World, now: Timestamp) -> Option<Decision> {
@@ -95,14 +105,7 @@ pub fn without_quorum(world: &World, now: Timestamp) -> Option<Decision> {
         .collect();
 
     let mut due = failing(world, &members, now).into_iter().chain(stuck(world, &members, now));
-    let (member, config) = due.find_map(|member| {
-        let config = template::next(world, member)?;
-        if config.version.minor() == member.version.minor() {
-            return Some((member, config));
-        }
-
-        Some((member, within_minor(world, config, member)?))
-    })?;
+    let (member, config) = due.find_map(|member| Some((member, next_without_quorum(world, member)?)))?;
 
     let action = if template::is_returning(world, member) {
         format!("returning {} to the known-good configuration", member.name)

@@ -150,13 +150,18 @@ fn is_independent_quorum<'s>(
     agreeing: impl Iterator<Item = &'s ListedMember<'s>>,
     divergent: &ListedMember<'_>,
 ) -> bool {
-    let divergent_created = divergent.incarnation.map(|member| member.created);
-    let verified_until = view.world.findings.agreed.max(divergent_created);
-
     let witnesses = agreeing
         .filter_map(|entry| entry.incarnation)
-        .filter(|member| is_initial_member(member) || Some(member.created) <= verified_until);
+        .filter(|member| is_independent_copy(view.world, member, divergent));
     witnesses.count() >= quorum(view.voters.len())
+}
+
+fn is_independent_copy(world: &World, member: &Incarnation, divergent: &ListedMember<'_>) -> bool {
+    let was_verified = world.findings.agreed.is_some_and(|agreed| member.created <= agreed);
+    let is_not_newer = divergent
+        .incarnation
+        .is_some_and(|divergent| member.created <= divergent.created);
+    is_initial_member(member) || was_verified || is_not_newer
 }
 
 fn is_initial_member(member: &Incarnation) -> bool {

@@ -35,15 +35,22 @@ pub(super) fn discovered<'a>(
     cluster_id: u64,
     advertised: impl Iterator<Item = &'a String>,
 ) -> Vec<Endpoint> {
-    let needs_tls = configured.iter().any(|url| url.starts_with("https://"));
-    // An etcd with default settings advertises localhost, and all such clusters have the same ID.
-    let is_on_this_host = configured.iter().any(|url| is_local(url));
-
     advertised
-        .filter(|url| url.starts_with("https://") || (url.starts_with("http://") && !needs_tls))
-        .filter(|url| !configured.contains(url) && (is_on_this_host || !is_local(url)))
+        .filter(|url| !configured.contains(url) && is_safe_alternative(url, configured))
         .map(|url| Endpoint { url: url.clone(), discovered_in: Some(cluster_id) })
         .collect()
+}
+
+/// Returns whether a URL keeps the TLS of the configured URLs, and leads to the same cluster.
+fn is_safe_alternative(url: &str, configured: &[String]) -> bool {
+    // An etcd with default settings advertises localhost, and all such clusters have the same ID.
+    let is_on_this_host = configured.iter().any(|url| is_local(url));
+    if is_local(url) && !is_on_this_host {
+        return false;
+    }
+
+    let needs_tls = configured.iter().any(|url| url.starts_with("https://"));
+    url.starts_with("https://") || (url.starts_with("http://") && !needs_tls)
 }
 
 /// Returns whether a URL leads to the machine that dials it.

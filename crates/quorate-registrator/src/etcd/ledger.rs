@@ -74,7 +74,12 @@ impl Ledger {
         }
 
         // The record of a key that cannot be read must not be deleted.
-        self.stored = states.iter().filter_map(|(key, _)| digests.remove(key)).flatten().collect();
+        self.stored.clear();
+        for (readable_key, _) in &states {
+            if let Some(records) = digests.remove(readable_key) {
+                self.stored.extend(records);
+            }
+        }
 
         states.retain(|(key, state)| state.as_ref().is_some_and(|state| self.is_recorded(key, state)));
         Ok(states)

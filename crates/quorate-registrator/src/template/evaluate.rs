@@ -208,6 +208,8 @@ fn field(value: &Value, names: &[String]) -> Value {
         .unwrap_or(Value::Null)
 }
 
+/// Returns one field of an object.
+///
 /// Templates for gliderlabs/registrator use Go struct field names (`.ID`), whose case can differ from
 /// Docker's JSON (`Id`). A name without an exact match is therefore matched case-insensitively.
 fn child<'a>(value: &'a Value, name: &str) -> Option<&'a Value> {

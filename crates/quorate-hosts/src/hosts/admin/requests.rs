@@ -124,7 +124,9 @@ impl Admin {
             match response {
                 Ok((report, _)) if report.tracks_configurations => return Ok(()),
                 Ok(_) => result = Err(too_old(host, "an edit without a leading agent")),
-                Err(error) => result = result.and(Err(error.into())),
+                Err(error) if result.is_ok() => result = Err(error.into()),
+                // An earlier failure is reported.
+                Err(_) => {}
             }
         }
         result

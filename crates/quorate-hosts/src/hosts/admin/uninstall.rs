@@ -57,10 +57,18 @@ impl<'a> Uninstall<'a> {
         };
 
         let mut has_data = installation.check_empty().is_err();
+
         // A machine that has lost its cluster state may still run a member.
-        if installation.has_cluster() || (has_data && installation.admin.survey().await.is_ok()) {
+        let mut is_in_cluster = installation.has_cluster();
+        if !is_in_cluster && has_data {
+            is_in_cluster = installation.admin.survey().await.is_ok();
+        }
+
+        if is_in_cluster {
             let lost_members = plan.consider_cluster().await?;
-            has_data |= !lost_members.is_empty();
+            if !lost_members.is_empty() {
+                has_data = true;
+            }
         }
 
         if has_data && !wipe {

@@ -100,10 +100,14 @@ impl Agent {
 
         // An order that does not come from an elected leader must not delay a campaign.
         let state = &replica.register;
-        if state.extras.uncommitted == Uncommitted::default() {
-            let is_from_elected_leader = state.stamp.term > 0;
-            self.last_order_at.set(is_from_elected_leader.then(Instant::now));
+        let is_committed = state.extras.uncommitted == Uncommitted::default();
+        let has_elected_leader = state.stamp.term > 0;
+        if is_committed && has_elected_leader {
+            self.last_order_at.set(Some(Instant::now()));
+        } else if is_committed {
+            self.last_order_at.set(None);
         }
+
         self.merge_state(replica);
 
         match order {

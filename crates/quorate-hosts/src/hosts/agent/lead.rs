@@ -107,13 +107,14 @@ impl Agent {
             return false;
         }
 
-        let candidate_count = if is_elected { usize::MAX } else { 1 };
-        let is_candidate = state
-            .hosts
-            .iter()
-            .take(candidate_count)
-            .filter(|host| !host.leaving && !state.is_drained(&host.spec.name))
-            .any(|host| host.agent == self.id());
+        let is_own_and_active =
+            |host: &HostEntry| host.agent == self.id() && !host.leaving && !state.is_drained(&host.spec.name);
+        let is_candidate = if has_formed {
+            state.hosts.iter().any(is_own_and_active)
+        } else {
+            state.hosts.first().is_some_and(is_own_and_active)
+        };
+
         is_candidate && !self.is_down()
     }
 

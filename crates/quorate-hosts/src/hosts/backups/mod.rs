@@ -144,7 +144,10 @@ async fn is_elsewhere(cluster: &impl ClusterAccess, store: &BackupStore) -> bool
         let configured = open(&policy.store).await.ok()?;
         Some(requested.is_same(&configured))
     };
-    timeout(OPEN_TIMEOUT, is_same).await != Ok(Some(true))
+
+    // Without proof that the stores are the same, the status must not credit the configured store with the backup.
+    let is_proven_same = timeout(OPEN_TIMEOUT, is_same).await == Ok(Some(true));
+    !is_proven_same
 }
 
 /// Checks what a store can restore of a cluster.

@@ -202,11 +202,10 @@ async fn stop_unwanted(
     blocks_restore: bool,
 ) -> Result<(), CallError> {
     let unwanted = match policy {
+        None => std::mem::take(pods),
+        Some(_) if blocks_restore => std::mem::take(pods),
         // Even if no replacement can start, nothing more may be written in plain text or for a removed key.
-        Some(policy) if !blocks_restore => {
-            pods.extract_if(.., |view| has_wrong_recipients(view, policy)).collect()
-        }
-        _ => std::mem::take(pods),
+        Some(policy) => pods.extract_if(.., |view| has_wrong_recipients(view, policy)).collect(),
     };
 
     delete_all(caches, &unwanted).await

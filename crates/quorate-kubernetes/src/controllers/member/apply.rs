@@ -66,6 +66,15 @@ fn is_late(pod: &PodView) -> bool {
         && pod.created.is_some_and(|at| elapsed(at, Timestamp::now()) >= POD_STARTUP)
 }
 
+/// Returns whether an error would recur in the next attempt to issue a member's certificates.
+fn prevents_issuance(error: &KubernetesError) -> bool {
+    match error {
+        KubernetesError::Leaf(_) => true,
+        KubernetesError::Call(error) => !error.passes(),
+        _ => false,
+    }
+}
+
 fn find_objects(stores: &Stores, Key { namespace, name }: &Key) -> Option<MemberObjects> {
     let member = stores.members.get(namespace, name)?.readable()?;
     let cluster = stores.clusters.get(namespace, &member.object.spec.cluster)?;
@@ -159,12 +168,13 @@ impl MemberController {
             Ok(cluster) => self.state.certificates(cluster).ensure_member_secret(&member).await,
             Err(_) => Ok(None),
         };
+
         // A member that has run gets its Pod with the certificates that it has, if no new ones can be issued.
-        match &renewed {
-            Err(KubernetesError::Leaf(_)) if started => {}
-            Err(KubernetesError::Call(error)) if started && !error.passes() => {}
-            Err(_) => return renewed,
-            Ok(_) => {}
+        if let Err(error) = &renewed {
+            let keeps_certificates = started && prevents_issuance(error);
+            if !keeps_certificates {
+                return renewed;
+            }
         }
 
         // The member may have been discarded in the meantime, and a PVC created for it would be leaked.

@@ -139,10 +139,16 @@ fn compare_with_spec<'c>(
         .find(|pvc| pvc.identity.name == member.identity.name && !pvc.identity.deleting);
     let desired = cluster.spec.storage.as_ref();
 
-    let shrink = pvc.and_then(|pvc| compare::shrink_by_replacement(pvc, &satisfied_size(member)?, desired?));
-    let change =
-        shrink.unwrap_or_else(|| compare::required_change(member.object.spec.storage.as_ref(), pvc, desired));
-    (pvc, change)
+    // A shrink replaces the member, so it takes precedence over every other difference.
+    if let Some(existing) = pvc
+        && let Some(size) = satisfied_size(member)
+        && let Some(desired) = desired
+        && let Some(shrink) = compare::shrink_by_replacement(existing, &size, desired)
+    {
+        return (pvc, shrink);
+    }
+
+    (pvc, compare::required_change(member.object.spec.storage.as_ref(), pvc, desired))
 }
 
 /// Returns whether a PVC is bound to a volume that exists on one node only. Without permission to read volumes,
