@@ -58,7 +58,7 @@ const DOCKER_BLOCKS: [(&str, &str); 5] = [
 ];
 
 /// The other languages that a block may have.
-const OTHERS: [&str; 7] = ["console", "text", "text output", "yaml", "json", "promql", "go"];
+const OTHERS: [&str; 8] = ["console", "text", "text output", "yaml", "json", "promql", "go", "rust"];
 
 /// Returns every page of the manual.
 pub fn all_pages() -> Vec<Page> {
