@@ -78,6 +78,11 @@ impl KubernetesError {
             _ => false,
         }
     }
+
+    /// Returns whether the deletion of a Secret, or of another object that a Pod needs, can lead to this error.
+    pub(crate) fn may_be_caused_by_missing_object(&self) -> bool {
+        matches!(self, Self::Leaf(_) | Self::NoSecret(_) | Self::Render(RenderError::NeverReady { .. }))
+    }
 }
 
 /// Builds the error for an object that would not work as it is rendered.

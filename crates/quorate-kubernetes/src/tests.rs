@@ -44,6 +44,8 @@ struct Server {
     recreating: OnceLock<Arc<Stores>>,
     /// If set, the member is marked as discarded in this cache while its PVC is being created.
     discarding: OnceLock<Arc<Stores>>,
+    /// If set, every write is rejected as it is in a terminating namespace.
+    terminating: OnceLock<()>,
     writes: Mutex<Vec<String>>,
     client: OnceLock<Client>,
 }
@@ -71,6 +73,11 @@ async fn serve(
         };
     }
     server.writes.lock().push(format!("{method} {}", uri.path()));
+    if server.terminating.get().is_some() {
+        let details = json!({ "causes": [{ "reason": "NamespaceTerminating" }] });
+        let status = json!({ "status": "Failure", "reason": "Forbidden", "code": 403, "details": details });
+        return (StatusCode::FORBIDDEN, status.to_string());
+    }
     if let Some(stores) = server.discarding.get() {
         stores
             .members
@@ -238,6 +245,27 @@ async fn a_pvc_created_for_a_member_that_was_discarded_meanwhile_is_deleted() {
     controller(shared).reconcile(&key("demo-a")).await.unwrap();
     let pvcs = "/api/v1/namespaces/ns/persistentvolumeclaims";
     assert_eq!(*server.writes.lock(), [format!("POST {pvcs}"), format!("DELETE {pvcs}/demo-a")]);
+}
+
+#[tokio::test]
+async fn a_missing_ca_is_no_failure_in_a_terminating_namespace() {
+    let pod = Identity { cluster: Some("demo".into()), ..Identity::default() };
+    let (server, shared) = operator(BTreeMap::new(), pod).await;
+
+    let mut with_tls = member(2, false);
+    with_tls["spec"]["transport"] =
+        json!({ "peer": { "listen": "tls", "trust": ["afd5e541b5d8"] }, "client": {} });
+    let entry = MemberEntry::of(Ok(serde_json::from_value(with_tls).unwrap()));
+    shared.writer.stores.members.learn(entry);
+    let controller = controller(shared);
+
+    let error = controller.reconcile(&key("demo-a")).await.unwrap_err();
+    assert!(error.to_string().contains("peer CA afd5e541b5d8 is missing"), "{error}");
+    assert!(!error.is_caused_by_deletion(), "{error}");
+
+    server.terminating.set(()).unwrap();
+    let error = controller.reconcile(&key("demo-a")).await.unwrap_err();
+    assert!(error.is_caused_by_deletion(), "{error}");
 }
 
 #[tokio::test]

@@ -27,6 +27,16 @@ impl ApiWriter {
         self.create::<Secret, _>(secret).await
     }
 
+    /// Creates an empty Secret in a dry run. The error shows whether the namespace is terminating, even to an operator that
+    /// may not read namespaces.
+    pub(crate) async fn try_empty_secret(&self, namespace: &str) -> Result<()> {
+        let mut secret = Secret::default();
+        secret.metadata.namespace = Some(namespace.to_owned());
+        secret.metadata.generate_name = Some("quorate-dry-run-".to_owned());
+
+        self.post::<Secret, _>(&secret, true).await.map(drop)
+    }
+
     /// Updates entries of a Secret. Fails if the Secret changed after it was read.
     pub async fn change_secret(&self, secret: &Identity, entries: &Entries) -> Result<Secret> {
         let version = secret.version.to_string();

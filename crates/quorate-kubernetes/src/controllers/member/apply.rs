@@ -141,6 +141,20 @@ impl MemberController {
 
     /// Ensures that a member has all of its objects.
     pub(crate) async fn reconcile(&self, key: &Key) -> Requeue {
+        let result = self.ensure_member(key).await;
+
+        // The objects of a terminating namespace disappear in any order, and nobody should be told to restore them.
+        if result.as_ref().is_err_and(KubernetesError::may_be_caused_by_missing_object)
+            && let Err(error) = Box::pin(self.shared.writer.try_empty_secret(&key.namespace)).await
+            && error.is_namespace_terminating()
+        {
+            return Err(error.into());
+        }
+
+        result
+    }
+
+    async fn ensure_member(&self, key: &Key) -> Requeue {
         let stores = &self.shared.writer.stores;
         let Key { namespace, name } = key;
         if self.shared.writer.terminating.backoff(namespace).is_some() {
