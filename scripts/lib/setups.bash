@@ -37,7 +37,11 @@ install_dependencies() { # SUITE
     hosts) install_container_engine && scripts/setup faketime fio fish jq sudo tcsh && scripts/etcd 3.6.16 ;;
     mixed-versions) build_releases cfcb24f 08effe3 a7114d8 ;;
     monitoring) scripts/setup prometheus ;;
-    registrator) install_container_engine && scripts/setup haproxy strace && tests/cluster/cluster build ;;
+    registrator)
+      # These tests run on a private host, which cannot download a tool.
+      install_container_engine && scripts/setup haproxy strace && install_tools docker-compose traefik &&
+        tests/cluster/cluster build
+      ;;
     systemd) scripts/testbed/manage-systemd-hosts install && build_releases 08effe3 ;;
     upgrades) QUORATE_RELEASED=$(scripts/build/earlier-release) && export QUORATE_RELEASED ;;
     versions) scripts/etcd 3.6.16 ;;
