@@ -58,10 +58,11 @@ fn host_problems_are_reported_before_the_cluster_forms() {
 
     let members = hosts.wait_healthy();
     hosts.succeed(&["down", "--yes"]);
-    hosts.sh(1, "sleep 2; ! pgrep -x etcd");
+    // No agent leads as soon as the command has returned, so none reports the status from before.
     for arguments in [&["explain"][..], &["host", "list"]] {
         assert_refused(&hosts.command(arguments), 0, "there is no leading agent");
     }
+    hosts.sh(1, "sleep 2; ! pgrep -x etcd");
     hosts.succeed(&["up", "--timeout", "1m"]);
     assert_eq!(hosts.wait_healthy(), members);
 }

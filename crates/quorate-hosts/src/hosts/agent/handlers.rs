@@ -1,5 +1,7 @@
 //! The agent's request handlers.
 
+use std::rc::Rc;
+
 use jiff::Timestamp;
 use quorate_util::files;
 use serde_json::{Value, to_value};
@@ -19,7 +21,7 @@ use crate::{
 
 impl Agent {
     pub(super) async fn handle(&self, request: Request) -> Result<Value> {
-        let leading = self.leading.borrow().clone().filter(|platform| platform.is_leader());
+        let leading = self.current_leadership();
 
         let response = match request {
             Request::Report => to_value(self.report()),
@@ -70,6 +72,17 @@ impl Agent {
         };
 
         Ok(response?)
+    }
+
+    /// Returns the platform of this agent if it leads. After `quorate down` it no longer does, although the reconciler
+    /// stops only when its pass has ended.
+    fn current_leadership(&self) -> Option<Rc<HostsPlatform>> {
+        let platform = self.leading.borrow().clone()?;
+        if !platform.is_leader() || self.is_down() {
+            return None;
+        }
+
+        Some(platform)
     }
 
     /// A leader's own copy is the newest, but may lack an edit that reached its agent during the election.
