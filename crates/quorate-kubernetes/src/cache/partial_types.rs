@@ -244,6 +244,8 @@ pub struct NodeSpec {
 #[serde(default)]
 pub struct Taint {
     pub key: String,
+    pub value: String,
+    pub effect: String,
 }
 
 #[derive(Resource, Debug, Clone, Default, Deserialize)]

@@ -18,7 +18,10 @@ use quorate_plan::{
 use serde_json::Value;
 use tracing::debug;
 
-use crate::{api_server::writes::ApiWriter, cache::partial_types::Node};
+use crate::{
+    api_server::writes::ApiWriter,
+    cache::partial_types::{Node, Taint},
+};
 
 const ZONE: &str = "topology.kubernetes.io/zone";
 /// The taints of a node that is about to be emptied: by `kubectl cordon` or `kubectl drain`, by the cluster autoscaler,
@@ -174,20 +177,32 @@ fn is_drained(node: &Node) -> bool {
     node.spec.taints.iter().any(|taint| DRAIN_TAINTS.contains(&taint.key.as_str()))
 }
 
-/// Returns whether a Pod template has a toleration for the key of each taint of a node.
+/// Returns whether the taints of a node let the scheduler place a Pod with this template there.
 fn tolerates(template: Option<&Value>, node: &Node) -> bool {
     let tolerations = template.and_then(|template| template.pointer("/spec/tolerations")?.as_array());
-    let keys: Vec<_> = tolerations
-        .into_iter()
-        .flatten()
-        .map(|toleration| toleration.get("key").and_then(Value::as_str))
-        .collect();
+    let tolerations = tolerations.map_or(&[][..], Vec::as_slice);
 
-    // A toleration without a key matches every taint.
-    node.spec
-        .taints
-        .iter()
-        .all(|taint| keys.iter().any(|key| key.is_none_or(|key| key == taint.key)))
+    blocking_taints(node).all(|taint| tolerations.iter().any(|toleration| matches_taint(toleration, taint)))
+}
+
+/// Returns the taints that keep away a Pod without a toleration.
+fn blocking_taints(node: &Node) -> impl Iterator<Item = &Taint> {
+    node.spec.taints.iter().filter(|taint| taint.effect != "PreferNoSchedule")
+}
+
+/// Compares like the scheduler, for which an empty key or effect matches any.
+fn matches_taint(toleration: &Value, taint: &Taint) -> bool {
+    let field = |name| toleration.get(name).and_then(Value::as_str).unwrap_or_default();
+
+    let matches_key = field("key").is_empty() || field("key") == taint.key;
+    let matches_effect = field("effect").is_empty() || field("effect") == taint.effect;
+    let matches_value = match field("operator") {
+        "Exists" => true,
+        "Equal" | "" => field("value") == taint.value,
+        _ => false,
+    };
+
+    matches_key && matches_effect && matches_value
 }
 
 /// Drops the metadata and conditions that are never read, which take most of a node's memory.
@@ -232,7 +247,7 @@ fn deleted(name: &str) -> String {
 
 /// Returns whether a Pod that runs on `own` can be expected to run on `other` too.
 fn is_equivalent_node(other: &Node, own: &Node) -> bool {
-    problem(other).is_none() && other.spec.taints.iter().all(|taint| own.spec.taints.contains(taint))
+    problem(other).is_none() && blocking_taints(other).all(|taint| own.spec.taints.contains(taint))
 }
 
 #[cfg(test)]
@@ -282,6 +297,29 @@ mod tests {
         assert!(tolerates(None, &node("True", &[])) && tolerates(Some(&etcd), &node("True", &["etcd"])));
         let retired = node("True", &["etcd", "retired"]);
         assert!(!tolerates(Some(&etcd), &retired) && tolerates(Some(&all), &retired));
+    }
+
+    #[test]
+    fn a_toleration_must_match_the_value_and_the_effect() {
+        let tainted = |effect: &str| {
+            let mut node = node("True", &[]);
+            node.spec.taints = vec![Taint { key: "pool".into(), value: "web".into(), effect: effect.into() }];
+            node
+        };
+
+        for (toleration, expected) in [
+            (json!({ "key": "pool", "value": "web", "effect": "NoSchedule" }), true),
+            (json!({ "key": "pool", "operator": "Exists" }), true),
+            (json!({ "key": "pool", "value": "etcd" }), false),
+            (json!({ "key": "pool" }), false),
+            (json!({ "key": "pool", "value": "web", "effect": "NoExecute" }), false),
+            (json!({ "operator": "Exists", "effect": "NoExecute" }), false),
+        ] {
+            let template = json!({ "spec": { "tolerations": [toleration] } });
+            assert_eq!(tolerates(Some(&template), &tainted("NoSchedule")), expected, "{template}");
+        }
+
+        assert!(tolerates(None, &tainted("PreferNoSchedule")));
     }
 
     #[test]
