@@ -193,8 +193,13 @@ pub fn yield_to_comparison(
         return None;
     }
 
+    Some(wait_for_comparison(operation, cause))
+}
+
+/// The wait is the same before and during a comparison, so that its start causes no write of the status.
+fn wait_for_comparison(operation: Operation, cause: &str) -> Decision {
     let reason = format!("{cause}; waiting until the members' data has been compared");
-    Some(Decision::wait(WaitingOn::Evidence, operation, reason))
+    Decision::wait(WaitingOn::Evidence, operation, reason)
 }
 
 /// Like [`decide`], for removals that are not urgent: no voter is removed until the members' data has been
@@ -226,8 +231,7 @@ pub fn await_comparison(
         return None;
     }
 
-    let reason = format!("{cause}; comparing the members' data first");
-    Some(Decision::wait(WaitingOn::Evidence, operation(view, entry, purpose), reason))
+    Some(wait_for_comparison(operation(view, entry, purpose), cause))
 }
 
 /// Returns the remaining time and a reason to wait if another voter came back so recently that its clients

@@ -129,6 +129,15 @@ fn no_planned_stop_begins_during_a_comparison() {
 }
 
 #[test]
+fn the_start_of_the_first_comparison_does_not_change_the_wait_for_it() {
+    let before = || cluster(5, 3).drained(5).with(|world| world.divergence = None);
+    let during = before().with(|world| world.is_comparing = true);
+
+    before().waits_for("data has been compared");
+    assert_eq!(during.decide(), before().decide());
+}
+
+#[test]
 fn a_repair_does_not_wait_for_a_comparison() {
     let world = cluster(3, 3).emptied(2);
     let repair = world.decide();
