@@ -57,16 +57,8 @@ impl Nodes {
         is_suspect: bool,
         moves_on_drain: bool,
     ) -> Host {
-        let nodes = self
-            .list(writer, &by_name(name), |nodes| {
-                let has_problem = nodes.iter().any(|node| problem(node).is_some());
-                if is_suspect || moves_on_drain || has_problem {
-                    SHORT_TTL
-                } else {
-                    LONG_TTL
-                }
-            })
-            .await;
+        let ttl = |nodes: &[Node]| host_ttl(nodes, is_suspect, moves_on_drain);
+        let nodes = self.list(writer, &by_name(name), ttl).await;
 
         let host = match nodes.as_deref() {
             Some([node, ..]) => Host { leaving: moves_on_drain && is_drained(node), ..host(node) },
@@ -158,6 +150,22 @@ impl Nodes {
         cache.retain(|_, (at, _)| at.elapsed() < LONG_TTL);
         cache.insert(key, (Instant::now(), nodes.clone()));
         nodes
+    }
+}
+
+/// Returns how long a read of a member's node is used.
+fn host_ttl(nodes: &[Node], is_suspect: bool, moves_on_drain: bool) -> Duration {
+    // Once a drain is canceled, the scheduler reports that only the member keeps its successor off the node. Together
+    // with an older read of the node, that would be a reason to remove the member.
+    if moves_on_drain && nodes.iter().any(is_drained) {
+        return Duration::ZERO;
+    }
+
+    let has_problem = nodes.iter().any(|node| problem(node).is_some());
+    if is_suspect || moves_on_drain || has_problem {
+        SHORT_TTL
+    } else {
+        LONG_TTL
     }
 }
 
@@ -288,6 +296,15 @@ mod tests {
         assert!(is_drained(&node("True", &["etcd", "node.kubernetes.io/unschedulable"])));
         assert!(is_drained(&node("True", &["karpenter.sh/disrupted"])));
         assert!(!is_drained(&node("True", &["etcd", "DeletionCandidateOfClusterAutoscaler"])));
+    }
+
+    #[test]
+    fn a_drain_that_moves_a_member_is_confirmed_in_every_pass() {
+        let cordoned = [node("True", &["node.kubernetes.io/unschedulable"])];
+
+        assert_eq!(host_ttl(&cordoned, false, true), Duration::ZERO);
+        assert_eq!(host_ttl(&cordoned, false, false), LONG_TTL);
+        assert_eq!(host_ttl(&[node("True", &[])], false, true), SHORT_TTL);
     }
 
     #[test]
