@@ -14,6 +14,7 @@ use quorate_test::{
     clients::{self, AUTHENTICATION, Process, Rotation},
     etcd::{binary, wait_until},
     guide::Guide,
+    pages::Page,
     ports::free_port,
     registrator::{
         engine::{Engine, Run, id_of},
@@ -149,6 +150,18 @@ pub fn fetch(port: u16) -> Option<String> {
     Some(response.split_once("\r\n\r\n")?.1.trim().to_owned())
 }
 
+/// Returns the production command with the guide's outputs, for a registrator that runs without a container.
+fn registrator_command(guide: &Guide, up: &Up) -> String {
+    let production = Guide(Page::read("docs/guides/registrator.md")).block("--restart=always");
+    let (without_uri, _) = production.split_once("etcds://").unwrap();
+    let without_uri = without_uri
+        .replace("=/users/", &format!("={}/users/", up.dir().display()))
+        .replace("-ip=10.9.17.201", "-ip=127.0.0.1")
+        .replace(":8479", &format!(":{}", free_port()));
+
+    without_uri + &guide.settings("-format=skydns", up, "registrator")
+}
+
 /// Follows `docs/clients/service-discovery.md`, on a cluster with TLS and authentication.
 #[tokio::test(flavor = "multi_thread")]
 async fn coredns_and_traefik_follow_the_containers_as_users() {
@@ -162,9 +175,7 @@ async fn coredns_and_traefik_follow_the_containers_as_users() {
     let engine = Engine::start(dir);
     let (first, second, third) = (backend("first").await, backend("second").await, backend("third").await);
     engine.put(&first);
-    let docker_run = guide
-        .settings("docker run", &up, "registrator")
-        .replace("-ip=10.9.17.201", "-ip=127.0.0.1");
+    let docker_run = registrator_command(&guide, &up);
     let (options, arguments) = docker_run.split_once("quorate-registrator:0.1.0").unwrap();
     let variables = options.split_whitespace().filter(|word| word.starts_with("ETCD_"));
     let variables: Vec<_> = variables.filter_map(|word| word.split_once('=')).collect();
