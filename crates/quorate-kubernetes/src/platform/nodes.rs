@@ -21,6 +21,7 @@ use tracing::debug;
 use crate::{
     api_server::writes::ApiWriter,
     cache::partial_types::{Node, Taint},
+    error::CallError,
 };
 
 const ZONE: &str = "topology.kubernetes.io/zone";
@@ -70,16 +71,28 @@ impl Nodes {
 
     /// Returns whether a node is known to be ready, and to have no taint that keeps away a Pod with this template.
     pub(super) async fn accepts(&self, writer: &ApiWriter, name: &str, template: Option<&Value>) -> bool {
-        let nodes = self.list(writer, &by_name(name), |_| SHORT_TTL).await.unwrap_or_default();
+        let Ok(Some(nodes)) = self.read(writer, &by_name(name), |_| SHORT_TTL).await else {
+            return false;
+        };
+
         nodes
             .iter()
             .any(|node| problem(node).is_none() && !is_drained(node) && tolerates(template, node))
     }
 
+    /// Returns whether the API server confirms that a node is drained at this moment.
+    pub(super) async fn is_still_drained(&self, writer: &ApiWriter, name: &str) -> bool {
+        let Ok(Some(nodes)) = self.read(writer, &by_name(name), |_| Duration::ZERO).await else {
+            return false;
+        };
+
+        nodes.iter().any(is_drained)
+    }
+
     /// Returns whether a cloud provider runs a node that [`Self::host`] has read.
     pub(super) fn is_in_cloud(&self, name: &str) -> bool {
         let cache = self.0.lock();
-        let nodes = by_name(name).field_selector.and_then(|key| cache.get(&key)?.1.as_ref());
+        let nodes = cache.get(cache_key(&by_name(name))).and_then(|(_, nodes)| nodes.as_ref());
         nodes.into_iter().flatten().any(is_in_cloud)
     }
 
@@ -122,24 +135,37 @@ impl Nodes {
             .map(host)
     }
 
-    /// Returns the cached list unless it is older than `ttl` says. After a failed request, the last result stands.
+    /// Like [`Self::read`], but after a failed request the last result stands. So the result is no proof.
     async fn list(
         &self,
         writer: &ApiWriter,
         params: &ListParams,
         ttl: impl Fn(&[Node]) -> Duration,
     ) -> NodeList {
-        let key = params.field_selector.clone().or_else(|| params.label_selector.clone())?;
-        let cached = self.0.lock().get(&key).cloned();
-        if let Some((at, nodes)) = &cached
+        match self.read(writer, params, ttl).await {
+            Ok(nodes) => nodes,
+            Err(_) => self.0.lock().get(cache_key(params))?.1.clone(),
+        }
+    }
+
+    /// Returns the cached list unless it is older than `ttl` says. Fails only on a transient error.
+    async fn read(
+        &self,
+        writer: &ApiWriter,
+        params: &ListParams,
+        ttl: impl Fn(&[Node]) -> Duration,
+    ) -> Result<NodeList, CallError> {
+        let key = cache_key(params);
+        let cached = self.0.lock().get(key).cloned();
+        if let Some((at, nodes)) = cached
             && at.elapsed() < nodes.as_deref().map_or(LONG_TTL, ttl)
         {
-            return nodes.clone();
+            return Ok(nodes);
         }
 
         let nodes = match writer.list_nodes(params).await {
             Ok(nodes) => Some(nodes.into_iter().map(trimmed).collect()),
-            Err(error) if error.passes() => return cached?.1,
+            Err(error) if error.passes() => return Err(error),
             Err(error) => {
                 debug!(%error, "cannot read nodes");
                 None
@@ -148,15 +174,14 @@ impl Nodes {
 
         let mut cache = self.0.lock();
         cache.retain(|_, (at, _)| at.elapsed() < LONG_TTL);
-        cache.insert(key, (Instant::now(), nodes.clone()));
-        nodes
+        cache.insert(key.to_owned(), (Instant::now(), nodes.clone()));
+        Ok(nodes)
     }
 }
 
 /// Returns how long a read of a member's node is used.
 fn host_ttl(nodes: &[Node], is_suspect: bool, moves_on_drain: bool) -> Duration {
-    // Once a drain is canceled, the scheduler reports that only the member keeps its successor off the node. Together
-    // with an older read of the node, that would be a reason to remove the member.
+    // A drain that has been canceled must start no further step.
     if moves_on_drain && nodes.iter().any(is_drained) {
         return Duration::ZERO;
     }
@@ -171,6 +196,11 @@ fn host_ttl(nodes: &[Node], is_suspect: bool, moves_on_drain: bool) -> Duration 
 
 fn by_name(node: &str) -> ListParams {
     ListParams::default().fields(&format!("metadata.name={node}"))
+}
+
+fn cache_key(params: &ListParams) -> &str {
+    let selector = params.field_selector.as_deref().or(params.label_selector.as_deref());
+    selector.unwrap_or_default()
 }
 
 /// kind and k3s set a provider ID too, but add no nodes.
@@ -305,6 +335,35 @@ mod tests {
         assert_eq!(host_ttl(&cordoned, false, true), Duration::ZERO);
         assert_eq!(host_ttl(&cordoned, false, false), LONG_TTL);
         assert_eq!(host_ttl(&[node("True", &[])], false, true), SHORT_TTL);
+    }
+
+    /// Returns a cache whose read of `node` is due again, and an API server that is overloaded.
+    fn unconfirmed(node: Node) -> (Nodes, ApiWriter) {
+        let key = cache_key(&by_name(&node.name_any())).to_owned();
+        let read_at = Instant::now().checked_sub(SHORT_TTL).unwrap();
+        let nodes = Nodes(Mutex::new([(key, (read_at, Some(vec![node])))].into()));
+
+        let server = tower::service_fn(|_| async {
+            let status = json!({ "status": "Failure", "reason": "ServiceUnavailable", "code": 503 });
+            let body = kube::client::Body::from(status.to_string().into_bytes());
+            axum::http::Response::builder().status(503).body(body)
+        });
+        (nodes, ApiWriter::new(kube::Client::new(server, "ns"), Default::default()))
+    }
+
+    #[tokio::test]
+    async fn a_failed_read_continues_a_drain_but_does_not_confirm_it() {
+        let (nodes, writer) = unconfirmed(node("True", &["node.kubernetes.io/unschedulable"]));
+
+        assert!(nodes.host(&writer, "node2", false, true).await.leaving);
+        assert!(!nodes.is_still_drained(&writer, "node2").await);
+    }
+
+    #[tokio::test]
+    async fn a_node_that_cannot_be_read_again_accepts_no_successor() {
+        let (nodes, writer) = unconfirmed(node("True", &[]));
+
+        assert!(!nodes.accepts(&writer, "node2", None).await);
     }
 
     #[test]

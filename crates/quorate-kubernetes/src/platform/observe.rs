@@ -101,7 +101,7 @@ impl KubernetesPlatform {
         Box::pin(self.observe_former_data(&parsed, &members, &mut incarnations)).await;
         volumes.complete(&mut incarnations);
         if volumes.missing_class.is_none() {
-            Box::pin(self.find_taken_room(&members, &mut incarnations)).await;
+            Box::pin(self.find_taken_room(&members, &hosts, &mut incarnations)).await;
         }
 
         if self.moves_on_drain() && self.nodes.is_forbidden() {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use kube::ResourceExt;
 use quorate_api::{Amount, Quantity};
-use quorate_plan::{Blocker, Incarnation, Process};
+use quorate_plan::{Blocker, Incarnation, Process, hosts::Host};
 
 use super::{cluster::KubernetesPlatform, volumes};
 use crate::{
@@ -78,6 +78,7 @@ impl KubernetesPlatform {
     pub(super) async fn find_taken_room(
         &self,
         members: &[Arc<MemberView>],
+        hosts: &[Host],
         incarnations: &mut [Incarnation],
     ) {
         for successor in members.iter().filter(|member| member.object.spec.admission.is_none()) {
@@ -86,6 +87,14 @@ impl KubernetesPlatform {
                 continue;
             };
             if !self.takes_room(predecessor, successor).await {
+                continue;
+            }
+
+            // Once a drain is canceled, the scheduler reports that only the predecessor keeps the successor off the
+            // node. So the drain counts only if the node is read after that report.
+            let node = &predecessor.node;
+            let moves_for_drain = hosts.iter().any(|host| host.name == *node && host.leaving);
+            if moves_for_drain && !self.nodes.is_still_drained(&self.objects.writer, node).await {
                 continue;
             }
 
