@@ -29,7 +29,7 @@ mutations! {
     /// Data looks present, and is not checked before etcd starts.
     GuardOff: "no start on an emptied folder", 1;
     /// Like `GuardOff`, but detected only by its effect on the data.
-    GuardOffUnseen: "acknowledged write lost", 113;
+    GuardOffUnseen: "acknowledged write lost", 10;
     /// Learners get the state `new`.
     NewAfterFormed: "state new only before the cluster formed", 0;
     /// The record looks empty.
@@ -37,7 +37,7 @@ mutations! {
     /// `Drain` is dropped.
     DrainSwallowed: "converges when faults stop", 0;
     /// The drain delay is zero.
-    DrainNotWaitedFor: "clients are told first", 0;
+    DrainNotWaitedFor: "clients are told first", 1;
     /// Learners are missing from the list.
     LearnerHidden: "one learner", 0;
     /// A learner is not recognized after the response to adding it was lost.
@@ -49,7 +49,7 @@ mutations! {
     /// The serial lags by one.
     SerialReused: "names are never used again", 0;
     /// A voter that does not run looks removed.
-    DeadTakenForRemoved: "wiped only after the removal was read back", 2;
+    DeadTakenForRemoved: "wiped only after the removal was read back", 1;
     /// A voter that is to be replaced is never removed, and new members are reserved instead.
     AddBeforeRemove: "converges when faults stop", 0;
     /// A move removes the old voter instead of promoting its successor.
@@ -57,15 +57,15 @@ mutations! {
     /// The outgoing voter of a move looks drained.
     PromoteBeforeDrain: "the additional voter is brief", 3;
     /// An unconfirmed member list is treated as confirmed.
-    HearsayTrusted: "unconfirmed list", 17;
+    HearsayTrusted: "unconfirmed list", 4;
     /// Two members are stopped together.
     TwoAtOnce: "one disruptive step", 0;
     /// Another voter looks like the leader.
-    LeaderMistaken: "leadership is handed over first", 0;
+    LeaderMistaken: "leadership is handed over first", 1;
     /// The pause between two disruptions is zero.
     NoPause: "a pause between two", 1;
     /// `spec.paused` is ignored.
-    PausedIgnored: "paused", 11;
+    PausedIgnored: "paused", 4;
     /// `Remove` is dropped.
     RemoveSwallowed: "converges when faults stop", 0;
     /// `Discard` is dropped.
@@ -73,17 +73,17 @@ mutations! {
     /// `RecordFormed` is dropped.
     RecordSwallowed: "converges when faults stop", 0;
     /// Data looks present while the process runs.
-    LossOfMajorityUnseen: "hands off when a majority's data is lost", 91;
+    LossOfMajorityUnseen: "hands off when a majority's data is lost", 125;
     /// Learners look like voters while data is lost.
-    ChangeWhileLearning: "one membership change", 17;
+    ChangeWhileLearning: "one membership change", 34;
     /// `Recreate` is dropped.
     RenewSwallowed: "converges when faults stop", 1;
     /// A restarted member gets the current spec.
-    StartedOnTheNewSpec: "a bad spec reaches one member", 9;
+    StartedOnTheNewSpec: "a bad spec reaches one member", 1391;
     /// A rolling update applies the desired election timeout and heartbeat interval directly.
-    TimesAtOnce: "times go together", 8;
+    TimesAtOnce: "times go together", 5;
     /// A new member gets the desired election timeout and heartbeat interval directly.
-    JoinedOnTheNewSpec: "times go together", 8;
+    JoinedOnTheNewSpec: "times go together", 29;
     /// Members with outdated volumes look up to date.
     MisplacedUnseen: "settles only when all is as wanted", 0;
     /// Peer listeners switch from plaintext to TLS-only in a single round.
@@ -93,47 +93,47 @@ mutations! {
     /// The cluster looks like a plaintext cluster while a member is added.
     JoinedInPlainText: "every listed URL has a scheme that all members have", 1;
     /// Every member looks as if it trusted every CA.
-    UsedBeforeAllTrust: "everybody trusts who signs", 1;
+    UsedBeforeAllTrust: "everybody trusts who signs", 8;
     /// Every certificate looks as if the current CA issued it.
-    DroppedBeforeReissued: "nothing is left that it signed", 9;
+    DroppedBeforeReissued: "nothing is left that it signed", 673;
     /// The delay for clients to load certificates is zero.
-    SpreadNotWaitedFor: "clients get the time to fetch", 1;
+    SpreadNotWaitedFor: "clients get the time to fetch", 5;
     /// Certificates never look missing.
-    MissingSecretUnseen: "hands off while certificates are missing", 8;
+    MissingSecretUnseen: "hands off while certificates are missing", 90;
     /// A rolling update makes members trust only the newest CA.
-    TrustReplaced: "members that are up talk to each other", 8;
+    TrustReplaced: "members that are up talk to each other", 5;
     /// Client listeners switch from plaintext to TLS-only in a single round.
-    ClientRoundSkipped: "clients reach all members under one scheme", 13;
+    ClientRoundSkipped: "clients reach all members under one scheme", 4;
     /// Certificates are never renewed.
     LeavesNotRenewed: "mutually trusting healthy voters are a quorum", 6;
     /// CAs look as if they never expired.
-    AuthorityNeverDue: "mutually trusting healthy voters are a quorum", 539;
+    AuthorityNeverDue: "mutually trusting healthy voters are a quorum", 348;
     /// A snapshot appears to exist for every version.
-    SnapshotNotWaitedFor: "a snapshot is kept before another minor version", 1;
+    SnapshotNotWaitedFor: "a snapshot is kept before another minor version", 14;
     /// Every process looks as if it took a raft snapshot.
-    RaftSnapshotsUnseen: "3.7 only after a raft snapshot under 3.6", 326;
+    RaftSnapshotsUnseen: "3.7 only after a raft snapshot under 3.6", 189;
     /// A downgrade looks enabled, and all storage versions look lowered.
-    DowngradeNotEnabled: "a downgrade is enabled before the first goes down", 21;
+    DowngradeNotEnabled: "a downgrade is enabled before the first goes down", 8;
     /// No downgrade looks enabled once all members have the version of the spec.
-    DowngradeForgotten: "nothing of a downgrade is left", 1;
+    DowngradeForgotten: "nothing of a downgrade is left", 8;
     /// A rejected version change looks valid.
-    RefusalIgnored: "a refused version touches nobody", 257;
+    RefusalIgnored: "a refused version touches nobody", 159;
     /// A new member gets the desired version directly.
-    JoinedInNewVersion: "minor versions are neighbours", 182;
+    JoinedInNewVersion: "minor versions are neighbours", 58;
     /// No comparison seems to be running.
-    ComparisonUnseen: "a comparison and a planned stop exclude each other", 0;
+    ComparisonUnseen: "a comparison and a planned stop exclude each other", 5;
     /// Diverged data looks identical.
-    DifferenceUnseen: "nobody is given up while the data differ", 54;
+    DifferenceUnseen: "nobody is given up while the data differ", 245;
     /// Every exit looks as if a full disk caused it, and no member can return to an earlier configuration.
-    FullDiskAssumed: "nobody is given up for a bad spec", 927;
+    FullDiskAssumed: "nobody is given up for a bad spec", 2311;
     /// No member looks as if it had served clients.
-    ClientsForgotten: "wiped only after the removal was read back", 490;
+    ClientsForgotten: "wiped only after the removal was read back", 5;
     /// A manually added member looks like a member that Quorate created.
-    AddedByHandTakenForOwn: "what a person added is left alone", 11;
+    AddedByHandTakenForOwn: "what a person added is left alone", 5;
     /// Unreachable members look as if they reported having no leader.
-    UnheardTakenForFailed: "no cluster is given up unheard", 327;
+    UnheardTakenForFailed: "no cluster is given up unheard", 1192;
     /// The last report from a silent machine counts as current.
-    LastReportBelieved: "the status claims only what is known", 0;
+    LastReportBelieved: "the status claims only what is known", 1;
     /// The platform does not report silent machines.
     SilenceUnseen: "the status is never falsely green", 0;
     /// The message about a silent machine names no command.
