@@ -158,7 +158,7 @@ fn clients_work_after_a_password_change_a_restore_and_a_recovery() {
     site.assert_clients_work(&gateway, &token, &password);
 
     let (token, survivor) = (gateway.log_in(&site.leader(), ("app", &password)).unwrap(), home.leader());
-    home.delete_all_with_data(&Vec::from_iter(home.names().into_iter().filter(|name| *name != survivor)));
+    home.destroy_members(&Vec::from_iter(home.names().into_iter().filter(|name| *name != survivor)));
     home.wait_up_to("demo", "the loss is reported", LIMIT, |status| {
         status
             .condition("QuorumLost")

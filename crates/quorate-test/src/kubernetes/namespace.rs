@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures::TryStreamExt;
+use futures::{TryStreamExt, future::try_join_all, io};
 use k8s_openapi::{
     ByteString,
     api::{
@@ -16,11 +16,16 @@ use k8s_openapi::{
         discovery::v1::EndpointSlice,
     },
 };
-use kube::{Api, Client, ResourceExt, api::ListParams, runtime::watcher};
+use kube::{
+    Api, Client, ResourceExt,
+    api::{ListParams, LogParams},
+    runtime::watcher,
+};
 use quorate_api::{EtcdCluster, EtcdMember};
 use quorate_plan::status::ClusterStatus;
 use quorate_util::yaml;
 use serde_json::{Value, json};
+use tokio::time::timeout;
 
 use crate::{
     kubectl::{CommandOutput, Namespace, WAIT_TIMEOUT},
@@ -339,6 +344,25 @@ impl TestNamespace {
         let mut args = vec!["delete", "pvc,pod", "--wait=false", "--grace-period=0", "--force"];
         args.extend(names.iter().map(AsRef::as_ref));
         self.kubectl.must(&args, "");
+    }
+
+    /// Like `delete_all_with_data`, but waits until the members' processes have exited. The members must be running.
+    ///
+    /// A deleted member votes until the kubelet has stopped it, and a status without a leader may only show an
+    /// election. The Pod is gone by then, but a log stream that is already open ends with the container.
+    pub fn destroy_members(&self, names: &[impl AsRef<str>]) {
+        let pods = self.api::<Pod>();
+        let params = LogParams { container: Some("etcd".into()), follow: true, ..LogParams::default() };
+        let requests = names.iter().map(|name| pods.log_stream(name.as_ref(), &params));
+        let logs = self.wait_for(try_join_all(requests)).expect("the members are running");
+
+        self.delete_all_with_data(names);
+
+        for log in logs {
+            self.wait_for(async { timeout(WAIT_TIMEOUT, io::copy_buf(log, &mut io::sink())).await })
+                .expect("the kubelet stops the member")
+                .expect("the log is read to its end");
+        }
     }
 
     /// Returns the URLs of a Service's ready endpoints, kept up to date by a watch.

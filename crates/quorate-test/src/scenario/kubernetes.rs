@@ -78,11 +78,10 @@ impl Platform for TestNamespace {
 
     fn lose(&mut self, members: &[&MemberStatus]) {
         let names: Vec<_> = members.iter().map(|member| member.name.as_str()).collect();
-        self.delete_all_with_data(&names);
+        self.destroy_members(&names);
 
         self.wait("demo", "the loss of data is reported", |status| {
             let lost = status.condition("QuorumLost");
-            // The deleted members keep their quorum until the kubelet has stopped them.
             status.leader.is_none() && lost.is_some_and(|lost| lost.reason == "MajorityDataLost")
         });
     }

@@ -76,7 +76,7 @@ fn a_stopped_survivor_is_compared_and_its_volume_can_be_deleted_afterward() {
     };
     stop(behind);
     kubectl.eventually(&["exec", ahead, "--container=etcd", "--", "etcdctl", "put", "key", "late"]);
-    namespace.delete_all_with_data(&names[2..]);
+    namespace.destroy_members(&names[2..]);
     reported(&namespace, "QuorumLost", "True MajorityDataLost", "3 of 5");
     namespace.wait("demo", "no member leads", |status| status.leader.is_none());
     kubectl.must(&["delete", "quota", "team"], "");
@@ -150,7 +150,7 @@ fn the_advice_completes_a_restore_and_a_recovery_under_a_pvc_quota() {
 
     // Now the last member needs the room of the PVC that the first member has mounted.
     namespace.kubectl.must(&["delete", "quota", "team"], "");
-    namespace.delete_all_with_data(&namespace.names()[1..]);
+    namespace.destroy_members(&namespace.names()[1..]);
     limit(&namespace, "persistentvolumeclaims", 4);
     wait_for_prompt(&namespace, &["will be recovered"]);
     assert_eq!(run(&namespace, &["recover", "--yes", "--timeout=1s"]).0, Some(5));
