@@ -1,4 +1,4 @@
-//! Tells a step that etcd defers in normal operation from a step that keeps failing.
+//! Tells a step that is deferred in normal operation from a step that keeps failing.
 
 use std::time::Duration;
 
@@ -6,31 +6,36 @@ use quorate_etcd::{Class, Failure};
 use quorate_plan::Step;
 use tokio::time::Instant;
 
-use super::act::StepError;
+use super::{act::StepError, platform::Platform};
 
-/// How long etcd may defer a step. It defers membership changes for 5 s after each new connection between voters.
+/// How long a step may be deferred. etcd defers membership changes for 5 s after each new connection between voters.
 pub(super) const LIMIT: Duration = Duration::from_secs(20);
 
-/// The step that etcd deferred last, and when it first did so.
+/// Returns whether an error only asks for a later attempt.
+pub(super) fn is_deferral<P: Platform>(error: &StepError) -> bool {
+    match error {
+        // Without a code, the error did not come from etcd.
+        StepError::Etcd(Failure { class: Class::RetryAfter(_), code: Some(_), .. }) => true,
+        StepError::Platform(cause) => cause.downcast_ref::<P::Error>().is_some_and(P::is_stale),
+        StepError::Etcd(_) | StepError::NobodyToAsk => false,
+    }
+}
+
+/// The step that was deferred last, and when that first happened.
 #[derive(Default)]
 pub(super) struct Deferred(Option<(Box<Step>, Instant)>);
 
 impl Deferred {
-    /// Records a failure. Returns for how long etcd has been deferring the step, or `None` for any other failure.
-    pub(super) fn record(&mut self, step: &Step, error: &StepError) -> Option<Duration> {
-        // Without a code, the error did not come from etcd.
-        let StepError::Etcd(Failure { class: Class::RetryAfter(_), code: Some(_), .. }) = error else {
-            return None;
-        };
-
+    /// Records a deferral. Returns for how long the step has been deferred.
+    pub(super) fn record(&mut self, step: &Step) -> Duration {
         if let Some((known, since)) = &self.0
             && **known == *step
         {
-            return Some(since.elapsed());
+            return since.elapsed();
         }
 
         self.0 = Some((Box::new(step.clone()), Instant::now()));
-        Some(Duration::ZERO)
+        Duration::ZERO
     }
 
     /// Records a success.
@@ -42,22 +47,14 @@ impl Deferred {
 #[cfg(test)]
 #[tokio::test(start_paused = true)]
 async fn a_deferral_lasts_until_its_own_step_succeeds() {
-    let error = |code: Option<i32>| {
-        StepError::Etcd(Failure {
-            call: quorate_etcd::Call::AddLearner,
-            member: String::new(),
-            class: Class::RetryAfter(Duration::ZERO),
-            code: code.map(Into::into),
-            message: String::new(),
-            why: "",
-        })
-    };
-    let (mut deferred, step, unavailable) = (Deferred::default(), Step::AdvanceLog, error(Some(14)));
-    assert_eq!(deferred.record(&step, &error(None)), None);
-    assert_eq!(deferred.record(&step, &unavailable), Some(Duration::ZERO));
+    let mut deferred = Deferred::default();
+    let step = Step::AdvanceLog;
+    assert_eq!(deferred.record(&step), Duration::ZERO);
+
     tokio::time::advance(LIMIT).await;
     deferred.settle(&Step::CancelDowngrade);
-    assert_eq!(deferred.record(&step, &unavailable), Some(LIMIT));
+    assert_eq!(deferred.record(&step), LIMIT);
+
     deferred.settle(&step);
-    assert_eq!(deferred.record(&step, &unavailable), Some(Duration::ZERO));
+    assert_eq!(deferred.record(&step), Duration::ZERO);
 }

@@ -117,7 +117,7 @@ pub struct Outcome {
     pub step: Step,
     /// The error message, if the step failed.
     pub error: Option<String>,
-    /// Whether the error only asks for a later attempt, as etcd does in normal operation.
+    /// Whether the error only asks for a later attempt, which happens in normal operation.
     pub is_deferred: bool,
 }
 
@@ -359,7 +359,7 @@ impl<P: Platform> Engine<P> {
     /// Logs a failed step. Consecutive failures with the same error produce only one warning.
     fn report_failure(&mut self, step: &Step, error: &StepError) -> Outcome {
         let mut message = error.to_string();
-        let deferred_for = self.deferred.record(step, error);
+        let deferred_for = deferral::is_deferral::<P>(error).then(|| self.deferred.record(step));
         let is_deferred = deferred_for.is_some_and(|time| time < deferral::LIMIT);
         if deferred_for.is_some() && !is_deferred {
             message += &format!("; this has lasted more than {} s", deferral::LIMIT.as_secs());

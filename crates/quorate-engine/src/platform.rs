@@ -206,6 +206,10 @@ pub trait Platform {
     /// Verifies with an uncached, consistent read that the member to be removed or deleted still matches the
     /// last observation.
     fn confirm(&self, step: &Step) -> impl Future<Output = Result<(), Self::Error>>;
+    /// Returns whether a step failed only because an object has changed since it was observed.
+    fn is_stale(_error: &Self::Error) -> bool {
+        false
+    }
     /// Routes clients to the members in `open`, and away from the members in `closed`.
     fn serve(
         &self,

@@ -54,7 +54,7 @@ pub(super) fn failure(step: &Step, error: &str, is_repeated: bool) {
     }
 }
 
-/// Logs a step that etcd has deferred.
+/// Logs a step that was deferred.
 pub(super) fn deferral(step: &Step, error: &str) {
     let (_, action, subject) = describe(step);
     log_step!(info, step, subject, error = error, "waiting to {action}");

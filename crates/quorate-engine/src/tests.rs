@@ -1,11 +1,10 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
-    convert::Infallible,
     sync::atomic::{AtomicBool, AtomicUsize, Ordering},
 };
 
 use quorate_api::{EtcdClusterSpec, validate};
-use quorate_etcd::{Credentials, Endpoint};
+use quorate_etcd::{Call, Class, Credentials, Endpoint, Failure};
 use quorate_plan::{
     Admission, ClusterId, MemberConfig, MemberName, PlatformKind, Record, Side, Sides,
     certificates::Certificates, transport::AuthorityId, version::Minor,
@@ -20,16 +19,28 @@ struct EmptyPlatform(AtomicUsize, AtomicBool);
 
 const HANGS: usize = 1000;
 
+#[derive(Debug, thiserror::Error)]
+enum PlatformError {
+    #[error("the member has changed")]
+    Stale,
+    #[error("the request is forbidden")]
+    Forbidden,
+}
+
 macro_rules! does_nothing {
     ($($method:ident($($of:ty),*);)+) => {
-        $(async fn $method(&self, $(_: $of),*) -> Result<(), Infallible> {
+        $(async fn $method(&self, $(_: $of),*) -> Result<(), PlatformError> {
             Ok(())
         })+
     };
 }
 
 impl Platform for EmptyPlatform {
-    type Error = Infallible;
+    type Error = PlatformError;
+
+    fn is_stale(error: &PlatformError) -> bool {
+        matches!(error, PlatformError::Stale)
+    }
 
     fn distribute_credentials(&self, _: &Arc<plan::auth::AuthStore>, _: &World) {}
 
@@ -38,11 +49,11 @@ impl Platform for EmptyPlatform {
         is_allowed
     }
 
-    async fn ensure(&self) -> Result<Vec<String>, Infallible> {
+    async fn ensure(&self) -> Result<Vec<String>, PlatformError> {
         Ok(Vec::new())
     }
 
-    async fn observe(&self) -> Result<Observed, Infallible> {
+    async fn observe(&self) -> Result<Observed, PlatformError> {
         if self.0.fetch_add(1, Ordering::Relaxed) == HANGS {
             return std::future::pending().await;
         }
@@ -178,5 +189,33 @@ async fn the_metrics_expire_during_a_pass_that_hangs() {
     for (wait, expected) in [(plan::status::MAX_AGE / 2, true), (plan::status::MAX_AGE, false)] {
         assert!(tokio::time::timeout(wait, &mut pass).await.is_err());
         assert_eq!(is_observed(), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_step_that_only_needs_a_later_attempt_fails_after_the_limit() {
+    let retry_after = |code: Option<i32>| {
+        StepError::Etcd(Failure {
+            call: Call::AddLearner,
+            member: String::new(),
+            class: Class::RetryAfter(Duration::ZERO),
+            code: code.map(Into::into),
+            message: String::new(),
+            why: "",
+        })
+    };
+    let cases = [
+        (retry_after(Some(14)), true),
+        (retry_after(None), false),
+        (StepError::Platform(Box::new(PlatformError::Stale)), true),
+        (StepError::Platform(Box::new(PlatformError::Forbidden)), false),
+    ];
+
+    for (error, is_deferred) in cases {
+        let mut engine = Engine::new(EmptyPlatform::default(), Policy::default(), Arc::default(), None);
+        assert_eq!(engine.record_failure(&Step::AdvanceLog, &error).is_deferred, is_deferred, "{error:?}");
+
+        tokio::time::advance(deferral::LIMIT).await;
+        assert!(!engine.record_failure(&Step::AdvanceLog, &error).is_deferred, "{error:?}");
     }
 }

@@ -359,6 +359,14 @@ impl Platform for KubernetesPlatform {
         Ok(())
     }
 
+    fn is_stale(error: &KubernetesError) -> bool {
+        match error {
+            KubernetesError::Stale { .. } => true,
+            KubernetesError::Call(error) => error.conflict(),
+            _ => false,
+        }
+    }
+
     async fn serve(&self, open: &[MemberName], closed: &[MemberName]) -> Result<(), KubernetesError> {
         // The planner has not decided about a Pod that was created since the observation.
         let open: Vec<_> = open
@@ -541,4 +549,19 @@ fn template_fields(spec: &EtcdMemberSpec) -> Value {
         "transport": spec.transport,
         "podTemplate": spec.pod_template,
     })
+}
+
+#[cfg(test)]
+#[test]
+fn only_a_changed_object_makes_a_step_stale() {
+    let rejected = |reason: &str, code: u16| {
+        let status = kube::core::Status { reason: reason.into(), code, ..Default::default() };
+        let source = kube::Error::Api(Box::new(status));
+        KubernetesError::Call(crate::error::failed::<PersistentVolumeClaim>("delete", "demo-a", source))
+    };
+
+    assert!(KubernetesPlatform::is_stale(&KubernetesError::Stale { member: "demo-a".into() }));
+    assert!(KubernetesPlatform::is_stale(&rejected("Conflict", 409)));
+    assert!(!KubernetesPlatform::is_stale(&rejected("AlreadyExists", 409)));
+    assert!(!KubernetesPlatform::is_stale(&rejected("Forbidden", 403)));
 }
