@@ -21,6 +21,7 @@ use tracing::{info, warn};
 
 use super::{
     Outcome,
+    flusher::Flusher,
     record::{RecordError, Recorder, RecorderProgress},
 };
 
@@ -36,6 +37,28 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(25);
 /// The delay before retrying a failed base backup.
 const BACKUP_INTERVAL: Duration = Duration::from_secs(60);
 
+/// What the recorder's reports and its base backups show about its health.
+#[derive(Default)]
+struct Health {
+    /// Whether the recorder's last report was a recorded change, and no attempt has failed since.
+    is_recording: AtomicBool,
+    /// Whether a base backup was created, and the recorder has not reported since.
+    has_new_backup: AtomicBool,
+}
+
+/// What follows an attempt to record.
+enum Next {
+    /// Another attempt, without a failure.
+    Resume,
+    /// Another attempt, after the failure has been reported.
+    Retry { reason: String, delay: Duration },
+    /// Nothing, because the flusher has been closed.
+    Stop,
+}
+
+/// The end of an attempt to record. The outer error says why no member was available.
+type Attempt = Result<Result<Infallible, RecordError>, String>;
+
 /// Records changes forever and reports the recorder's health in `state`.
 ///
 /// `back_up` is called when the change log needs a base backup to start from.
@@ -46,11 +69,11 @@ pub async fn supervise<E: Display>(
     state: &Mutex<Option<Recording>>,
 ) -> Infallible {
     let progress = Notify::new();
-    let healthy = AtomicBool::new(false);
-    let backed_up = AtomicBool::new(false);
+    let health = Health::default();
     let on_event = |event| {
-        healthy.store(matches!(event, RecorderProgress::Recorded(_)), Relaxed);
-        backed_up.store(false, Relaxed);
+        let is_recorded = matches!(event, RecorderProgress::Recorded(_));
+        health.is_recording.store(is_recorded, Relaxed);
+        health.has_new_backup.store(false, Relaxed);
         progress.notify_one();
         report_progress(state, event);
     };
@@ -60,7 +83,7 @@ pub async fn supervise<E: Display>(
     let mut interrupted_at = None;
 
     while !flusher.is_closed() {
-        let recorded = match member().await {
+        let attempt = match member().await {
             Ok(member) => {
                 let recording = recorder.record(&member, &on_event);
                 Ok(with_watchdog(recording, &progress, |reason| report_failure(state, reason)).await)
@@ -71,63 +94,17 @@ pub async fn supervise<E: Display>(
             break;
         }
 
-        if healthy.load(Relaxed) {
+        if health.is_recording.load(Relaxed) {
             interrupted_at = Some(Instant::now());
         }
-        let lacks_member = match &recorded {
-            Ok(Err(RecordError::Etcd(failure))) => matches!(failure.class, Class::RetryAfter(_)),
-            Ok(Err(RecordError::History(_))) | Err(_) => true,
-            Ok(_) => false,
+        let lacks_member = lacks_member(&attempt);
+
+        let (reason, delay) = match handle_failure(attempt, &health, &flusher, &back_up, state).await {
+            Next::Resume => continue,
+            Next::Retry { reason, delay } => (reason, delay),
+            Next::Stop => break,
         };
-
-        let (reason, delay) = match recorded {
-            // A base backup that did not let the recorder start is not repeated at once.
-            Ok(Err(error @ RecordError::NoBackup)) if backed_up.load(Relaxed) => {
-                backed_up.store(false, Relaxed);
-                (error.to_string(), BACKUP_INTERVAL)
-            }
-            Ok(Err(RecordError::NoBackup)) => {
-                set_state(state, Recording::Starts);
-                let outcome = tokio::select! {
-                    outcome = back_up() => outcome,
-                    () = flusher.closed() => break,
-                };
-
-                match outcome {
-                    Ok(Outcome { place: location, .. }) => {
-                        info!(location, "created the base backup for the change log");
-                        backed_up.store(true, Relaxed);
-                        continue;
-                    }
-                    Err(error) => (error.to_string(), BACKUP_INTERVAL),
-                }
-            }
-            // A backup deletes what has expired.
-            Ok(Err(RecordError::Store(error))) if error.is_full() => {
-                report_failure(state, error.to_string());
-                flusher.mark_failed();
-
-                let outcome = tokio::select! {
-                    outcome = back_up() => outcome,
-                    () = flusher.closed() => break,
-                };
-                let delay = if outcome.is_ok() {
-                    RETRY_INTERVAL
-                } else {
-                    BACKUP_INTERVAL
-                };
-                (error.to_string(), delay)
-            }
-            // A member that stops is no failure as long as another member can take over.
-            Ok(Err(RecordError::History(_))) if healthy.load(Relaxed) => {
-                healthy.store(false, Relaxed);
-                tokio::time::sleep(HANDOVER_DELAY).await;
-                continue;
-            }
-            Ok(Err(error)) => (error.to_string(), RETRY_INTERVAL),
-            Err(error) => (error, RETRY_INTERVAL),
-        };
-        healthy.store(false, Relaxed);
+        health.is_recording.store(false, Relaxed);
 
         // During a restart or a restore, the recorder counts as neither working nor failing.
         let is_handover = lacks_member && interrupted_at.is_some_and(|at| at.elapsed() < HANDOVER_TIMEOUT);
@@ -148,6 +125,76 @@ pub async fn supervise<E: Display>(
     loop {
         flusher.mark_failed();
         flusher.requested().await;
+    }
+}
+
+/// Returns whether an attempt ended because no member could serve it.
+fn lacks_member(attempt: &Attempt) -> bool {
+    match attempt {
+        Ok(Err(RecordError::Etcd(failure))) => matches!(failure.class, Class::RetryAfter(_)),
+        Ok(Err(RecordError::History(_))) | Err(_) => true,
+        Ok(_) => false,
+    }
+}
+
+/// Takes a backup if that can remove the cause of a failed attempt, and decides what follows.
+async fn handle_failure<E: Display>(
+    attempt: Attempt,
+    health: &Health,
+    flusher: &Flusher,
+    back_up: &impl AsyncFn() -> Result<Outcome, E>,
+    state: &Mutex<Option<Recording>>,
+) -> Next {
+    let error = match attempt {
+        Ok(Err(error)) => error,
+        Err(reason) => return Next::Retry { reason, delay: RETRY_INTERVAL },
+    };
+
+    match error {
+        // A base backup that did not let the recorder start is not repeated at once.
+        RecordError::NoBackup if health.has_new_backup.load(Relaxed) => {
+            health.has_new_backup.store(false, Relaxed);
+            Next::Retry { reason: error.to_string(), delay: BACKUP_INTERVAL }
+        }
+        RecordError::NoBackup => {
+            set_state(state, Recording::Starts);
+            let outcome = tokio::select! {
+                outcome = back_up() => outcome,
+                () = flusher.closed() => return Next::Stop,
+            };
+
+            match outcome {
+                Ok(Outcome { place: location, .. }) => {
+                    info!(location, "created the base backup for the change log");
+                    health.has_new_backup.store(true, Relaxed);
+                    Next::Resume
+                }
+                Err(error) => Next::Retry { reason: error.to_string(), delay: BACKUP_INTERVAL },
+            }
+        }
+        // A backup deletes what has expired.
+        RecordError::Store(error) if error.is_full() => {
+            report_failure(state, error.to_string());
+            flusher.mark_failed();
+
+            let outcome = tokio::select! {
+                outcome = back_up() => outcome,
+                () = flusher.closed() => return Next::Stop,
+            };
+            let delay = if outcome.is_ok() {
+                RETRY_INTERVAL
+            } else {
+                BACKUP_INTERVAL
+            };
+            Next::Retry { reason: error.to_string(), delay }
+        }
+        // A member that stops is no failure as long as another member can take over.
+        RecordError::History(_) if health.is_recording.load(Relaxed) => {
+            health.is_recording.store(false, Relaxed);
+            tokio::time::sleep(HANDOVER_DELAY).await;
+            Next::Resume
+        }
+        error => Next::Retry { reason: error.to_string(), delay: RETRY_INTERVAL },
     }
 }
 

@@ -202,32 +202,17 @@ pub async fn observe_world(
 
     let mut incarnations = observed.incarnations;
     let mut successor = observed.successor;
-    let desired = observed.desired.version;
     let is_formed = observed.record.cluster_id.is_some();
-    let queries = incarnations
-        .iter()
-        .chain(successor.iter().filter_map(|successor| successor.member.as_ref()))
-        .map(|member| {
-            let client = clients.for_probe(member, &observed.hosts);
-            report(client, member, desired, observed.ready_by_kubelet.contains(&member.name), is_formed)
-        });
     let is_starting = !is_formed && bootstrap::is_starting(&incarnations, jiff::Timestamp::now());
-    let responses = if is_starting {
-        Vec::new()
-    } else {
-        join_all(queries).await
-    };
 
     let mut silent = BTreeMap::new();
-    let next = successor.iter_mut().filter_map(|successor| successor.member.as_mut());
-    for (member, response) in incarnations.iter_mut().chain(next).zip(responses) {
-        match response {
-            Some(Ok(report)) => member.report = Some(report),
-            Some(Err(error)) => {
-                silent.insert(member.name.clone(), error);
-            }
-            None => {}
-        }
+    if !is_starting {
+        let next = successor.as_mut().and_then(|successor| successor.member.as_mut());
+        let members = incarnations.iter_mut().chain(next).collect();
+        let version = observed.desired.version;
+        silent =
+            query_members(clients, members, &observed.hosts, &observed.ready_by_kubelet, version, is_formed)
+                .await;
     }
     fill_in_leader(&mut incarnations);
 
@@ -291,6 +276,35 @@ pub async fn observe_world(
         findings: Findings::default(),
         policy,
     }
+}
+
+/// Queries the members concurrently and stores their reports. Returns the error of each member that did not report.
+async fn query_members(
+    clients: &Clients,
+    members: Vec<&mut Incarnation>,
+    hosts: &[Host],
+    ready_by_kubelet: &BTreeSet<MemberName>,
+    desired: EtcdVersion,
+    is_formed: bool,
+) -> BTreeMap<MemberName, ProbeError> {
+    let queries = members.iter().map(|member| {
+        let client = clients.for_probe(member, hosts);
+        report(client, member, desired, ready_by_kubelet.contains(&member.name), is_formed)
+    });
+    let responses = join_all(queries).await;
+
+    let mut silent = BTreeMap::new();
+    for (member, response) in members.into_iter().zip(responses) {
+        match response {
+            Some(Ok(report)) => member.report = Some(report),
+            Some(Err(error)) => {
+                silent.insert(member.name.clone(), error);
+            }
+            None => {}
+        }
+    }
+
+    silent
 }
 
 /// Returns the user that lacks the root role, if etcd has denied a data comparison or a Status call.

@@ -38,11 +38,7 @@ impl KubernetesPlatform {
         let mut desired = parsed.desired.clone();
         desired.awaited_credentials = self.awaited_credentials();
         let record = parsed.record.clone();
-        let domain = PeerDomain(render::peer_domain(
-            &self.objects.name,
-            &self.objects.namespace,
-            &self.shared.cluster_domain,
-        ));
+        let domain = self.peer_domain();
 
         let pvcs = self.objects.pvcs();
         let (owned, former): (Vec<_>, Vec<_>) = pvcs
@@ -104,33 +100,17 @@ impl KubernetesPlatform {
             Box::pin(self.find_taken_room(&members, &hosts, &mut incarnations)).await;
         }
 
-        if self.moves_on_drain() && self.nodes.is_forbidden() {
-            desired.not_applied.push(
-                "spec.drainPolicy is not applied, because the operator may not read nodes; set rbac.clusterReads in \
-                 the operator's chart"
-                    .into(),
-            );
-        }
+        desired.not_applied.extend(self.unapplied_drain_policy());
 
-        // In a formed cluster, a PVC that has lost its EtcdMember still holds a member's data, so it counts as a member.
-        // Before that, such a PVC is left over from an earlier cluster.
-        let without_member = owned.iter().filter(|pvc| {
-            !pvc.identity.deleting && !members.iter().any(|member| member.identity.name == pvc.identity.name)
-        });
-        let mut orphaned = BTreeSet::new();
-        if record.cluster_id.is_some() {
-            incarnations.extend(without_member.map(|pvc| self.orphan(pvc, &domain, &parsed)));
-            orphaned.extend(Box::pin(self.former_pvcs(&parsed)).await);
+        let orphaned = if record.cluster_id.is_some() {
+            // In a formed cluster, a PVC that has lost its EtcdMember still holds a member's data, so it counts as a
+            // member.
+            let orphans = without_member(&owned, &members).map(|pvc| self.orphan(pvc, &domain, &parsed));
+            incarnations.extend(orphans);
+            Box::pin(self.former_pvcs(&parsed)).await.into_iter().collect()
         } else {
-            let former = former.iter().filter(|pvc| !pvc.identity.deleting).chain(without_member);
-            orphaned.extend(former.map(|pvc| MemberName(pvc.identity.name.clone())));
-            orphaned.extend(
-                self.objects
-                    .orphaned_members()
-                    .iter()
-                    .map(|member| MemberName(member.identity.name.clone())),
-            );
-        }
+            self.leftovers_of_earlier_cluster(&owned, &former, &members)
+        };
 
         let successor = successor(&parsed, &members, &mut incarnations);
         let backups = self.backups(&record);
@@ -184,6 +164,12 @@ impl KubernetesPlatform {
         Ok(parsed)
     }
 
+    fn peer_domain(&self) -> PeerDomain {
+        let name = &self.objects.name;
+        let namespace = &self.objects.namespace;
+        PeerDomain(render::peer_domain(name, namespace, &self.shared.cluster_domain))
+    }
+
     async fn observe_certificates(
         &self,
         certificates: &ClusterCertificates<'_>,
@@ -210,6 +196,39 @@ impl KubernetesPlatform {
         }
     }
 
+    /// Returns the reason why `spec.drainPolicy` has no effect, if it has none.
+    fn unapplied_drain_policy(&self) -> Option<String> {
+        if !self.moves_on_drain() || !self.nodes.is_forbidden() {
+            return None;
+        }
+
+        Some(
+            "spec.drainPolicy is not applied, because the operator may not read nodes; set rbac.clusterReads in the \
+             operator's chart"
+                .into(),
+        )
+    }
+
+    /// Returns the names of the PVCs and EtcdMembers that an earlier cluster has left to one that has not formed yet.
+    fn leftovers_of_earlier_cluster(
+        &self,
+        owned: &[Arc<PvcView>],
+        former: &[Arc<PvcView>],
+        members: &[Arc<MemberView>],
+    ) -> BTreeSet<MemberName> {
+        let former_pvcs = former.iter().filter(|pvc| !pvc.identity.deleting);
+        let mut names = BTreeSet::new();
+        for pvc in former_pvcs.chain(without_member(owned, members)) {
+            names.insert(MemberName(pvc.identity.name.clone()));
+        }
+
+        for member in self.objects.orphaned_members() {
+            names.insert(MemberName(member.identity.name.clone()));
+        }
+
+        names
+    }
+
     fn backups(&self, record: &Record) -> Option<Backups> {
         let key = Key::new(&self.objects.namespace, &self.objects.name);
         let backups = self.shared.backups.lock().get(&key).cloned()?;
@@ -217,6 +236,15 @@ impl KubernetesPlatform {
         // The backup controller learns of a new cluster ID only from the status.
         Some(backups.checked(record.cluster_id, None))
     }
+}
+
+/// Returns the PVCs that have no EtcdMember and are not being deleted.
+fn without_member<'a>(
+    pvcs: &'a [Arc<PvcView>],
+    members: &[Arc<MemberView>],
+) -> impl Iterator<Item = &'a Arc<PvcView>> {
+    let has_member = |pvc: &PvcView| members.iter().any(|member| member.identity.name == pvc.identity.name);
+    pvcs.iter().filter(move |pvc| !pvc.identity.deleting && !has_member(pvc))
 }
 
 /// Returns the members' nodes, sorted by name.

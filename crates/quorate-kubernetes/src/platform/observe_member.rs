@@ -133,6 +133,26 @@ fn url(address: &str, listen: Listen, plain_port: u16, tls_port: u16) -> String 
     }
 }
 
+/// Returns the difference from the spec that only a replacement of the member can remove.
+fn replacement_reason(
+    member: &MemberView,
+    cluster: &EtcdCluster,
+    is_formed: bool,
+    misplaced: &BTreeMap<String, String>,
+) -> Option<String> {
+    // The cluster has never formed, so replacing the member loses no data.
+    if !is_formed {
+        return changed_since_creation(&member.object, cluster);
+    }
+
+    // A field that the spec omits matches any PVC, but a reserved member must not keep a reverted mistake.
+    if member.object.spec.admission.is_none() {
+        return changed_storage(&member.object, cluster);
+    }
+
+    misplaced.get(&member.identity.name).cloned()
+}
+
 impl KubernetesPlatform {
     /// Returns the last error that prevented a member's objects from being created.
     pub(crate) fn creation_error(&self, member: &MemberView) -> Option<String> {
@@ -197,13 +217,7 @@ impl KubernetesPlatform {
         let formed = formed_with(cluster, &member.object);
         let node_failed = host.as_ref().is_some_and(|host| host.trouble.is_some())
             || pod.as_deref().is_some_and(is_on_failed_node);
-        let misplaced = match formed {
-            Some(_) if member.object.spec.admission.is_some() => misplaced.get(name).cloned(),
-            // A field that the spec omits matches any PVC, but a reserved member must not keep a reverted mistake.
-            Some(_) => changed_storage(&member.object, cluster),
-            // The cluster has never formed, so replacing the member loses no data.
-            None => changed_since_creation(&member.object, cluster),
-        };
+        let misplaced = replacement_reason(member, cluster, formed.is_some(), misplaced);
 
         let facts = Facts {
             member,
