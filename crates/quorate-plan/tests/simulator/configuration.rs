@@ -29,8 +29,6 @@ pub struct Configurations {
     pub record: ConfigurationRecord,
     /// Whether a trial finds bad options. On Kubernetes, it cannot if the image or the Pod template changes too.
     pub trials_run_etcd: bool,
-    /// Options that have served, and then stopped working for a reason outside the spec.
-    pub broken_options: Option<EtcdOptions>,
     /// A deliberate flaw: the platform loses the record after each pass.
     pub forgets: bool,
 }
@@ -181,7 +179,7 @@ fn with_bad_edit(model: &mut Model) -> Result<(), Violation> {
 fn with_edit_as_fix(model: &mut Model) -> Result<(), Violation> {
     form(model)?;
 
-    model.configurations.broken_options = Some(model.desired.options.clone());
+    model.break_options(model.desired.options.clone());
     let blocked = model.rng.below(model.members.len());
     model.members[blocked].blocked = !model.supervised;
     for member in &mut model.members {

@@ -52,7 +52,7 @@ impl Model {
                 self.members.retain(|member| member.name != *name);
                 Ok(Ok(()))
             }
-            Step::Adopt { name, .. } => panic!("cannot adopt {name}: the model has no leftover volumes"),
+            Step::Adopt { name, .. } => panic!("cannot adopt {name} without the observation"),
             Step::WithdrawRestore(_) => panic!("{step:?}: only restore.rs makes requests"),
             Step::Admit { name, admission } => {
                 self.coverage.hit("admit");
@@ -149,7 +149,7 @@ impl Model {
         }
     }
 
-    fn build_pod(&mut self, uid: u32, config: &MemberConfig, fresh: bool) -> Pod {
+    pub fn build_pod(&mut self, uid: u32, config: &MemberConfig, fresh: bool) -> Pod {
         let (template, setting) = parse_pod(config.pod());
         let current = self.member_by_uid(uid).map(|member| self.in_place.setting(member));
         if setting != current.unwrap_or_default() {

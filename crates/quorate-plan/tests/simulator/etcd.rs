@@ -14,7 +14,7 @@ use quorate_plan::{ClusterId, ClusterState, MemberId, Report, quorum, version::M
 use crate::{
     certificates::can_connect,
     invariants::Violation,
-    model::{Model, SimMember, id_of, is_bad},
+    model::{Model, SimMember, id_of},
     versions::{OLD_ENTRIES, Versions},
 };
 
@@ -225,6 +225,7 @@ impl Model {
                 etcd.now = self.now;
             }
             self.apply_lasting_fault();
+            self.apply_environment();
             self.supervise();
             self.boot();
             self.apply_lasting_fault();
@@ -235,6 +236,7 @@ impl Model {
                 self.etcd = Some(etcd);
                 result?;
             }
+            self.record_availability(slice);
         }
         Ok(())
     }
@@ -247,8 +249,7 @@ impl Model {
             if !member.running() || member.joined || now < member.boot_at {
                 continue;
             }
-            if is_bad(&member.options) || self.configurations.broken_options.as_ref() == Some(&member.options)
-            {
+            if !self.environment.can_run_options(&member.options) {
                 self.members[index].exit(now, "flag provided but not defined: -no-such-flag");
                 self.coverage.hit("roll: ended for a bad flag");
                 continue;

@@ -1,6 +1,6 @@
 //! The explanation of each invariant, which is printed with a failure.
 
-use crate::{comparisons, configuration};
+use crate::{availability, comparisons, configuration, outages, security};
 
 /// The name and explanation of every invariant.
 const INVARIANTS: &[(&str, &str)] = &[
@@ -173,6 +173,35 @@ const INVARIANTS: &[(&str, &str)] = &[
         "while no successor can start, the cluster keeps its voters, and other changes of the spec are applied",
     ),
     (crate::invariants::ON_PROOF, "a voter is removed for lost data only if its data is really lost"),
+    (
+        security::NEVER_WEAKENS,
+        "once all members listen only on TLS, no member gets a plaintext listener until the spec asks for one",
+    ),
+    (
+        security::STAYS_PLAIN,
+        "while the spec leaves TLS unset, no member of a plaintext cluster gets a TLS listener",
+    ),
+    (
+        availability::SERVED_IN_TIME,
+        "if a quorum has its data and the spec can run, clients are served within two minutes, not counting the wait \
+         for a node that is on its way",
+    ),
+    (
+        availability::AVAILABLE,
+        "Available is True only if a ready voter could be reached during the observation, through the Service on \
+         Kubernetes",
+    ),
+    (
+        outages::CONVERGES,
+        "the cluster ends up with the spec's configuration, whichever others no longer work",
+    ),
+    (outages::PROTECTS, "while the known-good configuration works, all members but one serve clients"),
+    (
+        outages::NOT_REJECTED,
+        "a Pod may wait five minutes for its node, and the rolling update then continues",
+    ),
+    (outages::REACHABLE, "a Pod template whose Pods never become ready is never recorded as known-good"),
+    (outages::KEEPS_CAS, "a recovery or an adoption keeps the CAs whose Secrets still exist"),
     ("no panic", "computing the decision and the status never panics"),
 ];
 

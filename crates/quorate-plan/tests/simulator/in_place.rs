@@ -46,6 +46,10 @@ impl Setting {
             .unwrap_or_else(|| Self::Label(name.parse().unwrap()))
     }
 
+    pub fn is_harmful(self) -> bool {
+        !matches!(self, Self::Initial | Self::Label(_))
+    }
+
     /// Returns after how many milliseconds a member with this setting stops serving permanently.
     fn harms_after(self) -> Option<i64> {
         match self {
@@ -93,7 +97,7 @@ impl Settings {
     }
 
     pub fn is_harmful(&self, member: &SimMember) -> bool {
-        !matches!(self.setting(member), Setting::Initial | Setting::Label(_))
+        self.setting(member).is_harmful()
     }
 
     pub fn resources(&self, member: &SimMember, now: i64) -> Resources {

@@ -277,7 +277,7 @@ fn check_disruption_is_safe(
     require(draining || model.machines.hides_start(member), "clients are told first", &all)?;
     let settle = model.policy.settle.as_millis() as i64;
     // A member that receives no client traffic can go without disturbing clients.
-    let young = !member.pod.closed()
+    let young = !member.is_closed()
         && model.members.iter().any(|other| {
             other.uid != member.uid
                 && etcd.voter(other.uid)

@@ -1,11 +1,14 @@
 //! Models faults that last until an administrator removes them, and the observations and trials that they make fail.
 
 use quorate_plan::{
-    Change, Contents, Incarnation, Process, Review, Ruling, Step, Trial, TrialError, Trials, World,
-    apply_rules, review,
+    Change, Contents, EtcdOptions, Incarnation, Process, Review, Ruling, Step, Trial, TrialError, Trials,
+    World, apply_rules, review,
 };
 
-use crate::model::{Model, SimMember, at, is_bad};
+use crate::{
+    environment::VersionDefect,
+    model::{Model, SimMember, at},
+};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
@@ -77,6 +80,10 @@ impl Model {
     }
 
     pub fn start_error(&self, member: &SimMember) -> Option<&'static str> {
+        if self.environment.version_defect(member.uid, member.version) == Some(VersionDefect::Missing) {
+            return Some("its etcd version is not available");
+        }
+
         self.fault_of(member.uid)?.start_error()
     }
 
@@ -167,13 +174,22 @@ impl Model {
             .filter(|_| !self.has_flaw(Flaw::BlindTrials));
 
         let (Change::Restart(config) | Change::Replace(config)) = &*change;
-        let finds_bad_options = self.configurations.trials_run_etcd && is_bad(&config.options);
-        let error = error.or(finds_bad_options.then_some("flag provided but not defined"));
+        let result = match error {
+            Some(error) => Err(TrialError::Rejected(error.into())),
+            None => self.try_options(&config.options),
+        };
 
-        Some(Trial {
-            member: name,
-            change: *change,
-            result: error.map_or(Ok(()), |error| Err(TrialError::Rejected(error.into()))),
-        })
+        Some(Trial { member: name, change: *change, result })
+    }
+
+    /// Runs etcd with these options on empty data, if the platform can.
+    pub fn try_options(&self, options: &EtcdOptions) -> Result<(), TrialError> {
+        if self.environment.skips_trials {
+            return Err(TrialError::Unknown("there is not enough memory for a trial".into()));
+        }
+        if self.configurations.trials_run_etcd && !self.environment.can_run_options(options) {
+            return Err(TrialError::Rejected("flag provided but not defined".into()));
+        }
+        Ok(())
     }
 }

@@ -10,8 +10,10 @@
 //! * HashKV is modeled only by its result: a comparison reports a divergence, or is inconclusive if a voter
 //!   does not respond.
 //! * `restore.rs` adds restores and recoveries, without modeling the data itself.
-//! * Only `waits.rs`, `moves.rs` and `sweep.rs` have machines, and only `sweep.rs` has failing disks. A trial finds
-//!   those faults, and in half of the seeds also bad options. It never finds a bad Pod template.
+//! * Only `waits.rs`, `moves.rs`, `sweep.rs` and `outages.rs` have machines, and only `sweep.rs` has failing disks. A
+//!   trial finds those faults, and in half of the seeds also bad options. It never finds a bad Pod template.
+//! * Only `outages.rs` has node pools, adoptions and a spec that leaves TLS unset. A node pool is a property of a Pod
+//!   template, and every volume can follow its Pod to another pool.
 //! * Rolled-back data directories, alarms, external certificates, authentication and leadership
 //!   transfer on SIGTERM are not modeled. etcd versions differ only as described in `versions.rs`.
 //! * As in the planner, a raft snapshot under 3.6 counts even if a 3.5 member restarted after it. 3.7 then
@@ -27,11 +29,14 @@
     reason = "tests report failures by panicking"
 )]
 
+mod adoption;
+mod availability;
 mod certificates;
 mod comparisons;
 mod configuration;
 mod coverage;
 mod effects;
+mod environment;
 mod etcd;
 mod expiry;
 mod explanations;
@@ -47,11 +52,13 @@ mod model;
 mod moves;
 mod mutations;
 mod operator;
+mod outages;
 mod pods;
 mod refusals;
 mod restore;
 mod rng;
 mod run;
+mod security;
 mod snapshots;
 mod status_checks;
 mod sweep;

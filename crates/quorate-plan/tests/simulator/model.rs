@@ -5,15 +5,18 @@ use std::{collections::HashSet, fmt::Write as _};
 use jiff::Timestamp;
 use quorate_plan::{
     Admission, Attempts, ClusterId, ClusterSize, Contents, Data, Deferral, Desired, Draining, EtcdOptions,
-    EtcdVersion, Incarnation, MemberId, MemberName, Policy, Process, Record, Report, Sides, Transport,
+    EtcdVersion, Incarnation, MemberId, MemberName, PlatformKind, Policy, Process, Record, Report, Sides,
+    Transport,
     certificates::{Certificates, LeafFacts, Source},
     evidence::Integrity,
 };
 
 use crate::{
+    availability::Availability,
     comparisons::Comparisons,
     configuration::Configurations,
     coverage::Coverage,
+    environment::Environment,
     etcd::Etcd,
     expiry::{Expiry, RenewalBlocked},
     in_place::Settings,
@@ -22,6 +25,7 @@ use crate::{
     machines::Machines,
     pods::Pod,
     rng::Rng,
+    security::Security,
     snapshots::SavedSnapshot,
     versions::VersionState,
 };
@@ -94,7 +98,12 @@ pub struct Model {
     pub now: i64,
     pub rng: Rng,
     pub members: Vec<SimMember>,
+    /// The members of a deleted cluster, of which only the volumes are left.
+    pub volumes: Vec<SimMember>,
     pub machines: Machines,
+    pub environment: Environment,
+    pub availability: Availability,
+    pub security: Security,
     /// The machine of the voter that a member would replace if it were reserved in this pass.
     pub predecessor_node: Option<String>,
     pub etcd: Option<Etcd>,
@@ -173,7 +182,11 @@ impl Model {
             checks_messages: seed.is_multiple_of(8),
             rng,
             members: Vec::new(),
+            volumes: Vec::new(),
             machines: Machines::default(),
+            environment: Environment::default(),
+            availability: Availability::default(),
+            security: Security::default(),
             predecessor_node: None,
             etcd: None,
             record: Record::default(),
@@ -313,16 +326,20 @@ impl Model {
             resources: self.in_place.resources(member, self.now),
             unready_since: match member.process {
                 State::Running { since } if self.supervised && !member.served => Some(at(since)),
-                _ => self.unready(member).or(self.in_place.unready_since(member, self.now)).map(at),
+                _ => self
+                    .unready(member)
+                    .or(member.pod.crash_loops_since)
+                    .or(self.in_place.unready_since(member, self.now))
+                    .map(at),
             },
             drift: self.drift(member),
             ephemeral: false,
-            closed: member.pod.closed().then(|| "a container beside it is not ready".into()),
+            closed: member.is_closed().then(|| "a container beside it is not ready".into()),
             clock_offset: None,
             misplaced: (member.storage != self.storage).then(|| "its volume is another one".into()),
             shrinks_to: None,
             keeps_address: false,
-            awaits_service: false,
+            awaits_service: self.platform() == PlatformKind::Kubernetes && !member.pod.has_open_gate(),
             active_peers: None,
             on_cloud_node: false,
             in_place: self.in_place.observe(member),
@@ -340,6 +357,11 @@ impl Model {
 impl SimMember {
     pub fn running(&self) -> bool {
         matches!(self.process, State::Running { .. })
+    }
+
+    /// Returns whether a sidecar keeps clients from a member that has them, or that would have them without its drain.
+    pub fn is_closed(&self) -> bool {
+        self.pod.has_failing_sidecar() && (self.pod.has_open_gate() || self.draining.is_some())
     }
 
     /// Stops the process. Data that existed only in its open files is lost.

@@ -138,9 +138,20 @@ mutations! {
     SilenceUnseen: "the status is never falsely green", 0;
     /// The message about a silent machine names no command.
     SilenceUnnamed: "every wait ends or names its end", 3;
+    /// A member that does not respond makes the cluster look like a plaintext cluster.
+    TlsFromResponses: "security weakens only if the spec says so", 1;
+    /// No member is recreated while there is no quorum.
+    OutageWaitedOut: "a correct spec ends an outage within two minutes", 2;
+    /// Every Pod looks ready.
+    UnreadyPodsUnseen: "Available means that a client can be served", 0;
 }
 
 impl Mutation {
+    /// Returns the invariant that must catch the mutation.
+    pub fn invariant(self) -> &'static str {
+        TABLE[self as usize].1
+    }
+
     /// Returns whether etcd is still kept from starting on an emptied data directory.
     pub fn keeps_guard(self) -> bool {
         !matches!(self, Mutation::GuardOff | Mutation::GuardOffUnseen)
@@ -154,6 +165,11 @@ impl Mutation {
     /// Returns whether the mutation shows only in the seeds that have machines.
     pub fn needs_machines(self) -> bool {
         matches!(self, Mutation::LastReportBelieved | Mutation::SilenceUnseen | Mutation::SilenceUnnamed)
+    }
+
+    /// Returns whether the mutation shows only in the seeds whose environment changes.
+    pub fn needs_lasting_changes(self) -> bool {
+        matches!(self, Mutation::OutageWaitedOut | Mutation::UnreadyPodsUnseen)
     }
 
     /// Returns whether the checks of decisions and steps are skipped, so that only the effect on the data
@@ -295,6 +311,18 @@ impl Mutation {
             }
             Mutation::ClientsForgotten => {
                 world.incarnations.iter_mut().for_each(|member| member.returned = None)
+            }
+            Mutation::TlsFromResponses
+                if world.record.cluster_id.is_some()
+                    && world.incarnations.iter().any(|member| member.report.is_none()) =>
+            {
+                world.desired.tls = Sides::default();
+            }
+            Mutation::UnreadyPodsUnseen => {
+                for member in &mut world.incarnations {
+                    member.closed = None;
+                    member.unready_since = None;
+                }
             }
             _ => versions::before(self, world, now),
         }

@@ -9,13 +9,13 @@ use quorate_plan::{
 };
 
 use crate::{
-    configuration,
+    availability, configuration,
     invariants::{self, Violation},
     lasting::Flaw,
     messages,
     model::{Model, at, id_of},
     mutations::Mutation,
-    status_checks,
+    security, status_checks,
 };
 
 impl Model {
@@ -24,6 +24,11 @@ impl Model {
         self.renew_leaves();
         self.reschedule();
         let (mut world, from) = self.query()?;
+        // Another invariant that fails first would hide the one that has to catch a mutation.
+        let checks = |invariant| mutation.is_none_or(|mutation| mutation.invariant() == invariant);
+        if checks(availability::SERVED_IN_TIME) {
+            availability::check_deadline(self)?;
+        }
         self.collect_comparison(&mut world);
         let mut distorted = mutation.map(|mutation| {
             let mut observed = world.clone();
@@ -50,6 +55,9 @@ impl Model {
             assert!(described.conditions.len() >= 8, "all conditions are present");
             if mutation.is_none_or(Mutation::needs_machines) {
                 status_checks::check(self, &world, &described)?;
+            }
+            if checks(availability::AVAILABLE) {
+                availability::check_status(self, from, &described)?;
             }
         }
         self.trace_event(|| {
@@ -80,11 +88,14 @@ impl Model {
                 invariants::tried(&world, step)?;
                 configuration::check_step(self, &world, step)?;
             }
-            let result = self.execute(step)?;
+            let result = self.adopt_or_execute(&world, step)?;
             self.coverage.steps += 1;
             self.count(&decision, step);
             self.trace_event(|| format!("    {} {}: {result:?}", step.kind(), step.member()));
             self.refresh_health();
+            if checks(security::NEVER_WEAKENS) {
+                security::check(self)?;
+            }
             invariants::state(self)?;
             if self.faulty && self.rng.per_mille(10) {
                 self.coverage.hit("operator crashed after an effect");
@@ -108,6 +119,7 @@ impl Model {
             self.record_health(&etcd);
             self.etcd = Some(etcd);
         }
+        self.record_availability(0);
     }
 
     fn count(&mut self, decision: &Decision, step: &Step) {
@@ -138,8 +150,10 @@ impl Model {
         Ok((world, from))
     }
 
-    fn query(&mut self) -> Result<(World, i64), Violation> {
+    /// Returns the observed state, and the time of its oldest part.
+    pub fn query(&mut self) -> Result<(World, i64), Violation> {
         let mut from = self.now;
+        self.read_tls_spec();
         self.refresh_health();
         let membership = self.member_list();
         if self.faulty && self.rng.per_mille(100) {
@@ -166,7 +180,8 @@ impl Model {
                 _ => fresh,
             };
             let cut_off = self.is_cut_off();
-            let report = self.strip_unqueried(index, report).filter(|_| !cut_off);
+            let responds = !cut_off && !self.environment.is_never_ready(&self.members[index]);
+            let report = self.strip_unqueried(index, report).filter(|_| responds);
             let member = &self.members[index];
             if report.is_none() && (member.running() || cut_off) {
                 let leaderless = member.joined && !member.served && !cut_off;
@@ -178,10 +193,11 @@ impl Model {
                 silent.insert(member.name.clone(), silence);
             }
             let observed = self.through_fault(member, self.incarnation(member, report));
-            incarnations.push(self.through_machine(member, observed));
+            let observed = self.through_machine(member, observed);
+            incarnations.push(self.through_environment(member, observed));
         }
         let world = World {
-            orphaned_volumes: Vec::new(),
+            orphaned_volumes: self.volumes.iter().map(|volume| volume.name.clone()).collect(),
             successor: None,
             old: Vec::new(),
             backups: None,
@@ -218,9 +234,10 @@ impl Model {
         Ok((world, from))
     }
 
-    fn platform(&self) -> PlatformKind {
+    pub fn platform(&self) -> PlatformKind {
         match self.formed {
             _ if self.machines.all.is_empty() => PlatformKind::Local,
+            _ if self.desired.adopt => PlatformKind::Kubernetes,
             // The models bootstrap every cluster as on hosts.
             Some(_) if self.machines.nodes => PlatformKind::Kubernetes,
             _ => PlatformKind::Hosts,

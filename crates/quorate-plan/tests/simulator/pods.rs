@@ -13,12 +13,16 @@ use crate::{
 pub struct Pod {
     /// The generation of the `podTemplate` that the Pod was created from.
     pub template: u64,
-    created_at: i64,
-    ready_at: i64,
+    pub created_at: i64,
+    pub ready_at: i64,
+    /// Whether the Pod waits for a node of the pool that its template selects.
+    pub is_pending: bool,
     /// Since when clients are routed to the Pod.
     opened: Option<i64>,
-    /// Whether a sidecar container is not ready.
+    /// Whether a sidecar container is not ready, because of a fault of this Pod.
     pub sidecar: bool,
+    /// Since when a sidecar container fails because of the template.
+    pub crash_loops_since: Option<i64>,
 }
 
 /// Returns whether Pods of this template never become ready.
@@ -32,18 +36,26 @@ impl Pod {
         is_bad(self.template)
     }
 
-    /// Returns whether a sidecar keeps clients from a Pod that should receive them.
-    pub fn closed(&self) -> bool {
-        self.opened.is_some() && self.sidecar
+    pub fn has_open_gate(&self) -> bool {
+        self.opened.is_some()
+    }
+
+    pub fn has_failing_sidecar(&self) -> bool {
+        self.sidecar || self.crash_loops_since.is_some()
+    }
+
+    /// Returns whether the Service routes clients to the Pod while its etcd is ready.
+    pub fn is_endpoint(&self) -> bool {
+        self.has_open_gate() && !self.has_failing_sidecar()
     }
 
     /// Returns when clients were last routed back to the Pod, or `now` while it is closed to them.
     pub fn returned(&self, now: i64) -> Option<i64> {
-        if self.closed() { Some(now) } else { self.opened }
+        self.opened.map(|opened| if self.has_failing_sidecar() { now } else { opened })
     }
 
     fn ready(&self, now: i64) -> bool {
-        now >= self.ready_at && !self.never_ready()
+        now >= self.ready_at && !self.is_pending && !self.never_ready()
     }
 }
 
@@ -53,7 +65,8 @@ impl Model {
         let slow = fresh && self.slow_nodes;
         let (low, high) = if slow { (22_000, 30_000) } else { (100, 1500) };
         let ready_at = self.now + self.rng.between(low, high);
-        Pod { template, created_at: self.now, ready_at, ..Pod::default() }
+        let is_pending = !self.environment.has_node(template, 0);
+        Pod { template, created_at: self.now, ready_at, is_pending, ..Pod::default() }
     }
 
     /// Returns since when a member's Pod has been unable to start its process, or `None` if it can.
@@ -83,7 +96,7 @@ impl Model {
 
     /// Returns whether the operator is waiting for a reserved member, a Pod or the record.
     pub fn waits_for_pods(&self, etcd: &Etcd) -> bool {
-        let waits = |member: &SimMember| member.pod.closed() || etcd.entry(member.uid).is_none();
+        let waits = |member: &SimMember| member.is_closed() || etcd.entry(member.uid).is_none();
         self.supervised && (self.record.cluster_id.is_none() || self.members.iter().any(waits))
     }
 

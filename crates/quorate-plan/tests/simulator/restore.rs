@@ -1,20 +1,27 @@
 //! Simulates restores and recoveries of a cluster that keeps suffering faults.
 //!
 //! A request is carried out either by the reconciler, as on Kubernetes, or by a command, as in local mode and on
-//! hosts. A run ends when the new member has taken over, since the cluster then grows by an ordinary scale-out.
+//! hosts. The spec and the environment change meanwhile, so the new member's configuration may fail. A random run ends
+//! when the new member has taken over, since the cluster then grows by an ordinary scale-out.
 
 use quorate_plan::{
-    self as plan, Admission, Blocker, ClusterId, Contents, Data, Incarnation, MemberId, MemberName,
-    MemberTemplate, Membership, PeerDomain, PlatformKind, Process, Report, Step, Successor, World,
+    self as plan, Admission, Blocker, ClusterId, ClusterState, Contents, Data, EtcdVersion, Incarnation,
+    MemberConfig, MemberId, MemberName, Membership, Peer, PeerDomain, PlatformKind, Process, Report, Sides,
+    Step, Successor, World, configuration,
     restore::{self, Next, Withdrawal},
+    version::Minor,
 };
 
 use crate::{
-    coverage::Coverage,
+    availability::{DEADLINE, SERVED_IN_TIME},
+    configuration::parse_pod,
+    environment::unschedulable,
     invariants::{Violation, majority_lost, require},
     messages,
-    model::{Model, at},
-    number,
+    model::{Model, at, bad_options, good_options, is_bad},
+    number, pods,
+    security::{self, NEVER_WEAKENS},
+    waits::some_seeds,
 };
 
 const USABLE_FIRST: &str = "nothing that serves is stopped before the new data is usable";
@@ -36,6 +43,8 @@ enum Flaw {
     SilenceIsLoss,
     /// The volumes that were set aside are not reported.
     ForgetsVolumes,
+    /// The TLS mode is derived from the members that are left.
+    TlsFromMembers,
 }
 
 /// The true state of a request.
@@ -44,14 +53,31 @@ struct Request {
     survivor: Option<MemberName>,
     /// Whether the source holds usable data.
     usable: bool,
+    /// The oldest minor version that can open the data.
+    written_by: Option<Minor>,
     new: Option<NewMember>,
     /// The members that the request has removed.
     set_aside: Vec<MemberName>,
 }
 
+impl Request {
+    fn new(model: &Model, survivor: Option<MemberName>, usable: bool) -> Self {
+        let written_by = match survivor.as_ref().and_then(|name| model.index(name)) {
+            Some(index) => model.members[index].form.written_by(),
+            None => model.etcd.as_ref().and_then(|etcd| etcd.versions.cluster),
+        };
+        Self { survivor, usable, written_by, new: None, set_aside: Vec::new() }
+    }
+
+    fn can_open_with(&self, version: EtcdVersion) -> bool {
+        self.written_by <= Some(version.minor())
+    }
+}
+
 struct NewMember {
     name: MemberName,
-    template: MemberTemplate,
+    config: MemberConfig,
+    created: i64,
     admission: Option<Admission>,
     started: bool,
     loaded: bool,
@@ -83,7 +109,7 @@ impl<'m> Run<'m> {
         }
         let member = model.members[model.rng.below(model.members.len())].name.clone();
         let (survivor, usable) = (model.rng.per_mille(600).then_some(member), model.rng.per_mille(700));
-        let request = Request { survivor, usable, new: None, set_aside: Vec::new() };
+        let request = Request::new(model, survivor, usable);
         Ok(Some(Self { model, request, flaw }))
     }
 
@@ -98,6 +124,18 @@ impl<'m> Run<'m> {
         Ok(())
     }
 
+    /// Edits the configuration, for better or worse. Ordinary faults stop when the last member is gone.
+    fn edit_spec(&mut self) {
+        match self.model.rng.below(4) {
+            0 => self.model.desired.options = bad_options(),
+            1 if self.model.supervised => self.model.edit_template(),
+            _ => self.model.desired.options = good_options(self.model.rng.below(3) as i64),
+        }
+        let is_bad = is_bad(&self.model.desired.options);
+        self.model
+            .trace_event(|| format!("edit: the options are {}", if is_bad { "bad" } else { "good" }));
+    }
+
     fn is_serving(&self) -> bool {
         self.model
             .etcd
@@ -107,7 +145,7 @@ impl<'m> Run<'m> {
 
     /// Returns the observed state, without the request.
     fn observe(&mut self) -> Result<World, Violation> {
-        let (mut world, _) = self.model.observe()?;
+        let (mut world, _) = self.model.query()?;
         // In local mode, the command reads the member list from the databases of stopped members.
         if let Membership::Unknown { hearsay: unconfirmed_members, .. } = &mut world.membership
             && world.platform == PlatformKind::Local
@@ -122,7 +160,44 @@ impl<'m> Run<'m> {
         if self.flaw != Some(Flaw::ForgetsVolumes) {
             world.orphaned_volumes.clone_from(&self.request.set_aside);
         }
+        if self.flaw == Some(Flaw::TlsFromMembers) && world.incarnations.is_empty() {
+            world.desired.tls = Sides::default();
+        }
         Ok(world)
+    }
+
+    /// Returns the process and the blocker of a new member that its configuration keeps from loading the data.
+    fn obstacle(&self, new: &NewMember) -> Option<(Process, Option<Blocker>)> {
+        let environment = &self.model.environment;
+        let (template, _) = parse_pod(new.config.pod());
+        let blocked = |why: &str| Process::Blocked { why: why.into(), at: at(new.created) };
+
+        if !new.started && !environment.has_node(template, self.model.now - new.created) {
+            return Some((unschedulable(new.created), Some(Blocker::Unschedulable)));
+        }
+        if pods::is_bad(template) {
+            return Some((blocked("its Pod is not ready"), None));
+        }
+        if !new.started || new.loaded || self.is_refused() {
+            return None;
+        }
+        if !self.request.can_open_with(new.config.version) {
+            return Some((blocked("the data was written by a newer etcd"), None));
+        }
+        if !environment.can_run_options(&new.config.options) {
+            let last_words = "flag provided but not defined".into();
+            let failures = 1 + ((self.model.now - new.created) / 2_000).max(1).ilog2();
+            return Some((Process::Exited { at: at(self.model.now), failures, last_words }, None));
+        }
+        None
+    }
+
+    fn is_obstructed(&self) -> bool {
+        self.request.new.as_ref().is_some_and(|new| self.obstacle(new).is_some())
+    }
+
+    fn can_spec_run(&self) -> bool {
+        self.model.can_spec_run() && self.request.can_open_with(self.model.desired.version)
     }
 
     fn new_member(&self) -> Option<Incarnation> {
@@ -130,18 +205,29 @@ impl<'m> Run<'m> {
         let ready = new.loaded || (new.started && self.flaw == Some(Flaw::ReadyEarly));
         let now = at(self.model.now);
         let refusal = (new.started && self.is_refused()).then(|| "the store has no backup".to_owned());
-        let process = match refusal.clone() {
-            Some(why) => Process::Blocked { why, at: now },
-            None if new.started => Process::Running { since: now },
-            None => Process::NotStarted,
+        let (process, blocker) = match (self.obstacle(new), refusal) {
+            (Some(obstacle), _) => obstacle,
+            (None, Some(why)) => {
+                (Process::Blocked { why: why.clone(), at: now }, Some(Blocker::RestoreRefused(why)))
+            }
+            (None, None) if new.started => (Process::Running { since: now }, None),
+            (None, None) => (Process::NotStarted, None),
         };
         let data = Data::known(ready, ready);
         Some(Incarnation {
             admission: new.admission.clone(),
             supervised: true,
-            blocker: refusal.map(Blocker::RestoreRefused),
+            supervisor_responded: new.started,
+            pod: new.config.pod().cloned(),
+            blocker,
             report: ready.then(leader_of_new_cluster),
-            ..Incarnation::new(new.name.clone(), new.template.clone(), now, process, data)
+            ..Incarnation::new(
+                new.name.clone(),
+                new.config.template().clone(),
+                at(new.created),
+                process,
+                data,
+            )
         })
     }
 
@@ -166,12 +252,36 @@ impl<'m> Run<'m> {
                 Ok(Next::Load) if !self.request.usable || self.model.rng.per_mille(100) => {
                     return Ok("command: failed");
                 }
+                Ok(Next::Load) if self.choose_first_member(&world)?.is_none() => {
+                    return Ok("command: failed");
+                }
                 Ok(Next::Load) => loaded = true,
             }
             for _ in 0..self.model.rng.below(10) {
                 Self::inject_fault(self.model)?;
             }
         }
+    }
+
+    /// Returns the configuration with which a command loads the data, or `None` if that fails.
+    fn choose_first_member(&self, world: &World) -> Result<Option<MemberConfig>, Violation> {
+        let transport = self
+            .model
+            .members
+            .first()
+            .map(|member| member.transport.clone())
+            .unwrap_or_default();
+        let configs = configuration::for_restore(world, transport);
+
+        // A trial has empty data, so it cannot show that a version is too old.
+        let tried = configs
+            .iter()
+            .find(|config| self.model.environment.can_run_options(&config.options));
+        let chosen = tried.filter(|config| self.request.can_open_with(config.version));
+        require(chosen.is_some() || !self.can_spec_run(), COMPLETES, || {
+            format!("the data needs {:?}, and the command tries {configs:?}", self.request.written_by)
+        })?;
+        Ok(chosen.cloned())
     }
 
     /// Carries the request out in reconcile passes, until it is done, refused or canceled.
@@ -182,16 +292,20 @@ impl<'m> Run<'m> {
                 self.model.clear_faults();
             }
             Self::inject_fault(self.model)?;
+            if self.model.faulty && self.model.rng.per_mille(100) {
+                self.edit_spec();
+            }
             self.load();
             if cancel_at == Some(pass.into()) {
                 return self.check_reversible(true).map(|()| "reconciler: canceled");
             }
-            let world = self.observe_request()?;
-            if let Some(end) = self.reconcile(&world)? {
+            if let Some(end) = self.reconcile()? {
                 return Ok(end);
             }
         }
-        require(!self.can_load(), COMPLETES, || format!("recovery from {:?}", self.request.survivor))?;
+        require(!self.can_load() || !self.can_spec_run(), COMPLETES, || {
+            format!("recovery from {:?}", self.request.survivor)
+        })?;
         require(!self.is_refused() || self.model.members.is_empty(), WITHDRAWN, || {
             "the request stays".into()
         })?;
@@ -226,18 +340,23 @@ impl<'m> Run<'m> {
     }
 
     fn load(&mut self) {
-        let finishes = self.can_load() && self.model.rng.per_mille(400);
+        let finishes = self.can_load() && !self.is_obstructed() && self.model.rng.per_mille(400);
         if let Some(new) = &mut self.request.new {
             new.loaded |= new.started && finishes;
         }
     }
 
     /// Runs one pass, which may crash before any step. Returns how the request ended, if it did.
-    fn reconcile(&mut self, world: &World) -> Result<Option<&'static str>, Violation> {
+    fn reconcile(&mut self) -> Result<Option<&'static str>, Violation> {
+        let mut world = self.observe_request()?;
+        let ruling = self.model.decide(&mut world);
+        self.model.configurations.record.clone_from(&world.configurations);
+        self.model.trace_event(|| format!("decided: {}", ruling.decision.reason()));
         if self.model.checks_messages {
-            messages::check(world, at(self.model.now))?;
+            messages::check(&world, at(self.model.now))?;
         }
-        let (ruling, serving) = (plan::apply_rules(world, at(self.model.now)), self.is_serving());
+
+        let serving = self.is_serving();
         let is_own = ruling
             .rule
             .is_some_and(|rule| ["replace-data", "withdraw-restore"].contains(&rule.name));
@@ -252,16 +371,23 @@ impl<'m> Run<'m> {
                         break;
                     }
                 }
-                Step::Reserve { name, serial, recipe: template, admission, .. } => {
+                Step::Reserve { name, serial, recipe, admission, .. } => {
                     self.model.record.serial = *serial;
-                    let (name, template, admission) =
-                        (name.clone(), template.template().clone(), admission.clone());
-                    self.request.new =
-                        Some(NewMember { name, template, admission, started: false, loaded: false });
+                    self.model.security.successor = Some(recipe.transport.clone());
+                    self.request.new = Some(NewMember {
+                        name: name.clone(),
+                        config: MemberConfig::clone(recipe),
+                        created: self.model.now,
+                        admission: admission.clone(),
+                        started: false,
+                        loaded: false,
+                    });
                 }
+                Step::Start { .. } if self.is_obstructed() => break,
                 Step::Start { .. } => self.request.new.as_mut().unwrap().started = true,
                 Step::Discard { name } if self.request.new.as_ref().is_some_and(|new| new.name == *name) => {
                     self.request.new = None;
+                    self.model.security.successor = None;
                 }
                 Step::WithdrawRestore(Withdrawal::Recovery(_)) => {
                     return self.check_reversible(true).map(|()| Some("reconciler: refused"));
@@ -285,8 +411,22 @@ impl<'m> Run<'m> {
                 }
                 other => panic!("a restore does not need {other:?}"),
             }
+            security::check(self.model)?;
         }
         Ok(None)
+    }
+
+    /// Reconciles for up to `duration` milliseconds, and returns whether the new member has taken over.
+    fn reconcile_for(&mut self, duration: i64) -> Result<bool, Violation> {
+        let end = self.model.now + duration;
+        while self.model.now < end {
+            Self::inject_fault(self.model)?;
+            self.load();
+            if let Some(result) = self.reconcile()? {
+                return require(result.ends_with("done"), COMPLETES, || result.into()).map(|()| true);
+            }
+        }
+        Ok(false)
     }
 
     /// Checks the status after a request has stopped making progress. Once it is `withdrawn`, its new member is
@@ -338,10 +478,9 @@ fn leader_of_new_cluster() -> Report {
     }
 }
 
-fn run(seed: u64, flaw: Option<Flaw>) -> Result<Coverage, Violation> {
-    let mut model = Model::new(seed, false);
-    let Some(mut run) = Run::begin(&mut model, flaw)? else {
-        return Ok(Coverage::default());
+fn run(model: &mut Model, flaw: Option<Flaw>) -> Result<(), Violation> {
+    let Some(mut run) = Run::begin(model, flaw)? else {
+        return Ok(());
     };
     let end = if run.model.rng.per_mille(700) {
         run.by_reconciler()?
@@ -352,7 +491,59 @@ fn run(seed: u64, flaw: Option<Flaw>) -> Result<Coverage, Violation> {
     if run.request.survivor.is_some() && end.ends_with("done") {
         run.model.coverage.hit("recovered");
     }
-    Ok(model.coverage)
+    Ok(())
+}
+
+/// Restores the cluster, or recovers it from its first member. After `delay` milliseconds, `repair` makes the spec able
+/// to run. The new member then has to take over in time, and becomes the model's cluster.
+pub fn replace_data(
+    model: &mut Model,
+    is_recovery: bool,
+    delay: i64,
+    repair: impl FnOnce(&mut Model),
+) -> Result<(), Violation> {
+    let survivor = is_recovery.then(|| model.members[0].name.clone());
+    model.trace_event(|| format!("request: replace the data, from {survivor:?} or else from a backup"));
+    let request = Request::new(model, survivor, true);
+    let mut run = Run { model, request, flaw: None };
+
+    let config = if run.model.machines.nodes {
+        let is_done = run.reconcile_for(delay)?;
+        repair(run.model);
+        run.model.trace_event(|| "the spec can run".into());
+        let is_done = is_done || run.reconcile_for(DEADLINE)?;
+        require(is_done, SERVED_IN_TIME, || format!("{:?}", run.new_member().map(|member| member.process)))?;
+        run.request.new.unwrap().config
+    } else {
+        repair(run.model);
+        let world = run.observe()?;
+        run.choose_first_member(&world)?.unwrap()
+    };
+    take_over(model, config)
+}
+
+/// Replaces the model's cluster with one member that serves.
+fn take_over(model: &mut Model, config: MemberConfig) -> Result<(), Violation> {
+    model.members.clear();
+    model.security.successor = None;
+
+    let serial = model.record.serial + 1;
+    let name = MemberName::nth("demo", "uid", serial);
+    let recipe = Box::new(config);
+    let reserve = Step::Reserve { name: name.clone(), serial, recipe, admission: None, predecessor: None };
+    model.execute(&reserve)?.unwrap();
+
+    let peer = Peer { name: name.0.clone(), url: model.members[0].urls().0 };
+    let admission =
+        Admission { state: ClusterState::New, initial_cluster: vec![peer], token: name.0.clone(), id: None };
+    model.execute(&Step::Admit { name, admission })?.unwrap();
+
+    model.pass_time(2_000)?;
+    model.begin(0).unwrap();
+    model.pass_time(5_000)?;
+    let cluster_id = model.etcd.as_ref().unwrap().cluster_id;
+    model.execute(&Step::RecordFormed { cluster_id })?.unwrap();
+    Ok(())
 }
 
 /// Requests a needless recovery and then a restore, during a lasting fault. Returns whether the restore has replaced
@@ -360,7 +551,7 @@ fn run(seed: u64, flaw: Option<Flaw>) -> Result<Coverage, Violation> {
 pub fn replaces_cluster(model: &mut Model) -> Result<bool, Violation> {
     let usable = model.fault_of(model.next_uid).is_none();
     for survivor in [Some(model.members[0].name.clone()), None] {
-        let request = Request { survivor, usable, new: None, set_aside: Vec::new() };
+        let request = Request::new(model, survivor, usable);
         let mut run = Run { model, request, flaw: None };
         let end = if run.model.machines.nodes {
             run.by_reconciler()?
@@ -376,15 +567,10 @@ pub fn replaces_cluster(model: &mut Model) -> Result<bool, Violation> {
 
 #[test]
 fn restores_and_recoveries_are_safe_for_every_seed() {
-    let seeds = number("QUORATE_SIM_SEED")
-        .map_or(0..number("QUORATE_SIM_SEEDS").unwrap_or(400), |seed| seed..seed + 1);
-    let (mut cover, all) = (Coverage::default(), seeds.end - seeds.start >= 400);
-    for seed in seeds {
-        let variable = run(seed, None).unwrap_or_else(|Violation { invariant, detail }| {
-            panic!("seed {seed} breaks \"{invariant}\": {detail}\nreplay it with QUORATE_SIM_SEED={seed}")
-        });
-        cover.merge(&variable);
-    }
+    let seeds = number("QUORATE_SIM_SEEDS").unwrap_or(400);
+    let cover = some_seeds("restores_and_recoveries", seeds, |model| run(model, None));
+
+    let all = seeds >= 400 && number("QUORATE_SIM_SEED").is_none();
     let ends = ["done", "refused", "failed"]
         .into_iter()
         .flat_map(|end| ["command", "reconciler"].map(|by| format!("{by}: {end}")));
@@ -402,8 +588,12 @@ fn every_flaw_of_a_restore_is_caught() {
         (Flaw::ReadyEarly, USABLE_FIRST),
         (Flaw::SilenceIsLoss, NO_NEEDLESS_RECOVERY),
         (Flaw::ForgetsVolumes, REVERSIBLE),
+        (Flaw::TlsFromMembers, NEVER_WEAKENS),
     ] {
-        let caught = |seed| run(seed, Some(flaw)).is_err_and(|violation| violation.invariant == invariant);
+        let caught = |seed| {
+            run(&mut Model::new(seed, false), Some(flaw))
+                .is_err_and(|violation| violation.invariant == invariant)
+        };
         assert!((0..3000).any(caught), "{flaw:?} never breaks \"{invariant}\"");
     }
 }

@@ -11,7 +11,7 @@ use crate::{
     minors,
     model::Model,
     mutations::Mutation,
-    waits,
+    outages, waits,
 };
 
 /// The time after the last fault within which the cluster must settle, in ms.
@@ -72,6 +72,9 @@ pub fn seed(seed: u64, mutation: Option<(Mutation, &str)>, traced: bool) -> Resu
 fn live(model: &mut Model, mutation: Option<Mutation>) -> Result<(), Violation> {
     if mutation.is_some_and(Mutation::needs_machines) {
         return waits::with_lost_machines(model, mutation);
+    }
+    if mutation.is_some_and(Mutation::needs_lasting_changes) {
+        return outages::with_lasting_changes(model, mutation);
     }
     with_faults(model, mutation, Model::fault)?;
     model.clear_faults();

@@ -57,6 +57,11 @@ pub struct VersionState {
 }
 
 impl VersionState {
+    /// Returns the oldest minor version that can open the data.
+    pub fn written_by(&self) -> Option<Minor> {
+        self.cluster.max(self.storage)
+    }
+
     /// Resets the state of the process when it exits.
     pub fn exit(&mut self) {
         self.snapshots = 0;

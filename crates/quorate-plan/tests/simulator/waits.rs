@@ -151,7 +151,11 @@ fn follow(model: &mut Model, reason: &str) -> Result<bool, Violation> {
 
 /// Runs a test's seeds, or only the seed in `QUORATE_SIM_SEED`.
 pub fn seeds(test: &str, live: impl Fn(&mut Model) -> Result<(), Violation>) -> Coverage {
-    let count = crate::number("QUORATE_SIM_SEEDS").unwrap_or(crate::SEEDS) / 2;
+    some_seeds(test, crate::number("QUORATE_SIM_SEEDS").unwrap_or(crate::SEEDS) / 2, live)
+}
+
+/// Like [`seeds`], with a fixed number of seeds.
+pub fn some_seeds(test: &str, count: u64, live: impl Fn(&mut Model) -> Result<(), Violation>) -> Coverage {
     let mut cover = Coverage::default();
     for seed in crate::number("QUORATE_SIM_SEED").map_or(0..count, |seed| seed..seed + 1) {
         let mut model = Model::new(seed, false);

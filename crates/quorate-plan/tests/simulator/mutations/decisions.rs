@@ -1,8 +1,8 @@
 //! Mutations of the steps that the planner returns.
 
 use quorate_plan::{
-    ClusterState, Decision, MemberConfig, MemberTemplate, OperationKind, Side, Step, Transport, World,
-    certificates::Source, compat::member_config, transport::Listen,
+    ClusterState, Decision, MemberConfig, MemberTemplate, Membership, OperationKind, Side, Step, Transport,
+    World, certificates::Source, compat::member_config, transport::Listen,
 };
 
 use super::Mutation;
@@ -42,6 +42,9 @@ impl Mutation {
                 }
             }
             Mutation::RenewSwallowed => steps.retain(|step| !matches!(step, Step::Recreate { .. })),
+            Mutation::OutageWaitedOut if matches!(world.membership, Membership::Unknown { .. }) => {
+                steps.retain(|step| !matches!(step, Step::Recreate { .. }));
+            }
             Mutation::TimesAtOnce => {
                 for step in steps.iter_mut() {
                     if let Step::Recreate { recipe: template, .. } = step {

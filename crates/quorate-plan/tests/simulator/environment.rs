@@ -1,0 +1,157 @@
+//! Models changes outside the spec that decide whether a configuration can run, and that last. They affect the
+//! known-good configuration like any other.
+
+use std::collections::BTreeMap;
+
+use quorate_plan::{Blocker, EtcdOptions, EtcdVersion, Incarnation, Process};
+
+use crate::{
+    model::{Model, SimMember, State, at, is_bad},
+    pods,
+};
+
+/// How long a member runs with [`VersionDefect::NeverReady`], in ms. etcd compares versions more often than that.
+const BRIEF_RUN: i64 = 6_000;
+/// How long a Pod takes to start once it has a node, in ms.
+const POD_START: i64 = 1_000;
+
+/// What is wrong with the Pods of one template.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PodDefect {
+    /// No node accepts a new Pod. Running Pods stay until they are evicted.
+    NoNodes,
+    /// Every Pod needs a new node, which arrives after this many milliseconds.
+    SlowNodes(i64),
+    /// A sidecar fails this many milliseconds after the Pod has started. etcd stays healthy.
+    Sidecar(i64),
+}
+
+/// What keeps one member from serving with one etcd version. No trial finds it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum VersionDefect {
+    /// The image or the binary is unavailable.
+    Missing,
+    /// etcd reports its version to its peers, and exits before it responds to the operator.
+    NeverReady,
+}
+
+#[derive(Default)]
+pub struct Environment {
+    /// The defects by generation of the Pod template.
+    pub pods: BTreeMap<u64, PodDefect>,
+    /// Valid options with which etcd exits, for example because a file that they name is gone.
+    pub broken_options: Vec<EtcdOptions>,
+    /// The UID of a member, and the version with which it cannot serve.
+    pub version: Option<(u32, EtcdVersion, VersionDefect)>,
+    /// Whether the members are too close to their memory limit to run etcd for a trial.
+    pub skips_trials: bool,
+}
+
+impl Environment {
+    pub fn can_run_options(&self, options: &EtcdOptions) -> bool {
+        !is_bad(options) && !self.broken_options.contains(options)
+    }
+
+    /// Returns whether a new Pod of this template ends up serving clients.
+    pub fn can_run_template(&self, template: u64) -> bool {
+        !pods::is_bad(template) && matches!(self.pods.get(&template), None | Some(PodDefect::SlowNodes(_)))
+    }
+
+    /// Returns whether a Pod of this template has a node, `age` milliseconds after its creation.
+    pub fn has_node(&self, template: u64, age: i64) -> bool {
+        match self.pods.get(&template) {
+            Some(PodDefect::NoNodes) => false,
+            Some(PodDefect::SlowNodes(delay)) => age >= *delay,
+            Some(PodDefect::Sidecar(_)) | None => true,
+        }
+    }
+
+    pub fn version_defect(&self, uid: u32, version: EtcdVersion) -> Option<VersionDefect> {
+        let (affected, broken, defect) = self.version?;
+        (affected == uid && broken == version).then_some(defect)
+    }
+
+    pub fn is_never_ready(&self, member: &SimMember) -> bool {
+        self.version_defect(member.uid, member.version) == Some(VersionDefect::NeverReady)
+    }
+}
+
+impl Model {
+    /// Applies the environment to the true state.
+    pub fn apply_environment(&mut self) {
+        let now = self.now;
+        for member in &mut self.members {
+            let pod = &mut member.pod;
+            if pod.is_pending && self.environment.has_node(pod.template, now - pod.created_at) {
+                pod.is_pending = false;
+                pod.ready_at = now + POD_START;
+            }
+
+            let sidecar_fails = match self.environment.pods.get(&pod.template) {
+                Some(PodDefect::Sidecar(after)) => !pod.is_pending && now >= pod.ready_at + after,
+                _ => false,
+            };
+            pod.crash_loops_since = sidecar_fails.then(|| pod.crash_loops_since.unwrap_or(now));
+
+            let has_run_briefly =
+                matches!(member.process, State::Running { since } if now - since >= BRIEF_RUN);
+            if has_run_briefly && self.environment.is_never_ready(member) {
+                member.exit(now, "signal: killed");
+            }
+        }
+    }
+
+    /// Adds what the platform reports about a Pod that waits for a node.
+    pub fn through_environment(&self, truth: &SimMember, mut member: Incarnation) -> Incarnation {
+        if truth.pod.is_pending {
+            member.process = unschedulable(truth.pod.created_at);
+            member.blocker = Some(Blocker::Unschedulable);
+            member.supervisor_responded = false;
+            member.node.clear();
+        }
+        member
+    }
+
+    pub fn set_pod_defect(&mut self, template: u64, defect: Option<PodDefect>) {
+        match defect {
+            Some(defect) => self.environment.pods.insert(template, defect),
+            None => self.environment.pods.remove(&template),
+        };
+        self.trace_event(|| format!("fault: podTemplate {template} has the defect {defect:?}"));
+    }
+
+    /// Makes etcd exit with these options from its next start on.
+    pub fn break_options(&mut self, options: EtcdOptions) {
+        self.trace_event(|| format!("fault: etcd exits with snapshotCount {:?}", options.snapshot_count));
+        self.environment.broken_options.push(options);
+    }
+
+    /// Ends a member's process. Its next Pod has the same template, and needs a node again.
+    pub fn evict(&mut self, index: usize) {
+        let pod = self.create_pod(self.members[index].pod.template, false);
+        let member = &mut self.members[index];
+        if member.running() {
+            member.stop_process(self.now, 0, "");
+        }
+        member.pod = pod;
+
+        let name = member.name.clone();
+        self.trace_event(|| format!("fault: {name} is evicted"));
+    }
+
+    /// Removes the nodes that a template selects, with the Pods that run on them.
+    pub fn remove_pool(&mut self, template: u64) {
+        self.set_pod_defect(template, Some(PodDefect::NoNodes));
+        for index in 0..self.members.len() {
+            let pod = self.members[index].pod;
+            if pod.template == template && !pod.is_pending {
+                self.evict(index);
+            }
+        }
+    }
+}
+
+/// Returns the process of a Pod that has waited for a node since `created_at`.
+pub fn unschedulable(created_at: i64) -> Process {
+    Process::Blocked { why: "its Pod cannot be scheduled".into(), at: at(created_at) }
+}
