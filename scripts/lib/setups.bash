@@ -35,7 +35,7 @@ install_dependencies() { # SUITE
     clients) scripts/setup pg_ctlcluster:postgresql && tests/cluster/cluster build ;;
     crashes | slow) scripts/setup strace python3 mkfs.ext4:e2fsprogs ;;
     hosts) install_container_engine && scripts/setup faketime fio fish jq sudo tcsh && scripts/etcd 3.6.16 ;;
-    mixed-versions) build_releases cfcb24f 08effe3 a7114d8 ;;
+    mixed-versions) build_releases cfcb24f 08effe3 dc998d0 ;;
     monitoring) scripts/setup prometheus ;;
     registrator)
       # These tests run on a private host, which cannot download a tool.

@@ -27,7 +27,7 @@ const PORT_LOCK: u16 = 29_199;
 /// The build whose store is in format 1.
 const FIRST: &str = "cfcb24f";
 /// The builds whose stores also have declarations, a hold, and as their newest timeline a drill with an extra backup.
-pub const DECLARING: [&str; 3] = ["7304d5e", "2b27563", "a7114d8"];
+pub const DECLARING: [&str; 4] = ["7304d5e", "2b27563", "a7114d8", "dc998d0"];
 
 /// Returns the cluster ID and the revision or time of a target.
 pub fn target(commit: &str, name: &str) -> (String, String) {

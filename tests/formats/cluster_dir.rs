@@ -5,13 +5,14 @@ use std::{collections::BTreeMap, fs};
 
 use quorate_plan::version::Minor;
 use quorate_test::{
-    contents,
+    SECONDS, contents,
     etcd::binary,
     in_process::{member_dirs, runtime},
     up::Up,
 };
+use quorate_util::files;
 
-use crate::{fixture, lock_fixture_ports, members, unpack};
+use crate::{fixture, lock_fixture_ports, members, rejection, unpack};
 
 /// The members in the fixture use ports 29000 to 29039.
 const PORT_LOCK: u16 = 29_099;
@@ -22,6 +23,27 @@ fn directories_of_earlier_builds_open_with_every_key_and_the_same_members() {
     open("38b947e", "3.6.16");
     open("2b27563", "3.6.18");
     open("a7114d8", "3.6.18");
+    open("dc998d0", "3.6.18");
+}
+
+#[test]
+fn an_edit_that_dc998d0_rejected_stays_rejected_until_it_is_reverted() {
+    let _turn = lock_fixture_ports(PORT_LOCK);
+    let etcd_dir = tempfile::tempdir().unwrap();
+    let mut up = Up::prepare(&rejection::etcd_without_trials(etcd_dir.path(), "3.6.18"), 3);
+    unpack("dc998d0/folder.tar.gz", &up.dir());
+    fs::remove_file(up.dir().join("status.yaml")).unwrap();
+
+    up.run();
+    up.wait("the members serve, and the rejection stands", SECONDS(180), rejection::stands);
+
+    let pids = || Vec::from_iter(member_dirs(&up.dir()).iter().map(|name| up.member_pid(name).unwrap()));
+    let before = pids();
+    let manifest = up.dir().join("cluster.yaml");
+    files::write(&manifest, &rejection::revert(&fs::read_to_string(&manifest).unwrap())).unwrap();
+    up.wait_ready(3);
+    assert_eq!(pids(), before, "the members have had the known-good configuration all along");
+    up.succeed(&["down"]);
 }
 
 fn open(commit: &str, written_version: &str) {
@@ -31,7 +53,8 @@ fn open(commit: &str, written_version: &str) {
     // The etcd binary under test may be a later patch release.
     let manifest = up.dir().join("cluster.yaml");
     let version = up.binary.version.to_string();
-    fs::write(&manifest, fs::read_to_string(&manifest).unwrap().replace(written_version, &version)).unwrap();
+    let text = rejection::revert(&fs::read_to_string(&manifest).unwrap());
+    fs::write(&manifest, text.replace(written_version, &version)).unwrap();
     let before = member_dirs(&up.dir());
 
     up.run();

@@ -18,6 +18,7 @@ mod cluster_dir;
 #[cfg(feature = "long")]
 mod long;
 mod registrator;
+mod rejection;
 
 use std::{
     collections::BTreeMap,

@@ -83,7 +83,7 @@ pub fn path(commit: &str) -> PathBuf {
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_of_earlier_builds_stay_untouched_and_are_removed_with_their_containers() {
     let mut checks = Vec::new();
-    for commit in ["38b947e", "08effe3", "7304d5e", "2b27563", "a7114d8"] {
+    for commit in ["38b947e", "08effe3", "7304d5e", "2b27563", "a7114d8", "dc998d0"] {
         checks.push(assert_keys_are_taken_over(Host::new().await, commit));
     }
     futures::future::join_all(checks).await;

@@ -6,10 +6,10 @@ use std::{collections::BTreeMap, fs};
 use quorate_test::{
     contents,
     etcd::former_default,
-    hosts::{Hosts, MEMBERS, etcds},
+    hosts::{Hosts, MEMBERS, assert_refused, etcds},
 };
 
-use crate::{fixture, members, unpack};
+use crate::{fixture, members, rejection, unpack};
 
 /// The third byte of the addresses in the fixture.
 const NET: u8 = 139;
@@ -22,12 +22,43 @@ fn hosts_of_earlier_builds_open_with_every_key_and_the_same_members_and_version(
         [("08effe3", "3.6.16"), ("7304d5e", "3.6.16"), ("2b27563", "3.6.18"), ("a7114d8", "3.6.18")]
     {
         let hosts = open(commit, version);
-        hosts.wait("the users are in place", |status| status.is("AuthReady"));
-        assert!(hosts.etcdctl(&["user", "list"]).lines().any(|user| user == "app"), "{commit}");
+        assert_has_user(&hosts, commit);
     }
+    open_with_rejection("dc998d0", "3.6.18");
 }
 
 fn open(commit: &str, version: &str) -> Hosts {
+    let hosts = unpack_hosts(commit);
+    let before = directories(&hosts);
+
+    // Installs and starts the agents.
+    let former = former_default();
+    hosts.succeed(&["up", "--etcd", &format!("{}:{}", former.path.display(), etcds()), "--timeout", "180"]);
+
+    hosts.wait_healthy();
+    assert_unchanged(&hosts, commit, version);
+    assert_eq!(directories(&hosts), before, "no member was created");
+    hosts
+}
+
+fn open_with_rejection(commit: &str, version: &str) {
+    let hosts = unpack_hosts(commit);
+    let before = directories(&hosts);
+    let etcd = rejection::etcd_without_trials(hosts.temp_dir.path(), version);
+    for host in 1..=3 {
+        hosts.sh(host, &format!("rm -f /usr/local/lib/quorate/etcd/{version}/etcd"));
+    }
+
+    let output = hosts.command(&["up", "--etcd", etcd.path.to_str().unwrap(), "--timeout", "180"]);
+
+    assert_refused(&output, 1, rejection::ERROR);
+    hosts.wait("the members serve, and the rejection stands", rejection::stands);
+    assert_unchanged(&hosts, commit, version);
+    assert_has_user(&hosts, commit);
+    assert_eq!(directories(&hosts), before, "no member was created");
+}
+
+fn unpack_hosts(commit: &str) -> Hosts {
     let fixture = fixture(commit);
     let hosts = Hosts::bare_in(NET..NET + 1, 3).with_binaries();
     for host in 1..=3 {
@@ -46,22 +77,27 @@ fn open(commit: &str, version: &str) -> Hosts {
         );
     }
     unpack(&format!("{commit}/admin.tar.gz"), &hosts.dir());
-    let directories = || [1, 2, 3].map(|host| hosts.sh(host, &format!("ls {MEMBERS}")));
-    let before = directories();
+    hosts
+}
 
-    // Installs and starts the agents.
-    let former = former_default();
-    hosts.succeed(&["up", "--etcd", &format!("{}:{}", former.path.display(), etcds()), "--timeout", "180"]);
+fn directories(hosts: &Hosts) -> [String; 3] {
+    [1, 2, 3].map(|host| hosts.sh(host, &format!("ls {MEMBERS}")))
+}
 
-    hosts.wait_healthy();
+fn assert_unchanged(hosts: &Hosts, commit: &str, version: &str) {
+    let fixture = fixture(commit);
     let status = hosts.wait("all members are ready", |status| status.ready_members == 3);
     assert_eq!(status.version.as_deref(), Some(version));
     let ids: BTreeMap<_, _> = status.members.into_iter().map(|member| (member.name, member.id)).collect();
     assert_eq!(ids, members(fixture.join("hosts-members.json")), "the members are unchanged");
-    assert_eq!(directories(), before, "no member was created");
+
     let written = contents::written(&fixture.join("hosts-keys.json"));
     assert_eq!(written.len(), 20);
     assert_eq!(contents::parse(&hosts.etcdctl(&["get", "a", "z", "--write-out=json"])), written);
     hosts.etcdctl(&["put", "written", "later"]);
-    hosts
+}
+
+fn assert_has_user(hosts: &Hosts, commit: &str) {
+    hosts.wait("the users are in place", |status| status.is("AuthReady"));
+    assert!(hosts.etcdctl(&["user", "list"]).lines().any(|user| user == "app"), "{commit}");
 }

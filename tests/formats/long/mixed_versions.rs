@@ -14,8 +14,8 @@ const ALL: [usize; 3] = [1, 2, 3];
 const AGENT: &str = "$(cat /run/quorate-agent.pid)";
 
 #[test]
-fn local_members_of_a7114d8_keep_running() {
-    assert_members_keep_running(&release("a7114d8"));
+fn local_members_of_dc998d0_keep_running() {
+    assert_members_keep_running(&release("dc998d0"));
 }
 
 #[test]
@@ -24,8 +24,8 @@ fn an_agent_of_cfcb24f_leads_and_follows_current_agents() {
 }
 
 #[test]
-fn an_agent_of_a7114d8_leads_and_follows_current_agents() {
-    assert_agents_cooperate(&release("a7114d8"));
+fn an_agent_of_dc998d0_leads_and_follows_current_agents() {
+    assert_agents_cooperate(&release("dc998d0"));
 }
 
 /// Upgrades hosts 1 and 2 only. Then each release leads once, and replaces a member on a host of the other release.

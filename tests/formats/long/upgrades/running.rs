@@ -59,8 +59,9 @@ pub fn assert_members_keep_running(old: &Path) {
     assert_eq!(processes(&up), before, "no member was restarted or replaced");
 
     let records = self::stored(&up);
-    let added = records[0].strip_prefix(&stored[0]).expect("the cluster record only grows");
-    assert!(added.starts_with("configurations:\n  knownGood:") && added.contains("max-txn-ops"), "{added}");
+    assert!(records[0].starts_with(&stored[0]), "the cluster record only grows: {}", records[0]);
+    let (_, known_good) = records[0].split_once("configurations:\n  knownGood:").unwrap();
+    assert!(known_good.contains("max-txn-ops"), "{known_good}");
     assert_eq!(records[1..], stored[1..], "the members' records are unchanged");
 
     let outcome = load.finish();
