@@ -111,7 +111,7 @@ fn an_accepted_spec_converts_to_the_desired_state() {
     let desired = validate::check(&manifest.name, &manifest.spec).unwrap();
     assert_eq!((desired.size.get(), desired.version.to_string()), (5, "3.5.37".to_owned()));
     assert_eq!((desired.token.as_deref(), desired.paused), (Some("t"), true));
-    assert!(desired.not_applied.is_empty());
+    assert!(desired.problems.is_empty());
     let options = serde_json::json!({
         "quotaBackendBytes": 0, "autoCompaction": {"mode": "revision", "retention": "9"}, "snapshotCount": 7,
         "heartbeatInterval": 50, "electionTimeout": 500, "maxRequestBytes": 65536, "logLevel": "warn",

@@ -1,7 +1,7 @@
 //! The stages of a reconcile pass up to the planner's decision.
 
 use jiff::Timestamp;
-use quorate_plan::{Decision, MemberName, Ruling, World, auth::MAX_PASSWORD_BYTES};
+use quorate_plan::{Decision, MemberName, ProblemKind, Ruling, World, auth::MAX_PASSWORD_BYTES};
 
 use super::{Engine, Platform, maintenance::Maintenance, observe_world, trials::Trials};
 
@@ -86,7 +86,7 @@ impl<P: Platform> Engine<P> {
         unapplied: &[String],
     ) -> Result<Observation, P::Error> {
         let mut observed = self.platform.observe().await?;
-        observed.desired.not_applied.extend(unapplied.iter().cloned());
+        observed.desired.report(ProblemKind::NotApplied, unapplied.iter().cloned());
         self.configurations.complete(&mut observed.configurations);
 
         // An edit is likely to need a step, for which the cluster would be observed again.
@@ -136,7 +136,7 @@ impl<P: Platform> Engine<P> {
         {
             let reason =
                 format!("the admin password is longer than the {MAX_PASSWORD_BYTES} bytes that etcd accepts");
-            world.desired.not_applied.push(reason);
+            world.desired.report(ProblemKind::NotApplied, [reason]);
         }
     }
 }

@@ -72,7 +72,10 @@ use quorate_plan::{
     divergence::Divergence,
     status::{AddedStatus, ClusterStatus, Status},
 };
-use quorate_telemetry::{last_error::LastError, metrics::Metrics};
+use quorate_telemetry::{
+    last_error::LastError,
+    metrics::{Metrics, RecordPass},
+};
 
 use self::{
     auth::AuthCache, configurations::Configurations, connection_limit::Connections, decide::Observation,
@@ -270,7 +273,7 @@ impl<P: Platform> Engine<P> {
             self.platform.distribute_credentials(store, &world);
         }
 
-        self.metrics.record_pass(started.elapsed(), &desired_in_effect(&world), &status);
+        self.metrics.record(started.elapsed(), &desired_in_effect(&world), &status);
         self.metrics.record_backlog(self.platform.backlog());
 
         self.platform.complete_status(&world, &mut status.added).await;

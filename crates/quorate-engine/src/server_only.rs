@@ -1,6 +1,6 @@
 //! Decides when `spec.tls.client.serverOnly` takes effect.
 
-use quorate_plan::{ClusterId, World, auth::ADMIN, passwords, server_only};
+use quorate_plan::{ClusterId, ProblemKind, World, auth::ADMIN, passwords, server_only};
 
 use super::{
     observe::{Clients, preferred_client},
@@ -37,7 +37,7 @@ impl ServerOnlyGate {
 
             let reason =
                 format!("spec.tls.client.serverOnly: cannot log in as {ADMIN} with the stored password");
-            world.desired.not_applied.push(reason);
+            world.desired.report(ProblemKind::NotApplied, [reason]);
         }
         world.desired.server_only = false;
     }

@@ -5,8 +5,8 @@ use std::time::Duration;
 use futures::future::join_all;
 use jiff::Timestamp;
 use quorate_plan::{
-    Change, Incarnation, MemberName, Review, Ruling, Side, Sides, Step, Trial, TrialError, World,
-    apply_rules, review, transport::AuthorityId,
+    Change, Incarnation, MemberName, ProblemKind, Review, Ruling, Side, Sides, Step, Trial, TrialError,
+    World, apply_rules, review, transport::AuthorityId,
 };
 use tokio::time::{Instant, timeout};
 
@@ -72,7 +72,7 @@ impl Trials {
                 failed.rejections = 0;
             }
             if failed.rejections > 1 {
-                world.desired.rejected.push(failed.error.clone());
+                world.desired.report(ProblemKind::Rejected, [failed.error.clone()]);
             }
         }
     }

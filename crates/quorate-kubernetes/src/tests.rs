@@ -182,7 +182,12 @@ async fn a_failing_pod_webhook_is_reported_and_does_not_stop_the_pass() {
     // Other steps get their turn before the next attempt.
     let observed = platform.observe_cluster().await.unwrap();
     assert_eq!(observed.incarnations[0].in_place.due, None);
-    assert!(observed.desired.not_applied.concat().contains("failed calling webhook"));
+    assert!(
+        observed
+            .desired
+            .not_applied()
+            .any(|cause| cause.contains("failed calling webhook"))
+    );
 }
 
 #[tokio::test(start_paused = true)]

@@ -90,8 +90,8 @@ pub use world::{
     Admission, Attempts, Blocker, CLOCKS_DIFFER, Change, ClusterState, Configuration, ConfigurationRecord,
     Contents, Data, Deferral, Desired, Draining, Drift, DriftCause, Eviction, FailedMember, Failure, InPlace,
     InPlaceChange, Incarnation, Listed, MemberConfig, MemberTemplate, Membership, OldMember, Peer,
-    PlatformKind, PodSettings, Process, Record, Report, Resources, Shortage, Snapshot, SnapshotState, Space,
-    Stall, Successor, Trial, TrialError, Trials, World, elapsed,
+    PlatformKind, PodSettings, ProblemKind, Process, Record, Report, Resources, Shortage, Snapshot,
+    SnapshotState, Space, SpecProblem, Stall, Successor, Trial, TrialError, Trials, World, elapsed,
 };
 
 /// Returns the next action for a cluster. At most one step of the decision takes a voter down, and only if

@@ -61,7 +61,7 @@ pub fn review(world: &World, now: Timestamp) -> Review {
         return Review::Record(record);
     }
 
-    if !is_edited(world) || !world.desired.unfit.is_empty() || world.desired.asleep {
+    if !is_edited(world) || world.desired.is_unfit() || world.desired.asleep {
         return Review::Done;
     }
 

@@ -7,7 +7,7 @@ use crate::{
     advisories::{anonymous_access, release},
     changes::template,
     version::EtcdVersion,
-    world::{Incarnation, World},
+    world::{Incarnation, ProblemKind, World},
 };
 
 /// Returns why `serverOnly` is not turned on with this etcd version, or `None` if the version is safe.
@@ -41,16 +41,12 @@ pub fn restrict(world: &mut World) {
         Restriction::Defer => world.desired.server_only = false,
         Restriction::Refuse(reason) => {
             world.desired.server_only = false;
-            world.desired.rejected.push(reason.clone());
-            world
-                .desired
-                .not_applied
-                .push(format!("{reason}, so members require client certificates"));
+            let reason = format!("{reason}, so members require client certificates");
+            world.desired.report(ProblemKind::Rejected, [reason]);
         }
         Restriction::KeepVersion(reason) => {
             let reason = format!("spec.version is not applied: {reason}");
-            world.desired.unfit.push(reason.clone());
-            world.desired.not_applied.push(reason);
+            world.desired.report(ProblemKind::Unfit, [reason]);
         }
     }
 }

@@ -169,31 +169,6 @@ impl Metrics {
         self.totals.steps.get_or_create(&[("step", step), ("result", result)]).inc();
     }
 
-    /// Records a successful reconcile pass with its duration, the desired state and the resulting status.
-    pub fn record_pass(&self, elapsed: Duration, desired: &Desired, status: &ClusterStatus) {
-        self.totals.passes.observe(elapsed.as_secs_f64());
-
-        let mut previous = self.previous.lock();
-        for role in [Role::Leader, Role::Voter, Role::Learner, Role::Unstarted] {
-            let count = status.members.iter().filter(|member| member.role() == Some(role)).count();
-            self.set_members(&mut previous, role.name(), count);
-        }
-        self.set_health(&mut previous, status);
-
-        let has_new_leader = status.leader.is_some() && previous.leader != status.leader;
-        let leader_changed = has_new_leader && previous.leader.is_some();
-        if has_new_leader {
-            previous.leader.clone_from(&status.leader);
-        }
-        if leader_changed {
-            self.totals.leader_changes.inc();
-        }
-
-        if let Some(cluster) = &self.cluster {
-            cluster.record_pass(desired, status, leader_changed);
-        }
-    }
-
     /// Records the backlog of the cluster's change log.
     pub fn record_backlog(&self, backlog: Option<Backlog>) {
         if let Some(cluster) = &self.cluster {
@@ -269,6 +244,38 @@ impl Metrics {
     }
 }
 
+/// The part of [`Metrics`] that takes the planner's own types, which the library does not export.
+pub trait RecordPass {
+    /// Records a successful reconcile pass with its duration, the desired state and the resulting status.
+    fn record(&self, elapsed: Duration, desired: &Desired, status: &ClusterStatus);
+}
+
+impl RecordPass for Metrics {
+    fn record(&self, elapsed: Duration, desired: &Desired, status: &ClusterStatus) {
+        self.totals.passes.observe(elapsed.as_secs_f64());
+
+        let mut previous = self.previous.lock();
+        for role in [Role::Leader, Role::Voter, Role::Learner, Role::Unstarted] {
+            let count = status.members.iter().filter(|member| member.role() == Some(role)).count();
+            self.set_members(&mut previous, role.name(), count);
+        }
+        self.set_health(&mut previous, status);
+
+        let has_new_leader = status.leader.is_some() && previous.leader != status.leader;
+        let leader_changed = has_new_leader && previous.leader.is_some();
+        if has_new_leader {
+            previous.leader.clone_from(&status.leader);
+        }
+        if leader_changed {
+            self.totals.leader_changes.inc();
+        }
+
+        if let Some(cluster) = &self.cluster {
+            cluster.record_pass(desired, status, leader_changed);
+        }
+    }
+}
+
 /// Reports the cluster as unobserved until its next reconcile pass ends.
 pub fn expire(metrics: &Metrics) {
     if let Some(status) = metrics.cluster.as_ref().and_then(|cluster| cluster.status()) {
@@ -327,10 +334,10 @@ mod tests {
                 assert!(text.contains(&line), "{line} is not in\n{text}");
             }
         };
-        one.record_pass(Duration::ZERO, &desired(), &status(true));
-        other.record_pass(Duration::ZERO, &desired(), &status(true));
+        one.record(Duration::ZERO, &desired(), &status(true));
+        other.record(Duration::ZERO, &desired(), &status(true));
         counted(2, 2);
-        one.record_pass(Duration::ZERO, &desired(), &status(false));
+        one.record(Duration::ZERO, &desired(), &status(false));
         counted(2, 1);
         drop(other);
         counted(1, 0);
@@ -361,7 +368,7 @@ mod tests {
             }),
             ..ClusterStatus::default()
         };
-        one.record_pass(Duration::ZERO, &desired(), &status);
+        one.record(Duration::ZERO, &desired(), &status);
         let text = metrics.render().unwrap();
         for line in [
             "quorate_cluster_size_wanted{etcd_namespace=\"a\",etcd_cluster=\"demo\"} 3\n",
@@ -378,7 +385,7 @@ mod tests {
         status.members = vec![member("demo-3", None)];
         // The cluster is recreated with the same name before the task of the old cluster has exited.
         let again = metrics.of_cluster("a", "demo");
-        one.record_pass(Duration::ZERO, &desired(), &status);
+        one.record(Duration::ZERO, &desired(), &status);
         assert!(
             !metrics.render().unwrap().contains("etcd_cluster=\"demo\""),
             "nothing is known of the new one"

@@ -20,7 +20,7 @@ use quorate_hosts::{
     restorer::{Purpose, on_hosts::Cluster},
 };
 use quorate_plan::{
-    TrialError,
+    Desired, ProblemKind, TrialError,
     status::{ClusterStatus, ConditionType},
 };
 
@@ -82,8 +82,7 @@ pub async fn up(args: &UpArgs, desired: Option<(String, Manifest)>) -> Result<()
     Box::pin(until_applied(admin, deadline)).await?;
     let (survey, status) = survey_with_users(admin).await?;
     let state = &survey.replica.register;
-    let spec_warnings = admin::probe(admin, &survey.replica).await?.desired.warnings;
-    print_warnings(state, &status, &spec_warnings);
+    print_warnings(state, &status, &admin::probe(admin, &survey.replica).await?.desired);
 
     if let Some(joined) = status.joining() {
         exit::note(&joined.message);
@@ -187,7 +186,7 @@ async fn until_applied(admin: &Admin, deadline: Deadline) -> Result<(), CommandE
 
     let is_partial = admin::probe(admin, &replica)
         .await
-        .is_ok_and(|observed| !observed.desired.not_applied.is_empty());
+        .is_ok_and(|observed| observed.desired.not_applied().next().is_some());
     let goal =
         Goal::Spec { baseline: &baseline, is_partial, drained: drained(state).next().map(String::as_str) };
     until_reached(admin, deadline, goal, |_| false).await
@@ -220,13 +219,13 @@ fn drained(state: &StoredState) -> impl Iterator<Item = &String> {
         .filter(|name| state.is_drained(name))
 }
 
-fn print_warnings(state: &StoredState, status: &ClusterStatus, spec_warnings: &[String]) {
+fn print_warnings(state: &StoredState, status: &ClusterStatus, desired: &Desired) {
     if let Some(condition) = status.get(ConditionType::AuthReady)
         && !condition.is_true()
     {
         exit::warn(&format!("cannot write the credentials of every user: {}", condition.message));
     }
-    for warning in spec_warnings {
+    for warning in desired.messages(ProblemKind::Warning) {
         exit::warn(warning);
     }
     for name in drained(state) {

@@ -115,7 +115,10 @@ fn the_placeholder_for_a_key_is_refused_and_the_sample_key_causes_a_warning() {
     // The status shows these warnings.
     let manifest = quorate_api::manifest::read(&cluster.replace("PUBLIC_KEY", SAMPLE)).unwrap();
     let desired = quorate_api::validate::check(&manifest.name, &manifest.spec).unwrap();
-    assert_contains_all(&desired.warnings.concat(), &["sample key"]);
+    assert_contains_all(
+        &String::from_iter(desired.messages(quorate_plan::ProblemKind::Warning)),
+        &["sample key"],
+    );
 }
 
 #[test]

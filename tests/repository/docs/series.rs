@@ -16,7 +16,7 @@ use quorate_plan::{
     status::{CertificatesStatus, ClusterStatus, Condition, MemberStatus, SideStatus},
 };
 use quorate_registrator as registrator;
-use quorate_telemetry as telemetry;
+use quorate_telemetry::{self as telemetry, metrics::RecordPass};
 use quorate_test::etcd::{Binary, Cluster};
 
 /// A metric family in the exposition format.
@@ -121,7 +121,6 @@ fn count_into(metrics: &Arc<telemetry::metrics::Metrics>) {
         options: EtcdOptions::default(),
         tls: Default::default(),
         awaited_credentials: None,
-        rejected: Vec::new(),
         ca_changes: Default::default(),
         client_plaintext: false,
         server_only: false,
@@ -138,14 +137,12 @@ fn count_into(metrics: &Arc<telemetry::metrics::Metrics>) {
         join_request: None,
         replaces_misplaced: false,
         paused: false,
-        not_applied: Vec::new(),
-        warnings: Vec::new(),
-        unfit: Vec::new(),
+        problems: Vec::new(),
         pod: None,
     };
 
     metrics.step("Start", "done");
-    metrics.record_pass(Duration::ZERO, &desired, &status("a"));
+    metrics.record(Duration::ZERO, &desired, &status("a"));
     let base = Base { revision: 1, time: jiff::Timestamp::UNIX_EPOCH, bytes: 1 };
     metrics.record_backlog(Some(Backlog { base, until: 2, bytes: Some(1) }));
     metrics.failed_pass();

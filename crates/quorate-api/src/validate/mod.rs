@@ -12,7 +12,8 @@ use std::fmt;
 pub use self::backup::{check_backup, check_source, sample_key_warning};
 
 use quorate_plan::{
-    CLUSTER_NAME_LIMIT, ClusterSize, Desired, EtcdOptions, EtcdVersion, Side, Sides,
+    CLUSTER_NAME_LIMIT, ClusterSize, Desired, EtcdOptions, EtcdVersion, ProblemKind, Side, Sides,
+    SpecProblem,
     certificates::Source,
     version::{self, DEFAULT_VERSION},
 };
@@ -66,7 +67,7 @@ impl Problems {
 
 /// Validates the name and spec of a cluster, and converts the spec to the planner's desired state.
 ///
-/// In the result, `not_applied` and `warnings` lack whatever depends on the platform. `tls` has the
+/// In the result, `problems` lacks whatever depends on the platform. `tls` has the
 /// values for a new cluster: for an existing cluster, the platform resolves the modes that the spec leaves
 /// unset.
 ///
@@ -90,6 +91,8 @@ pub fn check(name: &str, spec: &EtcdClusterSpec) -> Result<Desired, Vec<Problem>
 
     let auth = check_auth(spec, &mut problems);
     let server_only = check_server_only(spec, auth, &mut problems);
+    let warning = sample_key_warning(spec.backup.as_ref())
+        .map(|message| SpecProblem { kind: ProblemKind::Warning, message });
 
     match (size, version) {
         (Some(size), Some(version)) if problems.0.is_empty() => Ok(Desired {
@@ -100,7 +103,6 @@ pub fn check(name: &str, spec: &EtcdClusterSpec) -> Result<Desired, Vec<Problem>
                 Source::of(Tls::requested_source(spec.tls.as_ref(), side), false, &[], &[])
             }),
             awaited_credentials: None,
-            rejected: Vec::new(),
             ca_changes: Default::default(),
             client_plaintext: Tls::client_plaintext(spec.tls.as_ref()),
             server_only,
@@ -117,9 +119,7 @@ pub fn check(name: &str, spec: &EtcdClusterSpec) -> Result<Desired, Vec<Problem>
             restores: spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.from.is_some()),
             joins: spec.join().is_some(),
             join_request: None,
-            not_applied: Vec::new(),
-            warnings: Vec::from_iter(sample_key_warning(spec.backup.as_ref())),
-            unfit: Vec::new(),
+            problems: Vec::from_iter(warning),
             pod: None,
         }),
         _ => Err(problems.0),

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_etcd::{Credentials, Endpoint};
 use quorate_plan::{
-    Desired, MemberName, PeerDomain, PlatformKind, Record, Sides, Snapshot,
+    MemberName, PeerDomain, PlatformKind, Record, Sides, Snapshot,
     backups::Backups,
     certificates::Certificates,
-    compat::unnamed::{Incarnation, Successor},
+    compat::unnamed::{Desired, Incarnation, Successor},
     hosts::Host,
     transport::AuthorityId,
 };
@@ -21,7 +21,6 @@ quorate_plan::released! {
         uid: String,
         platform: PlatformKind,
         generation: Option<i64>,
-        desired: Desired,
         record: Record,
         certificates: Sides<Certificates>,
         user_cas: BTreeSet<AuthorityId>,
@@ -37,10 +36,12 @@ quorate_plan::released! {
         first_starts: Vec<MemberName>,
     }
     to_released(observed) {
+        desired: Desired = (&observed.desired).into(),
         incarnations: Vec<Incarnation> = observed.incarnations.iter().map(Into::into).collect(),
         successor: Option<Successor> = observed.successor.as_ref().map(Into::into),
     }
     to_current(observed) {
+        desired: (&observed.desired).into(),
         configurations: Default::default(),
         incarnations: observed.incarnations.iter().map(Into::into).collect(),
         successor: observed.successor.as_ref().map(Into::into),

@@ -10,7 +10,7 @@ use quorate_engine::Observed;
 use quorate_etcd::{Credentials, OperatorCredentials, OperatorIdentity};
 use quorate_plan::{
     Blocker, Data, Desired, Draining, Drift, DriftCause, EtcdVersion, Incarnation, PlatformKind, Policy,
-    Process, Resources, Side, Sides, Snapshot, SnapshotState,
+    ProblemKind, Process, Resources, Side, Sides, Snapshot, SnapshotState,
     backups::Backups,
     certificates::{Leaf, Source},
     configuration,
@@ -86,7 +86,7 @@ pub(super) fn observed(
         ready_by_kubelet: BTreeSet::new(),
         first_starts: Vec::new(),
     };
-    observed.desired.warnings.extend(zone_warning(&observed.hosts));
+    observed.desired.report(ProblemKind::Warning, zone_warning(&observed.hosts));
 
     for (host, response) in stored_state.hosts.iter().zip(reports) {
         let Some(member) = stored_state.member_on(host) else {
@@ -226,16 +226,14 @@ pub(super) fn desired(state: &StoredState, reports: &[ReportResult]) -> Result<D
     desired.rotate = state.rotate;
     desired.join_request = state.join_request;
     desired.replaces_misplaced = true;
-    desired.unfit.extend(unmet_requirements(state, reports, desired.version));
+    desired.report(ProblemKind::Unfit, unmet_requirements(state, reports, desired.version));
 
     let mut spec = state.cluster.spec.clone();
     // `up` has already applied spec.bootstrap.
     spec.bootstrap = None;
-    desired.not_applied =
-        [desired.unfit.clone(), not_applied(&spec, &ClusterDir::new(AGENT).members(), "on hosts")].concat();
     desired
-        .not_applied
-        .extend(added_not_applied(&state.added_fields().spec, "on hosts"));
+        .report(ProblemKind::NotApplied, not_applied(&spec, &ClusterDir::new(AGENT).members(), "on hosts"));
+    desired.report(ProblemKind::NotApplied, added_not_applied(&state.added_fields().spec, "on hosts"));
 
     // `up` implements spec.asleep by stopping the members. Without members, no agent could lead and wake them
     // up.

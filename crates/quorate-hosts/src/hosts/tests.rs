@@ -221,5 +221,11 @@ fn unreachable_members_are_not_lost_and_timestamps_use_the_local_clock() {
             .all(|member| member.running() && member.data == data.into() && member.misplaced.is_none())
     );
     assert_eq!(seen.incarnations[2].peer_url, "http://[fd00::3]:2380");
-    assert!(seen.desired.unfit[0].starts_with(&format!("etcd {DEFAULT_VERSION} is not installed on a:")));
+    assert!(
+        seen.desired
+            .unfit()
+            .next()
+            .unwrap()
+            .starts_with(&format!("etcd {DEFAULT_VERSION} is not installed on a:"))
+    );
 }

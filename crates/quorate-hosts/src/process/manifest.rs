@@ -12,7 +12,7 @@ use quorate_api::{
 };
 use quorate_member as member;
 use quorate_pki::Password;
-use quorate_plan::{Desired, Sides, Transport, certificates::Source};
+use quorate_plan::{Desired, ProblemKind, Sides, Transport, certificates::Source};
 use quorate_util::files::{self, FileError};
 
 use super::{
@@ -146,14 +146,14 @@ pub(super) fn desired(
     let members: Vec<_> = readable_members(dir)?.into_iter().map(|(_, file)| file.transport).collect();
     let mut desired =
         effective_spec(record, &members).map_err(|error| FileError::Invalid(dir.record(), error))?;
-    desired.not_applied = problems;
+    desired.report(ProblemKind::NotApplied, problems);
 
     match Logins::read(dir) {
         Ok(logins) => logins.mark(&mut desired.users, tls::read_password(dir)?.as_ref()),
         Err(error) => {
             // The users in etcd stay as they are.
             desired.users = None;
-            desired.not_applied.push(error.to_string());
+            desired.report(ProblemKind::NotApplied, [error.to_string()]);
         }
     }
 
@@ -162,10 +162,9 @@ pub(super) fn desired(
 
     // A read-only command has no binaries, so it never reports a missing one.
     if binaries.lacks(desired.version) && record.record.cluster_id.is_some() {
-        desired.unfit.push(binaries.missing(desired.version));
+        desired.report(ProblemKind::Unfit, [binaries.missing(desired.version)]);
     }
-    desired.not_applied.extend(desired.unfit.iter().cloned());
-    desired.not_applied.extend(not_applied(spec, &dir.members(), "in local mode"));
+    desired.report(ProblemKind::NotApplied, not_applied(spec, &dir.members(), "in local mode"));
 
     Ok(desired)
 }
@@ -191,7 +190,7 @@ pub(crate) fn effective_spec(record: &RecordFile, members: &[Transport]) -> Resu
     if let Some(join) = record.record.open_join() {
         desired.hold_for(join);
     }
-    desired.unfit = member::incompatibilities(&desired.options, desired.version);
+    desired.report(ProblemKind::Unfit, member::incompatibilities(&desired.options, desired.version));
     Ok(desired)
 }
 

@@ -108,7 +108,7 @@ impl super::cluster::KubernetesPlatform {
 
         let parsed = self.parsed()?;
         Ok(match self.objects.members().iter().find(|member| member.votes()) {
-            Some(voter) if !parsed.desired.unfit.is_empty() => render::member_pod(&voter.object.spec),
+            Some(voter) if parsed.desired.is_unfit() => render::member_pod(&voter.object.spec),
             _ => render::desired_pod(&parsed.cluster, config.version),
         })
     }

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use kube::ResourceExt;
 use quorate_api::{EtcdCluster, PinnedDefaults, Tls, validate};
 use quorate_member as member;
-use quorate_plan::{Admission, Desired, Record, Side, Sides, certificates::Source};
+use quorate_plan::{Admission, Desired, ProblemKind, Record, Side, Sides, certificates::Source};
 
 use super::{
     effective::{EffectiveCluster, check_added_fields},
@@ -70,22 +70,18 @@ fn desired(
     desired.rotate = rotation_request(cluster, record);
     desired.restores = render::first_data(cluster).is_some();
 
-    desired.not_applied.clone_from(&effective.not_applied);
-    desired.not_applied.extend(check_added_fields(objects, effective)?);
+    desired.report(ProblemKind::NotApplied, effective.not_applied.clone());
+    desired.report(ProblemKind::NotApplied, check_added_fields(objects, effective)?);
     if let Some(error) = request_error {
-        desired
-            .not_applied
-            .push(format!("annotation {} is not applied: {error}", labels::REPLACE_DATA));
+        let message = format!("annotation {} is not applied: {error}", labels::REPLACE_DATA);
+        desired.report(ProblemKind::NotApplied, [message]);
     }
 
-    desired.warnings = render::warnings(&spec);
-    desired
-        .warnings
-        .extend(validate::sample_key_warning(cluster.spec.backup.as_ref()));
-    desired
-        .warnings
-        .extend(objects.resource_defaults().advice(spec.pod_template.as_ref()));
-    desired.warnings.extend(kept_settings(cluster, &desired));
+    let mut warnings = render::warnings(&spec);
+    warnings.extend(validate::sample_key_warning(cluster.spec.backup.as_ref()));
+    warnings.extend(objects.resource_defaults().advice(spec.pod_template.as_ref()));
+    warnings.extend(kept_settings(cluster, &desired));
+    desired.report(ProblemKind::Warning, warnings);
 
     desired.join_request = parse_own_annotation(cluster, labels::JOIN_REQUEST);
     if let Some(join) = record.open_join() {
@@ -93,13 +89,11 @@ fn desired(
     }
 
     desired.pod = Some(render::desired_pod(cluster, desired.version));
-    desired.unfit = member::incompatibilities(&desired.options, desired.version);
+    desired.report(ProblemKind::Unfit, member::incompatibilities(&desired.options, desired.version));
     if effective.has_invalid_configuration {
-        desired
-            .unfit
-            .push("the members keep their settings until the spec is corrected".into());
+        let message = "the members keep their settings until the spec is corrected";
+        desired.report(ProblemKind::Unfit, [message.into()]);
     }
-    desired.not_applied.extend(desired.unfit.iter().cloned());
 
     Ok(desired)
 }

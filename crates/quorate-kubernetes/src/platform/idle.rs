@@ -38,7 +38,7 @@ impl Facts {
             return None;
         }
 
-        let is_applied = world.desired.not_applied.is_empty() && world.missing_role.is_none();
+        let is_applied = world.desired.not_applied().next().is_none() && world.missing_role.is_none();
         if !is_applied || !Side::ALL.into_iter().all(|side| has_current_certificates(world, side, now)) {
             return None;
         }

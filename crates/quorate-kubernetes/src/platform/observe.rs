@@ -10,7 +10,7 @@ use kube::ResourceExt;
 use quorate_api::EtcdCluster;
 use quorate_engine::Observed;
 use quorate_plan::{
-    Desired, MemberName, PeerDomain, PlatformKind, Record, Scheme, backups::Backups, hosts::Host,
+    Desired, MemberName, PeerDomain, PlatformKind, ProblemKind, Record, Scheme, backups::Backups, hosts::Host,
 };
 
 use super::{
@@ -46,8 +46,7 @@ impl KubernetesPlatform {
             .partition(|pvc| pvc.cluster_uid.as_ref() == Some(&self.objects.uid));
         let volumes = self.volumes.observe(&self.objects.writer, &cluster, &members, &owned).await;
         desired
-            .not_applied
-            .extend(volumes.refused.iter().chain(&volumes.missing_class).cloned());
+            .report(ProblemKind::NotApplied, volumes.refused.iter().chain(&volumes.missing_class).cloned());
 
         let certificates = self.shared.certificates(&cluster);
         let tls = self.observe_certificates(&certificates, &desired, &members).await;
@@ -78,8 +77,8 @@ impl KubernetesPlatform {
                 .map(|member| self.observe_member(member, &parsed, clients, &domain, &volumes.misplaced)),
         )
         .await;
-        desired.not_applied.extend(self.in_place.failure());
-        desired.warnings.extend(ignored_variables_warning(&observations));
+        desired.report(ProblemKind::NotApplied, self.in_place.failure());
+        desired.report(ProblemKind::Warning, ignored_variables_warning(&observations));
 
         let name = |member: &ObservedMember| member.incarnation.name.clone();
         let endpoints = observations
@@ -100,7 +99,7 @@ impl KubernetesPlatform {
             Box::pin(self.find_taken_room(&members, &hosts, &mut incarnations)).await;
         }
 
-        desired.not_applied.extend(self.unapplied_drain_policy());
+        desired.report(ProblemKind::NotApplied, self.unapplied_drain_policy());
 
         let orphaned = if record.cluster_id.is_some() {
             // In a formed cluster, a PVC that has lost its EtcdMember still holds a member's data, so it counts as a

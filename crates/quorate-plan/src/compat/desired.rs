@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 
 use crate::{
-    ClusterSize, EtcdOptions, EtcdVersion, MemberTemplate, Sides, Transport,
+    ClusterSize, EtcdOptions, EtcdVersion, MemberTemplate, ProblemKind, Sides, SpecProblem, Transport,
     auth::Users,
     certificates::Source,
     join::{Join, JoinRequest},
@@ -31,12 +31,12 @@ crate::released! {
         auth: Option<bool>,
         users: Option<Users>,
         replaces_misplaced: bool,
-        not_applied: Vec<String>,
-        warnings: Vec<String>,
-        unfit: Vec<String>,
     }
     to_released(desired) {
         options: EtcdOptions = desired.options.clone().with_server_only(desired.server_only),
+        not_applied: Vec<String> = owned(desired.not_applied()),
+        warnings: Vec<String> = owned(desired.messages(ProblemKind::Warning)),
+        unfit: Vec<String> = owned(desired.unfit()),
     }
     to_current(desired) {
         options: desired.options.clone().with_server_only(false),
@@ -44,9 +44,44 @@ crate::released! {
         pod: None,
         rotation_window: None,
         awaited_credentials: None,
-        rejected: Vec::new(),
+        problems: problems(&desired.not_applied, &desired.warnings, &desired.unfit, &[]),
         ca_changes: Default::default(),
     }
+}
+
+pub(super) fn owned<'a>(messages: impl Iterator<Item = &'a str>) -> Vec<String> {
+    messages.map(str::to_owned).collect()
+}
+
+/// Merges the released lists, of which `not_applied` repeats the messages of `unfit` and `rejected`.
+pub(super) fn problems(
+    not_applied: &[String],
+    warnings: &[String],
+    unfit: &[String],
+    rejected: &[String],
+) -> Vec<SpecProblem> {
+    let mut problems = Vec::new();
+    for message in not_applied {
+        problems.push(SpecProblem { kind: ProblemKind::NotApplied, message: message.clone() });
+    }
+
+    for (kind, messages) in
+        [(ProblemKind::Unfit, unfit), (ProblemKind::Rejected, rejected), (ProblemKind::Warning, warnings)]
+    {
+        for message in messages {
+            let repeated = problems.iter_mut().find(|problem| {
+                kind != ProblemKind::Warning
+                    && problem.kind == ProblemKind::NotApplied
+                    && problem.message == *message
+            });
+            match repeated {
+                Some(problem) => problem.kind = kind,
+                None => problems.push(SpecProblem { kind, message: message.clone() }),
+            }
+        }
+    }
+
+    problems
 }
 
 impl crate::Desired {
@@ -61,7 +96,8 @@ impl Desired {
     pub fn hold_for(&mut self, join: &Join) {
         let mut desired = crate::Desired::from(&*self);
         desired.hold_for(join);
-        *self = Self::from(&desired);
+        *self =
+            Self { not_applied: self.not_applied.clone(), unfit: self.unfit.clone(), ..Self::from(&desired) };
     }
 
     /// Returns whether every client must present a certificate.

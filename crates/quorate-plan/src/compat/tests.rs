@@ -31,6 +31,24 @@ fn the_messages_of_08effe3_are_understood() {
 }
 
 #[test]
+fn the_released_lists_of_problems_survive_a_conversion() {
+    let list = |messages: &[&str]| Vec::from_iter(messages.iter().map(ToString::to_string));
+    let released = unnamed::Desired {
+        not_applied: list(&["no such flag", "busy", "a CA"]),
+        warnings: list(&["one zone"]),
+        unfit: list(&["no such flag"]),
+        rejected: list(&["a CA"]),
+        ..(&cluster(3, 3).desired).into()
+    };
+
+    let current = crate::Desired::from(&released);
+    assert_eq!(current.problems.len(), 4);
+    assert_eq!(Vec::from_iter(current.unfit()), ["no such flag"]);
+    assert_eq!(unnamed::Desired::from(&current), released);
+    assert_eq!(Desired::from(&current).not_applied, released.not_applied);
+}
+
+#[test]
 fn a_released_world_carries_the_facts_in_its_old_fields() {
     let (ca, window) = (AuthorityId("own".into()), Duration::from_secs(600));
     let world =

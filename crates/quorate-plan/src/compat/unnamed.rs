@@ -3,16 +3,26 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
+    time::Duration,
 };
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::Data;
+use super::{
+    Data,
+    desired::{owned, problems},
+};
 use crate::{
-    Admission, Blocker, Desired, Draining, Drift, EtcdOptions, EtcdVersion, MemberName, MemberTemplate,
-    Membership, MissingRole, OldMember, PeerDomain, PlatformKind, Policy, Presence, ProbeError, Process,
-    Record, Report, Resources, Scheme, Sides, Snapshot, Transport, auth::AuthStore, backups::Backups,
-    certificates::Certificates, divergence::Divergence, hosts::Host, maintenance::Findings,
+    Admission, Blocker, ClusterSize, Draining, Drift, EtcdOptions, EtcdVersion, MemberName, MemberTemplate,
+    Membership, MissingRole, OldMember, PeerDomain, PlatformKind, PodSettings, Policy, Presence, ProbeError,
+    ProblemKind, Process, Record, Report, Resources, Scheme, Sides, Snapshot, Transport,
+    auth::{AuthStore, Users},
+    backups::Backups,
+    certificates::{CaChange, Certificates, Source},
+    divergence::Divergence,
+    hosts::Host,
+    join::{Join, JoinRequest},
+    maintenance::{Findings, Maintenance},
     transport::AuthorityId,
 };
 
@@ -24,7 +34,6 @@ crate::released! {
         cluster: String,
         uid: String,
         platform: PlatformKind,
-        desired: Desired,
         record: Record,
         old: Vec<OldMember>,
         silent: BTreeMap<MemberName, ProbeError>,
@@ -45,10 +54,12 @@ crate::released! {
         policy: Policy,
     }
     to_released(world) {
+        desired: Desired = (&world.desired).into(),
         incarnations: Vec<Incarnation> = world.incarnations.iter().map(Into::into).collect(),
         successor: Option<Successor> = world.successor.as_ref().map(Into::into),
     }
     to_current(world) {
+        desired: (&world.desired).into(),
         incarnations: world.incarnations.iter().map(Into::into).collect(),
         successor: world.successor.as_ref().map(Into::into),
         configurations: Default::default(),
@@ -57,6 +68,45 @@ crate::released! {
         trials: crate::Trials::waived(),
         deferral: None,
         is_comparing: false,
+    }
+}
+
+crate::released! {
+    /// A copy of [`crate::Desired`].
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    Desired for crate::Desired;
+    same {
+        size: ClusterSize,
+        version: EtcdVersion,
+        options: EtcdOptions,
+        pod: Option<PodSettings>,
+        tls: Sides<Source>,
+        client_plaintext: bool,
+        server_only: bool,
+        rotation_window: Option<Duration>,
+        rotate: Option<Timestamp>,
+        ca_changes: Sides<Option<Box<CaChange>>>,
+        token: Option<String>,
+        adopt: bool,
+        restores: bool,
+        awaited_credentials: Option<String>,
+        joins: bool,
+        join_request: Option<JoinRequest>,
+        paused: bool,
+        asleep: bool,
+        maintenance: Maintenance,
+        auth: Option<bool>,
+        users: Option<Users>,
+        replaces_misplaced: bool,
+    }
+    to_released(desired) {
+        not_applied: Vec<String> = owned(desired.not_applied()),
+        warnings: Vec<String> = owned(desired.messages(ProblemKind::Warning)),
+        unfit: Vec<String> = owned(desired.unfit()),
+        rejected: Vec<String> = owned(desired.messages(ProblemKind::Rejected)),
+    }
+    to_current(desired) {
+        problems: problems(&desired.not_applied, &desired.warnings, &desired.unfit, &desired.rejected),
     }
 }
 
@@ -144,6 +194,22 @@ impl World {
 }
 
 #[expect(missing_docs, reason = "the current type documents the methods")]
+impl Desired {
+    forward! {
+        Desired:
+        template(transport: Transport) -> MemberTemplate;
+        knows_clients() -> bool;
+        needs_password() -> bool;
+    }
+
+    pub fn hold_for(&mut self, join: &Join) {
+        let mut desired = crate::Desired::from(&*self);
+        desired.hold_for(join);
+        *self = Self::from(&desired);
+    }
+}
+
+#[expect(missing_docs, reason = "the current type documents the methods")]
 impl Incarnation {
     forward! {
         Incarnation:
@@ -167,5 +233,6 @@ impl Incarnation {
 }
 
 crate::convert_through!(crate::World: World, super::World);
+crate::convert_through!(crate::Desired: Desired, super::Desired);
 crate::convert_through!(crate::Successor: Successor, super::Successor);
 crate::convert_through!(crate::Incarnation: Incarnation, super::Incarnation);

@@ -148,7 +148,7 @@ fn may_join_with_candidate(world: &World, reserved: Option<&Incarnation>) -> boo
 
 /// Returns whether an administrator moves a member whose volume kept it from the nodes that the edit selects.
 pub fn is_retry_on_new_volume(world: &World) -> bool {
-    world.desired.unfit.is_empty()
+    !world.desired.is_unfit()
         && last_failure(world).is_some_and(|failure| failure.kind == FailureKind::Placement)
         && world.incarnations.iter().any(|member| member.replace_requested)
 }

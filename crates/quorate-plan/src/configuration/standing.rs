@@ -65,8 +65,7 @@ pub fn standing(world: &World) -> Standing {
 
 /// Returns whether the spec's configuration must not reach any member.
 pub fn is_rejected(world: &World) -> bool {
-    !world.desired.unfit.is_empty()
-        || recorded_candidate(world).is_some_and(|recorded| !recorded.has_passed_trial)
+    world.desired.is_unfit() || recorded_candidate(world).is_some_and(|recorded| !recorded.has_passed_trial)
 }
 
 /// Returns whether the spec differs from the known-good configuration.
@@ -149,7 +148,7 @@ pub fn options_in_effect(world: &World) -> EtcdOptions {
 
 /// Returns why an edit does not reach the members.
 pub fn rejection(world: &World) -> Option<String> {
-    let problems = &world.desired.unfit;
+    let problems = Vec::from_iter(world.desired.unfit());
     if !problems.is_empty() && !admitted(world).all(|member| matches_spec(world, member)) {
         return Some(problems.join("; "));
     }

@@ -21,7 +21,8 @@ pub fn wait_to_begin(world: &World, _: Timestamp) -> Option<Decision> {
         return None;
     }
 
-    let reason = format!("the migration has not started: {}", world.desired.not_applied.join("; "));
+    let causes = Vec::from_iter(world.desired.not_applied());
+    let reason = format!("the migration has not started: {}", causes.join("; "));
     Some(Decision::Wait { on: WaitingOn::Administrator, operation: None, reason, again: world.policy.rest })
 }
 

@@ -2,7 +2,7 @@
 
 use super::{ConditionType::SpecApplied, Reason, fact::Fact};
 use crate::{
-    Blocker, Decision, Incarnation, OperationKind, Side, World,
+    Blocker, Decision, Incarnation, OperationKind, ProblemKind, Side, World,
     changes::{in_place, outgoing, roll, stall, template, upgrade},
     configuration,
     rules::{adopt, peer_urls},
@@ -53,7 +53,7 @@ pub(super) fn spec_applied(view: &View<'_>) -> Fact {
         .into_iter()
         .chain(world.incarnations.iter().filter_map(version_mismatch))
         .chain(outgoing::refusal(world))
-        .chain(world.desired.not_applied.iter().cloned())
+        .chain(world.desired.not_applied().map(str::to_owned))
         .collect();
     if !not_applied.is_empty() {
         not_applied.extend(configuration::rejection_by_failure(world));
@@ -88,7 +88,7 @@ pub(super) fn spec_applied(view: &View<'_>) -> Fact {
 
 fn applied_message(world: &World) -> String {
     let mut parts = vec!["the spec is fully applied"];
-    parts.extend(world.desired.warnings.iter().map(String::as_str));
+    parts.extend(world.desired.messages(ProblemKind::Warning));
 
     let is_auth_enabled = world.auth.as_ref().is_some_and(|store| store.enabled);
     if is_auth_enabled && world.desired.auth.is_none() {

@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Change, Decision, Incarnation, TrialError, WaitingOn, World,
+    Change, Decision, Incarnation, ProblemKind, TrialError, WaitingOn, World,
     changes::{obstacles, stall, template, upgrade},
     configuration,
     named::named_enum,
@@ -58,8 +58,8 @@ pub(crate) fn all(world: &World, decision: &Decision, now: Timestamp) -> Vec<Rej
     if let Some(cause) = upgrade::refusal(world) {
         rejections.push(Rejection::new(RejectionKind::Version, cause));
     }
-    for cause in &world.desired.rejected {
-        rejections.push(Rejection::new(RejectionKind::Setting, cause.clone()));
+    for cause in world.desired.messages(ProblemKind::Rejected) {
+        rejections.push(Rejection::new(RejectionKind::Setting, cause.to_owned()));
     }
 
     let Some(view) = confirmed_view(world, now) else {

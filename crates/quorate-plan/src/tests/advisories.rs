@@ -91,7 +91,7 @@ fn no_member_is_newly_exposed() {
         ("its upgrade is reverted", "3.6.4", [open, "3.6.4 3.6.4 open", "3.6.4 3.6.4 open"], "on"),
     ] {
         let desired = server_only_on(version, members).with(restrict).desired;
-        let found = match (desired.server_only, desired.not_applied.len(), desired.unfit.len()) {
+        let found = match (desired.server_only, desired.not_applied().count(), desired.unfit().count()) {
             (true, 0, 0) => "on",
             (true, 1, 1) => "on, held",
             (false, 0, 0) => "off",
@@ -99,7 +99,11 @@ fn no_member_is_newly_exposed() {
             _ => panic!("{case}: {desired:?}"),
         };
         assert_eq!(found, expected, "{case}");
-        assert_eq!(desired.rejected.len(), usize::from(expected == "refused"), "{case}");
+        assert_eq!(
+            desired.messages(crate::ProblemKind::Rejected).count(),
+            usize::from(expected == "refused"),
+            "{case}"
+        );
     }
     assert_eq!(server_only_on("3.6.4", [open; 3]).with(restrict).decision_summary(), "settled");
     assert_eq!(

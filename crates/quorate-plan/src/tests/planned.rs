@@ -60,7 +60,8 @@ fn a_new_spec_is_applied_only_once_it_is_in_effect() {
         assert!(after(1).is("SpecApplied"), "a restart or a repair changes no spec");
         assert_eq!(after(2).condition("SpecApplied").unwrap().reason, "RollingOut");
     }
-    let refused = cluster(3, 3).with(|world| world.desired.not_applied = vec!["no binary".into()]);
+    let refused = cluster(3, 3)
+        .with(|world| world.desired.report(crate::ProblemKind::NotApplied, ["no binary".into()]));
     assert_eq!(refused.condition("Progressing").message, "the spec is not fully applied: no binary");
 }
 

@@ -104,14 +104,15 @@ fn only_proof_rejects_a_change() {
     let timed_out = |world: &mut World| {
         world.trials.finished[0].result = Err(crate::TrialError::Unknown("timed out".into()));
     };
-    let unfit = |world: &mut World| world.desired.unfit.push("no binary".into());
+    let busy = |world: &mut World| world.desired.report(crate::ProblemKind::NotApplied, ["busy".into()]);
+    let unfit = |world: &mut World| world.desired.report(crate::ProblemKind::Unfit, ["no binary".into()]);
     for (case, world, expected) in [
         ("a rejected update", rejected(), "Update"),
         ("a rejected restart", cluster(3, 3).change(2, requested).refused(2, "no room"), "Restart"),
         ("a missing binary", all(outdated).with(unfit), "Update"),
         ("no member needs that binary", cluster(3, 3).with(unfit), ""),
         ("a timeout", rejected().with(timed_out), ""),
-        ("a transient error", all(outdated).with(|world| world.desired.not_applied.push("busy".into())), ""),
+        ("a transient error", all(outdated).with(busy), ""),
     ] {
         let found = crate::status::rejections::all(&world, &world.decide(), ago(0));
         assert_eq!(String::from_iter(found.into_iter().map(|rejection| rejection.kind)), expected, "{case}");

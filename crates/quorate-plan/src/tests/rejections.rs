@@ -23,7 +23,11 @@ fn only_an_obstacle_that_needs_an_administrator_is_a_rejection() {
             unreadable().change(3, |member| member.restart_requested = Some(ago(1))),
             "Restart",
         ),
-        ("a setting", cluster(3, 3).with(|world| world.desired.rejected.push("a CA".into())), "Setting"),
+        (
+            "a setting",
+            cluster(3, 3).with(|world| world.desired.report(crate::ProblemKind::Rejected, ["a CA".into()])),
+            "Setting",
+        ),
         ("no spare host", on_hosts(cluster(3, 5), "aaa"), "NewMember"),
         ("a silent spare host", on_hosts(cluster(3, 5), "aaaa").with(silent), ""),
         ("no node", moving().successor(Some("no node fits")), ""),

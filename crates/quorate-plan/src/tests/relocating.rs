@@ -177,7 +177,7 @@ fn a_joining_member_gets_options_that_are_compatible_with_all_members() {
     let upgrade = grows(timed(200, 2000)).with(|world| world.desired.version = "3.7.3".parse().unwrap());
     let template = reserved(upgrade);
     assert_eq!((template.version, template.options.clone()), (version(), EtcdOptions::default()));
-    let incompatible =
-        grows(timed(200, 2000)).with(|world| world.desired.unfit = vec!["no such flag".into()]);
+    let incompatible = grows(timed(200, 2000))
+        .with(|world| world.desired.report(crate::ProblemKind::Unfit, ["no such flag".into()]));
     assert_eq!(reserved(incompatible).options, EtcdOptions::default());
 }

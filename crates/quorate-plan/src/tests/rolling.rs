@@ -222,7 +222,11 @@ fn a_member_that_runs_the_wrong_minor_version_is_reported() {
 
 #[test]
 fn a_spec_that_etcd_is_known_to_reject_is_not_rolled_out() {
-    let incompatible = |world: &mut World| world.desired.unfit = vec!["etcd 3.7 does not know it".into()];
+    let incompatible = |world: &mut World| {
+        world
+            .desired
+            .report(crate::ProblemKind::Unfit, ["etcd 3.7 does not know it".into()])
+    };
     check([
         ("healthy", edited().with(incompatible), "settled"),
         ("down", edited().with(incompatible).dead(2), "Start 2"),

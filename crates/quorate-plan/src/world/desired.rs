@@ -63,21 +63,66 @@ pub struct Desired {
     pub users: Option<Users>,
     /// Whether to replace members whose placement or storage cannot be changed in place.
     pub replaces_misplaced: bool,
-    /// One message for each part of the spec that cannot be applied. They appear in the `SpecApplied`
-    /// condition.
-    pub not_applied: Vec<String>,
-    /// One message for each setting that is applied but risky. They are appended to the `SpecApplied`
-    /// message.
-    pub warnings: Vec<String>,
-    /// One message for each setting that is known to keep members from serving. These reject the spec's
+    /// What is wrong with the spec, or risky. The `SpecApplied` condition reports these.
+    pub problems: Vec<SpecProblem>,
+}
+
+/// A problem with one part of the spec.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SpecProblem {
+    /// What follows from the problem.
+    pub kind: ProblemKind,
+    /// The description, which is only displayed.
+    pub message: String,
+}
+
+/// What follows from a [`SpecProblem`]. Every kind except a warning means that the spec is not applied.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ProblemKind {
+    /// The setting is applied, but risky.
+    Warning,
+    /// The setting is not applied. The cause may be transient, and all other changes proceed.
+    NotApplied,
+    /// The setting is proven not to take effect, so a command stops waiting for it. All other changes proceed.
+    Rejected,
+    /// The setting is known to keep members from serving, which rejects the spec's
     /// [configuration](crate::configuration) without a trial.
-    pub unfit: Vec<String>,
-    /// One message for each setting that is proven not to take effect, although all other changes proceed. A command
-    /// stops waiting for the spec.
-    pub rejected: Vec<String>,
+    Unfit,
 }
 
 impl Desired {
+    /// Adds a problem of this kind for each message.
+    pub fn report(&mut self, kind: ProblemKind, messages: impl IntoIterator<Item = String>) {
+        self.problems
+            .extend(messages.into_iter().map(|message| SpecProblem { kind, message }));
+    }
+
+    /// Returns the messages of the problems of one kind.
+    pub fn messages(&self, kind: ProblemKind) -> impl Iterator<Item = &str> {
+        self.problems
+            .iter()
+            .filter(move |problem| problem.kind == kind)
+            .map(|problem| problem.message.as_str())
+    }
+
+    /// Returns the messages of all problems that keep a part of the spec from being applied.
+    pub fn not_applied(&self) -> impl Iterator<Item = &str> {
+        self.problems
+            .iter()
+            .filter(|problem| problem.kind != ProblemKind::Warning)
+            .map(|problem| problem.message.as_str())
+    }
+
+    /// Returns why members are known not to serve with the spec's configuration.
+    pub fn unfit(&self) -> impl Iterator<Item = &str> {
+        self.messages(ProblemKind::Unfit)
+    }
+
+    /// Returns whether members are known not to serve with the spec's configuration.
+    pub fn is_unfit(&self) -> bool {
+        self.unfit().next().is_some()
+    }
+
     /// Defers the changes that the source members of a migration could not follow, or that would remain after
     /// it is abandoned.
     pub fn hold_for(&mut self, join: &Join) {
@@ -99,11 +144,9 @@ impl Desired {
             self.version = join.version;
         }
 
-        self.warnings.push(
-            "changes to the minor version, TLS, users and spec.asleep are deferred until the migration is \
-             finished"
-                .into(),
-        );
+        let warning = "changes to the minor version, TLS, users and spec.asleep are deferred until the migration is \
+                       finished";
+        self.report(ProblemKind::Warning, [warning.into()]);
     }
 
     /// Returns whether every client must present a certificate.

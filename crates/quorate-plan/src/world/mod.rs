@@ -32,7 +32,7 @@ pub use self::{
         MemberTemplate, PodSettings,
     },
     data::{Contents, Data},
-    desired::Desired,
+    desired::{Desired, ProblemKind, SpecProblem},
     facts::{Blocker, Deferral, Drift, DriftCause, InPlace, InPlaceChange, PlatformKind},
     incarnation::{Admission, ClusterState, Draining, Incarnation, Peer, Process},
     record::Record,

@@ -43,12 +43,7 @@ fn results(world: &World, now: Timestamp) -> String {
 
 fn messages(world: &mut World) -> Vec<&mut String> {
     let mut all: Vec<&mut String> = Vec::new();
-    let desired = &mut world.desired;
-    all.extend(
-        [&mut desired.not_applied, &mut desired.warnings, &mut desired.unfit]
-            .into_iter()
-            .flatten(),
-    );
+    all.extend(world.desired.problems.iter_mut().map(|problem| &mut problem.message));
     all.extend(&mut world.restored);
     let failure = world
         .configurations
