@@ -215,7 +215,7 @@ async fn up(args: UpArgs, format: LogFormat) -> Result<(), CommandError> {
     if on_hosts || manifest::hosts(&desired.0, file)?.is_some() {
         hosts::up(&args, Some(desired)).await
     } else if args.dry_run {
-        up::dry_run(&args, &desired)
+        Box::pin(up::dry_run(&args, &desired)).await
     } else {
         up::run(args, desired, format).await
     }

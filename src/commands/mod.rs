@@ -8,6 +8,7 @@ mod client;
 mod cluster_dir;
 mod dispatch;
 mod down;
+mod dry_run;
 mod etcdctl;
 mod examples;
 mod exit;

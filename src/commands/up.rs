@@ -3,13 +3,20 @@
 use std::{io::IsTerminal, net::SocketAddr, sync::Arc};
 
 use futures::future::OptionFuture;
-use quorate_api::{manifest::Manifest, validate};
+use quorate_api::{defaults_among, manifest::Manifest, validate};
 use quorate_hosts::{
     daemon::{self, Update},
     hosts::changes,
     process::{
-        ProcessPlatform, binaries::Binaries, cluster_dir::ClusterDir, first_member::try_spec, logins::Logins,
-        manifest::follow, restore::clear_abandoned, setup, state::RecordFile,
+        ProcessPlatform,
+        binaries::Binaries,
+        cluster_dir::ClusterDir,
+        first_member::try_spec,
+        logins::Logins,
+        manifest::follow,
+        restore::{clear_abandoned, observe},
+        setup,
+        state::RecordFile,
     },
     restorer::{Purpose, local::Cluster},
 };
@@ -34,6 +41,7 @@ use super::{
         restore::{self, Receiver},
     },
     cluster_dir::{formed_record, open},
+    dry_run,
     exit::{self, CommandError},
     join::inspect_source,
     live::LiveView,
@@ -128,7 +136,7 @@ async fn restore_first_data(
 }
 
 /// Prints what `quorate up` would change, without creating or locking the directory.
-pub(super) fn dry_run(args: &UpArgs, manifest: &(String, Manifest)) -> Result<(), CommandError> {
+pub(super) async fn dry_run(args: &UpArgs, manifest: &(String, Manifest)) -> Result<(), CommandError> {
     let logins = check_logins(manifest)?;
     let (text, desired) = manifest;
     let dir = ClusterDir::new(&args.dir.dir);
@@ -141,9 +149,19 @@ pub(super) fn dry_run(args: &UpArgs, manifest: &(String, Manifest)) -> Result<()
             let mut changes = changes::of_spec(&record, &spec, &desired.users);
             changes.extend(changes::of_logins(&Logins::read(&dir)?, &logins.sealed_for(&dir)?));
             super::manifest::show_changes(&record.name, &changes)?;
+
+            let observed = Box::pin(observe(&dir)).await;
+            dry_run::check_edit(&RecordFile { spec, ..record }, observed)?;
         }
         None => {
             manifest::check_new(text, desired, &file)?;
+
+            // A migration takes an unset version from the source cluster.
+            if desired.spec.version.is_some() || desired.spec.join().is_none() {
+                let offered = Binaries::find(&args.etcd).await.unwrap_or_default();
+                dry_run::check_new(&RecordFile::new(desired, defaults_among(offered.versions())))?;
+            }
+
             let name = &desired.name;
             let size = desired.spec.size;
             let root = dir.root().display();

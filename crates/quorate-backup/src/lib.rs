@@ -74,7 +74,9 @@ pub use self::{
     protection::{ClusterCredentials, Protection},
     restore::{
         ClientAccess, Restored, Seed, SourceError, check,
-        database::{cluster_version, database_revision, is_truncated, raft_index, stored_members},
+        database::{
+            cluster_version, database_revision, database_size, is_truncated, raft_index, stored_members,
+        },
         restore_for,
     },
     retention::{Retained, retained},

@@ -16,7 +16,7 @@ use quorate_plan::{
     hosts::Host,
     join::Join,
     maintenance::Findings,
-    version,
+    quota, version,
 };
 use quorate_telemetry::metrics::Metrics;
 
@@ -244,7 +244,7 @@ pub async fn observe_world(
 
     let missing_role = missing_role(clients, &incarnations, divergence.as_ref());
 
-    World {
+    let mut world = World {
         cluster: observed.cluster,
         uid: observed.uid,
         configurations: observed.configurations,
@@ -275,7 +275,9 @@ pub async fn observe_world(
         is_comparing: false,
         findings: Findings::default(),
         policy,
-    }
+    };
+    quota::restrict(&mut world);
+    world
 }
 
 /// Queries the members concurrently and stores their reports. Returns the error of each member that did not report.

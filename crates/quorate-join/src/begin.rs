@@ -14,8 +14,7 @@ use quorate_plan::{
     EtcdVersion, Side,
     auth::{ADMIN, AuthChange, ROOT},
     join::{CLAIM_KEY, Join, JoinPhase},
-    maintenance::quota,
-    status::amount,
+    quota,
 };
 
 use super::{Access, Inspection, JoinError};
@@ -116,12 +115,8 @@ impl Joiner<'_> {
         }
 
         let db_size = source.reports().map(|report| report.db_size).max().unwrap_or_default();
-        let quota = quota(&self.spec.etcd.clone().unwrap_or_default().0);
-        if quota.is_some_and(|quota| db_size > quota / 10 * 9) {
-            obstacles.push(format!(
-                "the source database ({}) exceeds 90% of the quota: raise spec.etcd.quotaBackendBytes",
-                amount(db_size)
-            ));
+        if let Some(reason) = quota::refusal(&self.spec.etcd.clone().unwrap_or_default().0, db_size) {
+            obstacles.push(format!("the source cluster has too much data for the spec, because {reason}"));
         }
 
         if self.local && !source.is_local() {

@@ -92,6 +92,12 @@ pub fn database_revision(data: &Path) -> Option<i64> {
     quorate_backup::database_revision(&data.join(DATABASE)).ok()?
 }
 
+/// Returns the size that etcd would report for a stopped member's database, if the file is readable.
+#[expect(clippy::disallowed_methods, reason = "an unknown size holds back a lower quota")]
+pub fn database_size(data: &Path) -> Option<i64> {
+    quorate_backup::database_size(&data.join(DATABASE)).ok().map(u64::cast_signed)
+}
+
 /// Returns the member list of the most recent among the databases of stopped members, or an empty list if it is unknown.
 pub async fn newest_member_list(data_dirs: &[PathBuf]) -> Vec<Listed> {
     let mut newest_index = 0;

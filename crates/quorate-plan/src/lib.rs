@@ -45,6 +45,7 @@ mod policy;
 mod presence;
 mod probe_errors;
 mod quorum;
+pub mod quota;
 mod reason;
 pub mod restore;
 pub mod retries;

@@ -38,6 +38,7 @@ use crate::commands::{
         restore::{self, Receiver},
     },
     client::restorer::Restorer,
+    dry_run,
     exit::{self, CommandError},
     join::inspect_source,
     manifest::risks,
@@ -203,6 +204,7 @@ impl Creation<'_> {
             Install { hosts, cluster, state: None, credential_groups, from_manifest: true, binaries };
 
         if self.dry_run {
+            dry_run::check_new(cluster)?;
             install.preview(installation, &exit::note).await?;
             return Ok(Vec::new());
         }

@@ -22,6 +22,7 @@ use crate::commands::{
     UpArgs,
     backup::restore::confirm,
     client::{hosts::until_observed, wait::not_in_effect},
+    dry_run,
     exit::{self, CommandError},
     manifest,
     timeout::Deadline,
@@ -76,6 +77,9 @@ pub(super) async fn update(
     let binaries = binaries(admin, &args.etcd).await?;
     if args.dry_run {
         update.preview(&binaries).await?;
+
+        let observed = async { admin::observe(admin, &admin.survey().await?.replica).await };
+        dry_run::check_edit(update.cluster(), Box::pin(observed).await)?;
         return Ok(Deadline::after(args.timeout));
     }
 

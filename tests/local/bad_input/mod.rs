@@ -8,6 +8,7 @@ mod edits;
 mod manifest;
 mod options;
 mod ports;
+mod quota;
 
 use std::{
     path::{Path, PathBuf},

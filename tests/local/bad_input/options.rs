@@ -6,6 +6,7 @@ use quorate_plan::version::Minor;
 use quorate_test::{
     etcd::{Cluster, WRONG_OPTIONS, binary, wait_until},
     load::{Load, RATE},
+    output::{assert_contains_all, assert_exit_code},
     up::Up,
 };
 use rustix::process::Signal;
@@ -26,15 +27,23 @@ fn an_unknown_flag_is_reported_with_etcds_error_and_fixed_by_an_edit() {
     refused(&up, ETCD_ERROR);
     assert!(member_processes(&up).is_empty());
 
+    let for_other_version =
+        format!("{{size: 3, version: {version}, etcd: {{extraArgs: {{enable-v2: 'true'}}}}}}");
+    let assert_dry_run_fails = |up: &Up, code| {
+        let output = assert_exit_code(&up.command(&["up", "--dry-run"]), code);
+        assert_contains_all(&output, &["etcd 3.6 does not support --enable-v2"]);
+    };
+    up.write_manifest(&for_other_version);
+    assert_dry_run_fails(&up, 3);
+
     up.write_manifest(&good);
     up.run();
     up.wait_ready(3);
 
     // A flag of another etcd version is reported before any member is restarted.
-    up.write_manifest(&format!(
-        "{{size: 3, version: {version}, etcd: {{extraArgs: {{enable-v2: 'true'}}}}}}"
-    ));
+    up.write_manifest(&for_other_version);
     wait_for(&up, "SpecApplied", "False", &["etcd 3.6 does not support --enable-v2", "remove it"]);
+    assert_dry_run_fails(&up, 1);
     up.write_manifest(&good);
     up.wait_ready(3);
 }

@@ -102,6 +102,11 @@ impl Bolt {
         Ok(Self { file, meta, page_size, pages })
     }
 
+    /// Returns the size of the pages in use, in bytes. etcd compares this size with its quota.
+    pub(crate) fn size(&self) -> u64 {
+        self.pages * self.page_size
+    }
+
     /// Checks every page that is in use. `visit` receives the bucket's name, the key and the value of every record.
     ///
     /// # Errors

@@ -167,6 +167,14 @@ pub fn database_revision(file: &Path) -> io::Result<Option<i64>> {
     last_revision(&Bolt::open(File::open(file)?)?)
 }
 
+/// Returns the size that etcd would report for a stopped etcd's database. The file may be up to 16 MiB longer.
+///
+/// # Errors
+/// Fails if the file is missing or damaged.
+pub fn database_size(file: &Path) -> io::Result<u64> {
+    Ok(Bolt::open(File::open(file)?)?.size())
+}
+
 /// Checks every page of a database.
 pub async fn check_pages(file: &Path) -> Result<(), FileError> {
     with_database(file, Access::Read, |bolt| Ok(bolt.check(|_, _, _| Flow::Continue)?)).await

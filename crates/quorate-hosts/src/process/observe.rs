@@ -8,7 +8,7 @@ use std::{
 
 use jiff::Timestamp;
 use quorate_etcd::Endpoint;
-use quorate_member::data::{contents, database_revision};
+use quorate_member::data::{contents, database_revision, database_size};
 use quorate_plan::{
     Blocker, Contents, Data, Draining, Incarnation, MemberName, MemberTemplate, Process, Resources, Side,
     Stall,
@@ -110,6 +110,7 @@ impl Members {
             let mut resources = Resources { oom_killed, space, stall, ..Resources::default() };
             if !matches!(process, Process::Running { .. }) {
                 resources.database_revision = database_revision(&member_dir.data());
+                resources.database_size = database_size(&member_dir.data());
             }
 
             endpoints.insert(name, file.ports.endpoint(&file.transport));

@@ -181,8 +181,11 @@ async fn with_former_members(mut clients: ClientAccess, dir: &ClusterDir) -> Cli
     clients
 }
 
-/// Observes the cluster whose data is being replaced.
-pub(crate) async fn observe(dir: &ClusterDir) -> Result<World, ProcessError> {
+/// Observes the cluster and queries its members, without changing anything.
+///
+/// # Errors
+/// Returns an error if a file is unreadable or corrupt.
+pub async fn observe(dir: &ClusterDir) -> Result<World, ProcessError> {
     let observed = super::probe(&ProcessPlatform::new(dir.clone(), Binaries::default(), 0))?;
     Ok(observe_world(observed, &mut Clients::new(Arc::default()), Policy::default(), None).await)
 }

@@ -21,6 +21,7 @@ mod planned;
 mod platforms;
 mod preparing;
 mod properties;
+mod quota;
 mod rejections;
 mod relocating;
 mod replacing;

@@ -31,6 +31,8 @@ pub struct Resources {
     /// The revision in the database file of a member that is not running, if that is readable. The write-ahead log may
     /// have later revisions.
     pub database_revision: Option<i64>,
+    /// The size that etcd would report for the database of a member that is not running. Only local mode reads it.
+    pub database_size: Option<i64>,
 }
 
 /// Something outside etcd that keeps a running member from serving. Guards and agents send it, and an older reconciler

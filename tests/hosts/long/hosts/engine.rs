@@ -145,6 +145,31 @@ fn clients_delete_all_keys_change_them_and_fill_the_database() {
 }
 
 #[test]
+fn edits_that_cannot_work_fail_a_dry_run_and_restart_no_member() {
+    let hosts = Hosts::start(3);
+    let etcdctl = hosts.binary.path.with_file_name("etcdctl");
+    hosts.sh(1, &format!(
+        "cd /var/lib/quorate/tls; for n in $(seq 30); do yes | head -c 1000000 | {} --endpoints https://127.0.0.1:2379 \
+         --cacert ca.crt --cert client.crt --key client.key --command-timeout 60s put key$n; done",
+        etcdctl.display()
+    ));
+    let processes = || [1, 2, 3].map(|host| hosts.sh(host, "pgrep -ox etcd"));
+    let before = processes();
+
+    for (options, cause) in [
+        ("quotaBackendBytes: 20000000", "the lower quota is rejected"),
+        ("extraArgs: {enable-v2: 'true'}", "does not support --enable-v2"),
+    ] {
+        let manifest = hosts.manifest(&format!("size: 3, etcd: {{{options}}}"), 3);
+        quorate_test::hosts::assert_refused(&hosts.apply(&manifest, &["--dry-run"]), 1, cause);
+        quorate_test::hosts::assert_refused(&hosts.apply(&manifest, &[]), 1, cause);
+    }
+
+    hosts.etcdctl(&["put", "still", "writable"]);
+    assert_eq!(processes(), before);
+}
+
+#[test]
 fn a_leader_key_with_the_lease_of_a_client_is_deleted() {
     let hosts = Hosts::start(3);
     let granted = hosts.etcdctl(&["lease", "grant", "3600"]);

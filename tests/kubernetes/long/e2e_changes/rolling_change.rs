@@ -113,6 +113,44 @@ fn assert_version_kept_when_unset(namespace: &TestNamespace, flags: &str) {
 }
 
 #[test]
+fn a_quota_below_the_size_of_the_database_reaches_no_member() {
+    let namespace = TestNamespace::new("quorate-quota");
+    namespace.apply("demo", "size: 3");
+    namespace.wait_ready("demo", 3);
+    let put = |key: &str, bytes: usize| {
+        let url = format!("http://{}:2379", namespace.address(&namespace.leader()));
+        namespace
+            .wait_for(async { connect(&url).await.unwrap().put(key, vec![7; bytes], None).await.unwrap() });
+    };
+    let is_rejected = |status: &quorate_plan::status::ClusterStatus| {
+        let applied = status.condition("SpecApplied");
+        status.ready_members == 3
+            && applied.is_some_and(|applied| applied.message.contains("lower quota is rejected"))
+    };
+    (0..30).for_each(|n| put(&format!("key{n}"), 1_000_000));
+    let pods = namespace.pod_uids();
+
+    let too_small = "size: 3\netcd: {quotaBackendBytes: 20000000}";
+    namespace.apply("demo", too_small);
+    namespace.wait("demo", "the rejection", is_rejected);
+    put("running", 1);
+    assert_eq!(namespace.pod_uids(), pods);
+
+    // Members that wake up have reported no size yet.
+    namespace.apply("demo", &format!("{too_small}\nasleep: true"));
+    namespace.wait("demo", "asleep", |status| status.ready_members == 0 && namespace.pods().is_empty());
+    namespace.apply("demo", too_small);
+    namespace.wait("demo", "the rejection after waking up", is_rejected);
+    put("awake", 1);
+    assert!(
+        namespace
+            .members()
+            .iter()
+            .all(|member| member.spec.options.quota_backend_bytes.is_none())
+    );
+}
+
+#[test]
 fn flags_and_versions_roll_under_load() {
     let namespace = TestNamespace::new("quorate-roll");
     let served = EndpointWatch::watch(&namespace);

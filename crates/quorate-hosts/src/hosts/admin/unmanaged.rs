@@ -19,7 +19,7 @@ use quorate_plan::{
     Admission, EtcdVersion, Listed, MemberName, MemberTemplate, Report, Scheme, Side, Transport,
     configuration::{self, ConfigurationRecord},
     hosts::{Host, choose},
-    maintenance::DEFAULT_QUOTA,
+    quota,
     status::amount,
     transport::{Channel, Listen},
 };
@@ -307,11 +307,6 @@ fn refused(reason: String) -> HostsError {
 /// Returns why the reporting member cannot be replaced by a member with this template, as the rest of a
 /// sentence that begins with "etcd on HOST".
 fn incompatibility(report: &Report, template: &MemberTemplate) -> Option<String> {
-    let quota = template
-        .options
-        .quota_backend_bytes
-        .filter(|quota| *quota != 0)
-        .unwrap_or(DEFAULT_QUOTA);
     let has_same_minor = report
         .version
         .parse::<EtcdVersion>()
@@ -324,13 +319,9 @@ fn incompatibility(report: &Report, template: &MemberTemplate) -> Option<String>
         ))
     } else if !report.ready || !report.alarms.is_empty() {
         Some("is not a healthy voter: check `etcdctl endpoint status` and `etcdctl alarm list`".into())
-    } else if quota > 0 && report.db_size > quota / 10 * 9 {
-        Some(format!(
-            "has a database of {}, which is over 90% of the quota: raise spec.etcd.quotaBackendBytes",
-            amount(report.db_size)
-        ))
     } else {
-        None
+        let reason = quota::refusal(&template.options, report.db_size)?;
+        Some(format!("has too much data for the spec, because {reason}"))
     }
 }
 

@@ -270,7 +270,8 @@ impl<'a> Update<'a> {
         }
     }
 
-    fn cluster(&self) -> &RecordFile {
+    /// Returns the cluster record with the desired spec.
+    pub fn cluster(&self) -> &RecordFile {
         self.accepted.as_ref().map_or(&self.state.cluster, |accepted| &accepted.cluster)
     }
 }
