@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use quorate_api::{API_VERSION, KIND, defaults_among, manifest::Manifest};
 use quorate_hosts::process::{
-    binaries::Binaries, cluster_dir::ClusterDir, lock::Lock, manifest::follow, owner, setup,
+    binaries::Binaries, cluster_dir::ClusterDir, lock::Lock, manifest::follow_in, owner, setup,
     state::RecordFile,
 };
 use quorate_util::files;
@@ -102,7 +102,7 @@ pub(super) fn read_manifest(
     };
 
     let error = match read_own_manifest(dir) {
-        Ok((text, desired)) => match follow(&record, &desired) {
+        Ok((text, desired)) => match follow_in(dir, &record, &desired) {
             Ok(_) => return Ok((text, desired)),
             Err(problems) => manifest::refused(&text, &dir.manifest(), &problems),
         },
@@ -164,7 +164,7 @@ fn updated(
         return Err(CommandError::new(ExitCode::Refused, message));
     }
 
-    let spec = follow(&record, manifest)
+    let spec = follow_in(dir, &record, manifest)
         .map_err(|problems| manifest::refused(text, file.unwrap_or(&dir.manifest()), &problems))?;
     Ok(RecordFile { spec, ..record })
 }

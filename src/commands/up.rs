@@ -13,7 +13,7 @@ use quorate_hosts::{
         cluster_dir::ClusterDir,
         first_member::try_spec,
         logins::Logins,
-        manifest::follow,
+        manifest::follow_in,
         restore::{clear_abandoned, observe},
         setup,
         state::RecordFile,
@@ -144,8 +144,8 @@ pub(super) async fn dry_run(args: &UpArgs, manifest: &(String, Manifest)) -> Res
 
     match files::read_yaml::<RecordFile>(&dir.record())? {
         Some(record) => {
-            let spec =
-                follow(&record, desired).map_err(|problems| manifest::refused(text, &file, &problems))?;
+            let spec = follow_in(&dir, &record, desired)
+                .map_err(|problems| manifest::refused(text, &file, &problems))?;
             let mut changes = changes::of_spec(&record, &spec, &desired.users);
             changes.extend(changes::of_logins(&Logins::read(&dir)?, &logins.sealed_for(&dir)?));
             super::manifest::show_changes(&record.name, &changes)?;

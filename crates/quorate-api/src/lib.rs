@@ -45,7 +45,7 @@ pub use join::{JoinSecret, JoinSpec, is_client_url};
 pub use maintenance::MaintenanceSpec;
 pub use member::{EtcdMember, EtcdMemberSpec, EtcdMemberStatus};
 pub use options::EtcdSpec;
-pub use pinned_defaults::{PinnedDefaults, defaults_among};
+pub use pinned_defaults::{PinnedDefaults, defaults_among, known_good_defaults};
 pub use quantity::{Amount, Quantity};
 pub use storage::{
     ClaimMetadata, ClaimRequests, ClaimResources, ClaimSpec, ClaimTemplate, DEFAULT_MODE,

@@ -2,10 +2,11 @@
 //!
 //! If the spec leaves these fields unset, a new cluster gets the defaults of this release. An existing
 //! cluster keeps the values of its members, so that neither removing a field from the manifest nor upgrading
-//! to a Quorate release with other defaults changes the cluster.
+//! to a Quorate release with other defaults changes the cluster. Until a rolling update has reached every member, those
+//! are the values from before the update, so that reverting the edit that first set a field reverts the update.
 
 use quorate_plan::{
-    EtcdOptions, EtcdVersion,
+    ConfigurationRecord, EtcdOptions, EtcdVersion,
     join::Join,
     version::{DEFAULT_VERSION, default_among},
 };
@@ -67,6 +68,17 @@ pub fn defaults_among(offered: impl IntoIterator<Item = EtcdVersion>) -> PinnedD
     defaults
 }
 
+/// Returns the values of the known-good configuration, if any of the `members` still has them. The record alone is not
+/// enough: it changes only after the last member serves again, and etcd may have converted its data by then.
+pub fn known_good_defaults(
+    record: &ConfigurationRecord,
+    members: impl IntoIterator<Item = PinnedDefaults>,
+) -> Option<PinnedDefaults> {
+    let known_good = record.known_good.as_ref()?;
+    let defaults = PinnedDefaults::of_members(known_good.version, &known_good.options);
+    members.into_iter().find(|member| *member == defaults)
+}
+
 impl EtcdClusterSpec {
     /// Returns a copy of the spec with the unset version and auto-compaction fields filled in from `pinned`.
     pub fn completed(&self, pinned: PinnedDefaults) -> Self {
@@ -118,6 +130,23 @@ mod tests {
             completed(PinnedDefaults::of_members("3.7.3", &by_revision)),
             ("3.7.3".to_owned(), Some(by_revision))
         );
+    }
+
+    #[test]
+    fn the_known_good_values_last_until_no_member_has_them() {
+        let options = EtcdOptions::default();
+        let old = PinnedDefaults::of_members("3.6.18", &options);
+        let upgraded = PinnedDefaults::of_members("3.7.5", &options);
+        let compacted = PinnedDefaults::of_members("3.6.18", &compacting("revision", "1000"));
+        let known_good =
+            quorate_plan::Configuration { version: "3.6.18".parse().unwrap(), options, pod: None };
+        let record = ConfigurationRecord { known_good: Some(Box::new(known_good)), ..Default::default() };
+
+        for new in [upgraded, compacted] {
+            assert_eq!(known_good_defaults(&record, [new.clone(), old.clone()]), Some(old.clone()));
+            assert_eq!(known_good_defaults(&record, [new.clone(), new]), None);
+        }
+        assert_eq!(known_good_defaults(&ConfigurationRecord::default(), [old]), None);
     }
 
     #[test]

@@ -6,7 +6,7 @@ use quorate_api::{BackupSource, manifest::Manifest};
 use quorate_backup::{Origin, Restored, survivors::Survivors};
 use quorate_hosts::{
     process::{
-        ProcessError, cluster_dir::ClusterDir, handover::Answer, lock::Lock, manifest::follow,
+        ProcessError, cluster_dir::ClusterDir, handover::Answer, lock::Lock, manifest::follow_in,
         state::RecordFile, work_dir::WorkDir,
     },
     restorer::{
@@ -99,7 +99,7 @@ impl Restorer for LocalRestorer<'_> {
         let Manifest { name, spec, .. } = &self.desired.1;
         let spec = &record
             .as_ref()
-            .and_then(|record| follow(record, &self.desired.1).ok())
+            .and_then(|record| follow_in(&self.dir, record, &self.desired.1).ok())
             .unwrap_or_else(|| spec.clone());
 
         let mut version = None;

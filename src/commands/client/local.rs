@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use jiff::Timestamp;
 use quorate_api::manifest;
 use quorate_hosts::process::{
-    cluster_dir::ClusterDir, heartbeat, lock::Lock, manifest::follow, requests, state::RecordFile,
+    cluster_dir::ClusterDir, heartbeat, lock::Lock, manifest::follow_in, requests, state::RecordFile,
 };
 use quorate_plan::{
     MemberName, Policy,
@@ -147,7 +147,8 @@ fn resize(dir: &ClusterDir, size: i64) -> Result<(String, i64), CommandError> {
     // either.
     let requested = manifest_file::parse(&edited, &path)?;
     if let Some(record) = files::read_yaml::<RecordFile>(&dir.record())? {
-        follow(&record, &requested).map_err(|problems| manifest_file::refused(&edited, &path, &problems))?;
+        follow_in(dir, &record, &requested)
+            .map_err(|problems| manifest_file::refused(&edited, &path, &problems))?;
     }
 
     files::write_for_owner(&path, &edited)?;

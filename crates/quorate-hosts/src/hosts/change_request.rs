@@ -124,7 +124,8 @@ pub(super) fn apply_manifest(
 fn accept(state: &mut StoredState, spec: EtcdClusterSpec, added: added::Manifest) -> Result<()> {
     let before = &state.stored_record();
     let manifest = Manifest { name: before.name.clone(), namespace: None, spec, users: UserSpecs::new() };
-    let spec = follow_extended(before, &manifest, &added).map_err(|problems| {
+    // The command has completed the spec.
+    let spec = follow_extended(before, &manifest, &added, None).map_err(|problems| {
         HostsError::Refused(problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))
     })?;
 

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use parking_lot::Mutex;
 use quorate_api::{
-    EtcdClusterSpec, EtcdUserSpec, PinnedDefaults, Tls, added, defaults_among,
+    EtcdClusterSpec, EtcdUserSpec, PinnedDefaults, Tls, added, defaults_among, known_good_defaults,
     manifest::{self, Manifest, ManifestError},
     permissions,
     validate::{self, Problem},
@@ -75,7 +75,7 @@ impl ParseCache {
 pub(super) fn accept(dir: &ClusterDir, record: &StoredRecord, cache: &ParseCache) -> Accepted {
     let path = dir.manifest();
     let (text, problems) = match files::read(&path) {
-        Ok(Some(text)) => match check_manifest(&text, record, cache) {
+        Ok(Some(text)) => match check_manifest(&text, record, kept_defaults(dir, record), cache) {
             Ok(accepted) => return accepted,
             Err(problems) => (text, problems),
         },
@@ -194,10 +194,15 @@ pub(crate) fn effective_spec(record: &RecordFile, members: &[Transport]) -> Resu
     Ok(desired)
 }
 
-fn check_manifest(text: &str, record: &StoredRecord, cache: &ParseCache) -> Result<Accepted, Vec<String>> {
+fn check_manifest(
+    text: &str,
+    record: &StoredRecord,
+    kept: Option<PinnedDefaults>,
+    cache: &ParseCache,
+) -> Result<Accepted, Vec<String>> {
     let parsed = cache.parse(text).map_err(|error| vec![format!("cluster.yaml: {error}")])?;
     let Parsed { manifest, added, users } = &*parsed;
-    let spec = follow_extended(record, manifest, added)
+    let spec = follow_extended(record, manifest, added, kept)
         .map_err(|problems| Vec::from_iter(problems.iter().map(ToString::to_string)))?;
 
     let has_changed = spec != record.spec || manifest.users != record.users || *added != record.added;
@@ -239,9 +244,43 @@ pub(super) fn store_logins(dir: &ClusterDir, logins: &Logins<Password>) -> Resul
 /// # Errors
 /// Returns all problems with the manifest and with the change.
 pub fn follow(record: &RecordFile, manifest: &Manifest) -> Result<EtcdClusterSpec, Vec<Problem>> {
+    follow_keeping(record, manifest, None)
+}
+
+/// Like [`follow`], for the local cluster in `dir`. Omitted fields keep the values that its members have.
+///
+/// # Errors
+/// Returns all problems with the manifest and with the change.
+#[expect(clippy::disallowed_methods, reason = "omitted fields then keep their accepted values")]
+pub fn follow_in(
+    dir: &ClusterDir,
+    record: &RecordFile,
+    manifest: &Manifest,
+) -> Result<EtcdClusterSpec, Vec<Problem>> {
+    let stored = files::read_yaml::<StoredRecord>(&dir.record()).ok().flatten();
+    follow_keeping(record, manifest, stored.and_then(|stored| kept_defaults(dir, &stored)))
+}
+
+/// Returns the [`known_good_defaults`] of a local cluster.
+#[expect(clippy::disallowed_methods, reason = "omitted fields then keep their accepted values")]
+fn kept_defaults(dir: &ClusterDir, record: &StoredRecord) -> Option<PinnedDefaults> {
+    let members = readable_members(dir).ok()?;
+    let started = members.iter().map(|(_, file)| file).filter(|file| file.started);
+    known_good_defaults(
+        &record.configurations,
+        started.map(|file| PinnedDefaults::of_members(file.version, &file.options)),
+    )
+}
+
+/// Like [`follow`]. Omitted fields get the values in `kept`, because the accepted ones may not have reached the members.
+pub(crate) fn follow_keeping(
+    record: &RecordFile,
+    manifest: &Manifest,
+    kept: Option<PinnedDefaults>,
+) -> Result<EtcdClusterSpec, Vec<Problem>> {
     let has_formed = record.record.cluster_id.is_some();
     let pinned = if has_formed {
-        PinnedDefaults::of_spec(&record.spec)
+        kept.unwrap_or_else(|| PinnedDefaults::of_spec(&record.spec))
     } else {
         // The version was chosen among the available binaries when the record was created.
         defaults_among(record.spec.version.iter().flat_map(|version| version.parse()))
@@ -257,13 +296,14 @@ pub fn follow(record: &RecordFile, manifest: &Manifest) -> Result<EtcdClusterSpe
     if problems.is_empty() { Ok(spec) } else { Err(problems) }
 }
 
-/// Like [`follow`], but also validates the added fields of the manifest.
+/// Like [`follow_keeping`], but also validates the added fields of the manifest.
 pub(crate) fn follow_extended(
     record: &StoredRecord,
     manifest: &Manifest,
     added: &added::Manifest,
+    kept: Option<PinnedDefaults>,
 ) -> Result<EtcdClusterSpec, Vec<Problem>> {
-    let spec = follow(record, manifest)?;
+    let spec = follow_keeping(record, manifest, kept)?;
 
     let has_formed = record.record.cluster_id.is_some();
     let problems = validate::added::check_manifest(&spec, added, has_formed.then_some(&record.added));
@@ -304,7 +344,7 @@ mod tests {
             RecordFile::new(&manifest::read(&text).unwrap(), PinnedDefaults::of_new_cluster()).into();
         let logins = |password: &str| {
             std::fs::write(&file, password).unwrap();
-            check_manifest(&text, &record, &cache).unwrap().logins.unwrap()
+            check_manifest(&text, &record, None, &cache).unwrap().logins.unwrap()
         };
         assert_eq!(logins("first"), logins("first"));
         assert_ne!(logins("first"), logins("second"));
@@ -316,7 +356,8 @@ mod tests {
         let record =
             RecordFile::new(&manifest::read(&text).unwrap(), PinnedDefaults::of_new_cluster()).into();
         let accepted =
-            check_manifest(&text.replace("size: 3", "size: 5"), &record, &ParseCache::default()).unwrap();
+            check_manifest(&text.replace("size: 3", "size: 5"), &record, None, &ParseCache::default())
+                .unwrap();
         assert_eq!(accepted.renewed.unwrap().spec.size, 5);
         assert!(
             accepted.problems.concat().contains("/missing is missing or empty"),

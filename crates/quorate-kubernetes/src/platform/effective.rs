@@ -13,10 +13,12 @@
 use std::sync::Arc;
 
 use kube::ResourceExt;
-use quorate_api::{Bootstrap, EtcdCluster, EtcdClusterSpec, PinnedDefaults, added, validate};
+use quorate_api::{
+    Bootstrap, EtcdCluster, EtcdClusterSpec, PinnedDefaults, added, known_good_defaults, validate,
+};
 
-use super::formed::{formed, record};
-use crate::{api_server::cluster::ClusterObjects, error::KubernetesError, render};
+use super::formed::{formed, parse_own_annotation, record};
+use crate::{api_server::cluster::ClusterObjects, error::KubernetesError, labels, render};
 
 /// An EtcdCluster with the spec that is in effect.
 pub(crate) struct EffectiveCluster {
@@ -94,7 +96,7 @@ impl EffectiveCluster {
 
 /// Returns the spec without its optional sections, and with the omitted settings that the cluster keeps.
 pub(super) fn core_spec(objects: &ClusterObjects, cluster: &EtcdCluster) -> EtcdClusterSpec {
-    let pinned = pinned_defaults(objects).unwrap_or_else(|| {
+    let pinned = pinned_defaults(objects, cluster).unwrap_or_else(|| {
         record(cluster)
             .join()
             .map_or_else(PinnedDefaults::of_new_cluster, PinnedDefaults::of_join)
@@ -127,10 +129,20 @@ pub(super) fn check_added_fields(
     Ok(messages)
 }
 
-/// Returns the members' current values for the settings that a spec may omit. The newest version is used,
-/// because only some members run it during an upgrade.
-fn pinned_defaults(objects: &ClusterObjects) -> Option<PinnedDefaults> {
+/// Returns the members' values for the settings that a spec may omit. If no voter has the known-good values, the newest
+/// version is used, because it may have converted the data.
+fn pinned_defaults(objects: &ClusterObjects, cluster: &EtcdCluster) -> Option<PinnedDefaults> {
     let members = objects.members();
+
+    let configurations = parse_own_annotation(cluster, labels::CONFIGURATIONS).unwrap_or_default();
+    let of_voters = members
+        .iter()
+        .filter(|member| member.votes())
+        .map(|member| PinnedDefaults::of_members(member.object.spec.version, &member.object.spec.options));
+    if let Some(defaults) = known_good_defaults(&configurations, of_voters) {
+        return Some(defaults);
+    }
+
     let member_versions = members.iter().map(|member| member.object.spec.version);
 
     // A PVC records its version even after the member's other objects are gone.

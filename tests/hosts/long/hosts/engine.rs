@@ -170,6 +170,20 @@ fn edits_that_cannot_work_fail_a_dry_run_and_restart_no_member() {
 }
 
 #[test]
+fn removing_the_version_withdraws_an_upgrade_that_was_rejected() {
+    let hosts = Hosts::start(3);
+    let old = hosts.binary.version.to_string();
+    let new = quorate_test::etcd::binary(quorate_plan::version::Minor::V3_7).version;
+
+    let edit = format!("size: 3, version: {new}, etcd: {{extraArgs: {{enable-v2: 'true'}}}}");
+    quorate_test::hosts::assert_refused(&hosts.try_up(&edit, 3, 300), 1, "does not support --enable-v2");
+
+    let reverted = hosts.edited_manifest("size: 3", 3, |text| text.replace(&format!(", version: {old}"), ""));
+    quorate_test::hosts::succeeded(hosts.apply(&reverted, &[]));
+    assert_eq!(hosts.wait("the spec", |status| status.is("Ready")).version, Some(old));
+}
+
+#[test]
 fn a_leader_key_with_the_lease_of_a_client_is_deleted() {
     let hosts = Hosts::start(3);
     let granted = hosts.etcdctl(&["lease", "grant", "3600"]);

@@ -151,6 +151,31 @@ fn a_quota_below_the_size_of_the_database_reaches_no_member() {
 }
 
 #[test]
+fn removing_the_version_reverts_an_upgrade_that_has_not_reached_every_member() {
+    let namespace = TestNamespace::new("quorate-unset");
+    namespace.apply("demo", "size: 3");
+    namespace.wait_ready("demo", 3);
+    let old = namespace.status("demo").version;
+    let upgraded = || {
+        let members = namespace.members();
+        members
+            .iter()
+            .filter(|member| member.spec.version.to_string() == "3.7.5")
+            .count()
+    };
+
+    namespace.apply("demo", "size: 3\nversion: 3.7.5");
+    namespace.wait_up_to("demo", "the first member is upgraded", ROLLOUT_TIMEOUT, |_| upgraded() > 0);
+    namespace.apply("demo", "size: 3");
+
+    namespace.wait_up_to("demo", "the update to end", ROLLOUT_TIMEOUT, |status| {
+        status.is("Ready") && status.updated_members == 3
+    });
+    assert_eq!(namespace.status("demo").version, old);
+    assert_eq!(upgraded(), 0);
+}
+
+#[test]
 fn flags_and_versions_roll_under_load() {
     let namespace = TestNamespace::new("quorate-roll");
     let served = EndpointWatch::watch(&namespace);

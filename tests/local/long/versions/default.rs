@@ -4,7 +4,7 @@ use std::fs;
 
 use quorate_plan::version::{DEFAULT_VERSION, Minor};
 use quorate_test::{
-    etcd::{binary, former_default},
+    etcd::{binary, former_default, wait_until},
     output::{assert_contains_all, succeeds},
     up::Up,
 };
@@ -12,6 +12,7 @@ use quorate_test::{
 use crate::{
     backup::{restore, serve},
     bad_input::message,
+    maintenance::LIMIT,
 };
 
 /// Prepares a cluster that is offered the former default, and these minor versions.
@@ -28,6 +29,29 @@ fn a_new_cluster_takes_the_newest_release_of_the_default_line() {
     serve(&mut up);
     assert_eq!(up.status().version.unwrap(), DEFAULT_VERSION);
     assert!(!up.log().contains("upgrade to"), "{}", up.log());
+}
+
+#[test]
+fn removing_the_version_reverts_an_upgrade_that_has_not_reached_every_member() {
+    let mut up = Up::prepare(&binary(Minor::V3_6), 3);
+    let old = up.binary.version.to_string();
+    let new = binary(Minor::V3_7);
+    up.others.push(new.clone());
+    up.write_manifest("{size: 3}");
+    serve(&mut up);
+
+    let has_new_version = |name: &String| {
+        let file = fs::read_to_string(up.member_dir(name).join("member.yaml")).unwrap();
+        file.contains(&new.version.to_string())
+    };
+    let names = up.names();
+    up.write_manifest(&format!("{{size: 3, version: {}}}", new.version));
+    wait_until("the first member is upgraded", || names.iter().any(has_new_version));
+    up.write_manifest("{size: 3}");
+
+    up.wait("the update to end", LIMIT, |status| status.is("Ready") && status.updated_members == 3);
+    assert_eq!(up.status().version.unwrap(), old);
+    assert!(!names.iter().any(has_new_version));
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::{path::Path, time::Duration};
 
 use jiff::Timestamp;
 use quorate_api::{
-    EtcdClusterSpec, added,
+    EtcdClusterSpec, PinnedDefaults, added, known_good_defaults,
     manifest::{
         Manifest,
         hosts::{self, HostSettings, HostSpec},
@@ -28,7 +28,7 @@ use crate::{
         own_ca::{NewCas, check_issuers},
         stored_state::{HostEntry, Replica, StoredState},
     },
-    process::{binaries::Binaries, logins::Logins, manifest::follow, state::RecordFile},
+    process::{binaries::Binaries, logins::Logins, manifest::follow_keeping, state::RecordFile},
 };
 
 /// How long the agents may take to elect a leader after they have learned new addresses.
@@ -291,7 +291,17 @@ fn accept(
         ))));
     }
 
-    let spec = follow(before, manifest).map_err(UpdateError::Spec)?;
+    let started = state
+        .members
+        .iter()
+        .filter(|member| member.started)
+        .map(|member| &member.recipe);
+    let kept = known_good_defaults(
+        &state.extras.configurations,
+        started.map(|template| PinnedDefaults::of_members(template.version, &template.options)),
+    );
+
+    let spec = follow_keeping(before, manifest, kept).map_err(UpdateError::Spec)?;
     changes::check_manifest(manifest, settings, Some(&before.spec)).map_err(HostsError::Refused)?;
     if state.has_optional_client_certificates() {
         changes::check_users(manifest, settings).map_err(HostsError::Refused)?;
