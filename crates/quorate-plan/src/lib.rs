@@ -51,6 +51,7 @@ pub mod restore;
 pub mod retries;
 mod review;
 mod rules;
+pub mod seed;
 pub mod server_only;
 mod space;
 pub mod status;

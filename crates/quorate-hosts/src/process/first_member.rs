@@ -4,9 +4,9 @@ use std::fs;
 
 use jiff::Timestamp;
 use quorate_plan::{
-    Desired, EtcdVersion, MemberTemplate, Review, Side, Transport, TrialError, World,
+    Desired, MemberTemplate, Side, Transport, TrialError, World,
     configuration::{self, ConfigurationRecord, MemberConfig},
-    review,
+    seed::{self, Next, Seed},
     transport::Listen,
 };
 use quorate_util::files;
@@ -16,58 +16,18 @@ use super::{
     work_dir::WorkDir,
 };
 
-/// The configuration that has passed its trial for the first member of restored data.
-#[derive(Debug)]
-pub(crate) struct Choice {
-    config: MemberConfig,
-    /// The record that the restored cluster keeps.
-    pub configurations: ConfigurationRecord,
-    /// The line for the summary of the restore, if this is not the spec's configuration.
-    pub note: Option<(String, String)>,
-}
-
-impl Choice {
-    /// Returns the first of the [`configs`] that passes `trial`, or else the error of the first.
-    pub async fn first_passing(
-        world: &World,
-        trial: impl AsyncFn(&MemberTemplate) -> Result<(), TrialError>,
-    ) -> Result<Self, TrialError> {
-        let mut first_error = None;
-        for config in configs(world) {
-            if let Err(error) = trial(&config).await {
-                first_error.get_or_insert(error);
-                continue;
-            }
-
-            return Ok(Self::new(world, config, first_error));
+/// Runs the trials that the planner asks for, and returns the first member of restored data.
+pub(crate) async fn try_seed(
+    world: &World,
+    trial: impl AsyncFn(&MemberConfig) -> Result<(), TrialError>,
+) -> Result<Seed, TrialError> {
+    let mut trials = Vec::new();
+    loop {
+        match seed::next(world, listeners(&world.desired), &trials, Timestamp::now()) {
+            Next::Try(config) => trials.push(trial(&config).await),
+            Next::Create(seed) => return Ok(seed),
+            Next::Fail(error) => return Err(error),
         }
-
-        Err(first_error.unwrap_or_else(|| TrialError::Unknown("there is no configuration to try".into())))
-    }
-
-    fn new(world: &World, config: MemberConfig, spec_error: Option<TrialError>) -> Self {
-        // A missing record has to be derived now, because the restore retires the members.
-        let configurations = match review(world, Timestamp::now()) {
-            Review::Record(record) => record,
-            Review::Done | Review::Try(_) => world.configurations.clone(),
-        };
-
-        let is_from_spec = config.version == world.desired.version && config.options == world.desired.options;
-        let note = (!is_from_spec).then(|| {
-            let cause = spec_error.map_or("the edit was rejected".into(), |error| error.to_string());
-            ("spec".into(), format!("replaced by the known-good configuration for this restore: {cause}"))
-        });
-
-        Self { config, configurations, note }
-    }
-
-    pub fn version(&self) -> EtcdVersion {
-        self.config.version
-    }
-
-    /// Returns the member's template. Its CAs may come from the backup, so they are unknown during the trial.
-    pub fn with_transport(&self, transport: Transport) -> MemberTemplate {
-        MemberTemplate { transport, ..MemberTemplate::clone(&self.config) }
     }
 }
 

@@ -73,8 +73,8 @@ use quorate_backup::backlog::BacklogMeter;
 use quorate_engine::{Observed, Platform};
 use quorate_pki::{Authorities, Password};
 use quorate_plan::{
-    Admission, Change, ClusterId, Incarnation, MemberName, MemberTemplate, PlatformKind, Policy, Record,
-    Side, Step, TrialError, World,
+    Admission, Change, ClusterId, Incarnation, MemberName, PlatformKind, Policy, Record, Side, Step,
+    TrialError, World,
     auth::AuthStore,
     backlog::Backlog,
     backups::{Backups, Recording, StoreCheck},
@@ -152,27 +152,6 @@ impl ProcessPlatform {
         let mut file = self.record_file()?;
         edit(&mut file.record);
         Ok(write_yaml(&self.dir.record(), &file)?)
-    }
-
-    fn create_member(
-        &self,
-        name: &MemberName,
-        serial: u64,
-        template: &MemberTemplate,
-    ) -> Result<(), ProcessError> {
-        // The members share a disk, so a new member that fills it would crash the others.
-        let others = observe::readable_members(&self.dir)?;
-        if let Some(bytes) = others.iter().filter_map(|(dir, _)| preparation::database_size(dir)).min() {
-            self.members.prepare_new(template, bytes)?;
-        }
-        let ports = self.members.choose_ports(self.first_port, serial, template)?;
-
-        // Write the record first. A crash in between then wastes a name instead of allocating it twice.
-        self.edit_record(|record| {
-            record.serial = record.serial.max(serial);
-            record.newest = ports.urls(Side::Peer, Listen::Both);
-        })?;
-        self.members.create_member_dir(name, ports, template)
     }
 
     /// Stores the manifest's logins. Returns the cluster record to write, if the manifest changes anything.
@@ -325,7 +304,19 @@ impl Platform for ProcessPlatform {
         template: &MemberConfig,
         _reported_immediately: Option<&Admission>,
     ) -> Result<(), ProcessError> {
-        self.create_member(name, serial, template)
+        // The members share a disk, so a new member that fills it would crash the others.
+        let others = observe::readable_members(&self.dir)?;
+        if let Some(bytes) = others.iter().filter_map(|(dir, _)| preparation::database_size(dir)).min() {
+            self.members.prepare_new(template, bytes)?;
+        }
+        let ports = self.members.choose_ports(self.first_port, serial, template)?;
+
+        // Write the record first. A crash in between then wastes a name instead of allocating it twice.
+        self.edit_record(|record| {
+            record.serial = record.serial.max(serial);
+            record.newest = ports.urls(Side::Peer, Listen::Both);
+        })?;
+        self.members.create_member_dir(name, ports, template)
     }
 
     /// Always fails. Every member in the directory belongs to its cluster, so there are no orphans to adopt.

@@ -18,15 +18,14 @@ use std::{
 use jiff::Timestamp;
 use quorate_api::EtcdClusterSpec;
 use quorate_backup::{
-    ClientAccess, ClusterCredentials, EtcdBinaries, OnProgress, Origin, RestoreError, Restored, Seed,
-    raft_index,
+    ClientAccess, ClusterCredentials, EtcdBinaries, OnProgress, Origin, RestoreError, Restored, raft_index,
     timeline::{Lineage, Provenance},
 };
 use quorate_engine::{Clients, Engine, Platform, StepError, observe_world};
 use quorate_pki::Password;
 use quorate_plan::{
-    Admission, ClusterState, MemberName, Peer, Policy, Record, Side, Step, TrialError, World, server_only,
-    transport::Listen,
+    Admission, ClusterState, MemberName, Peer, Policy, Record, Side, Step, TrialError, World, seed::Seed,
+    server_only, transport::Listen,
 };
 use quorate_util::files::{self, FileError};
 
@@ -34,7 +33,7 @@ use super::{
     Members, ProcessError, ProcessPlatform,
     binaries::Binaries,
     cluster_dir::ClusterDir,
-    first_member::{self, Choice},
+    first_member,
     manifest::{Accepted, added_fields, desired},
     observe::readable_members,
     ports,
@@ -91,23 +90,23 @@ pub async fn load(
     on_progress: OnProgress<'_>,
 ) -> Result<(WorkDir, Restored), LoadError> {
     let world = observe_with_spec(dir, record).await?;
-    let choice = choose(dir, &world, &request.binaries)
+    let seed = try_seed(dir, &world, &request.binaries)
         .await
         .map_err(|error| LoadError::Blocked(error.to_string()))?;
-    load_with(dir, record, &choice, request, on_progress).await
+    load_with(dir, record, &seed, request, on_progress).await
 }
 
 /// Finds the configuration with which a restored member serves on this machine.
-pub(crate) async fn choose(
+pub(crate) async fn try_seed(
     dir: &ClusterDir,
     world: &World,
     binaries: &Binaries,
-) -> Result<Choice, TrialError> {
-    Choice::first_passing(world, async |template| {
-        if binaries.get(template.version).is_none() {
-            return Err(TrialError::Unknown(binaries.missing(template.version)));
+) -> Result<Seed, TrialError> {
+    first_member::try_seed(world, async |config| {
+        if binaries.get(config.version).is_none() {
+            return Err(TrialError::Unknown(binaries.missing(config.version)));
         }
-        first_member::try_template(dir, binaries, template).await
+        first_member::try_template(dir, binaries, config).await
     })
     .await
 }
@@ -116,7 +115,7 @@ pub(crate) async fn choose(
 pub(crate) async fn load_with(
     dir: &ClusterDir,
     record: &RecordFile,
-    choice: &Choice,
+    seed: &Seed,
     Request { origin, programs: executables, binaries, first_port, seen }: Request<'_>,
     on_progress: OnProgress<'_>,
 ) -> Result<(WorkDir, Restored), LoadError> {
@@ -134,19 +133,19 @@ pub(crate) async fn load_with(
 
     let platform = ProcessPlatform::new(fresh, binaries, first_port);
     let mut engine = Engine::new(platform, Policy::default(), Arc::default(), None);
-    let name = reserve_seed(&mut engine, choice).await?;
-    engine.platform().record_configurations(&choice.configurations).await?;
+    let name = reserve_seed(&mut engine, seed).await?;
+    engine.platform().record_configurations(&seed.configurations).await?;
 
     let (path, peer_url) = engine.platform().place(&name)?;
     let token = format!("{}-{name}", record.uid);
-    let seed = Seed { name: &name, peer_url: &peer_url, token: &token, folder: &path };
+    let target = quorate_backup::Seed { name: &name, peer_url: &peer_url, token: &token, folder: &path };
     let seen = seen.max(record.restored.as_ref().map(|restored| restored.revision));
     let clients = Box::pin(with_former_members(client_access(dir, record)?, dir));
     let (mut restored, parent) = origin
-        .restore_with_parent(&executables, &seed, seen, clients, on_progress)
+        .restore_with_parent(&executables, &target, seen, clients, on_progress)
         .await?;
 
-    restored.notes.extend(choice.note.clone());
+    restored.notes.extend(seed.note());
     restored.notes.extend(credentials.as_ref().map(ClusterCredentials::note));
     restored.notes.extend(Lineage::replacing(record.record.cluster_id));
 
@@ -276,10 +275,7 @@ pub(super) fn replaced_exposed_members(dir: &ClusterDir) -> Option<bool> {
 }
 
 /// Reserves the first member. The planner gives it its name and its CAs, as for a new cluster.
-async fn reserve_seed(
-    engine: &mut Engine<ProcessPlatform>,
-    choice: &Choice,
-) -> Result<MemberName, LoadError> {
+async fn reserve_seed(engine: &mut Engine<ProcessPlatform>, seed: &Seed) -> Result<MemberName, LoadError> {
     loop {
         let (world, _) = engine.observe().await?;
         let decision = quorate_plan::decide(&world, Timestamp::now());
@@ -289,8 +285,8 @@ async fn reserve_seed(
 
         for step in decision.steps() {
             if let Step::Reserve { name, serial, recipe: config, .. } = step {
-                let template = choice.with_transport(config.transport.clone());
-                engine.platform().create_member(name, *serial, &template)?;
+                let config = seed.config_with(config.transport.clone());
+                engine.platform().reserve(name, *serial, &config, None).await?;
                 return Ok(name.clone());
             }
             engine.execute(&world, step).await?;

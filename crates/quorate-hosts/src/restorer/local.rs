@@ -12,7 +12,7 @@ use quorate_backup::{
 use quorate_etcd::snapshot::SnapshotError;
 use quorate_member::{damage::Inspection, newest_member_list};
 use quorate_plan::{
-    Contents, EtcdVersion, MemberName, Membership, World, restore::losses, status::ClusterStatus,
+    Contents, EtcdVersion, MemberName, Membership, World, restore::losses, seed::Seed, status::ClusterStatus,
 };
 use quorate_util::files::{self, FileError};
 
@@ -24,7 +24,6 @@ use crate::process::{
     Members, ProcessError,
     binaries::Binaries,
     cluster_dir::ClusterDir,
-    first_member::Choice,
     handover::Handover,
     restore,
     state::{RecordFile, StoredRecord},
@@ -153,15 +152,15 @@ impl Cluster<'_> {
     /// Checks that [`Self::load`] can create a member. Returns a note if the spec is not used.
     pub async fn check_member(&self) -> Result<Option<(String, String)>> {
         let binaries = self.binaries().await?;
-        let (choice, _) = self.choose(&binaries).await?;
-        Ok(choice.note)
+        let (seed, _) = self.choose(&binaries).await?;
+        Ok(seed.note())
     }
 
-    async fn choose(&self, binaries: &Binaries) -> Result<(Choice, EtcdBinaries)> {
+    async fn choose(&self, binaries: &Binaries) -> Result<(Seed, EtcdBinaries)> {
         let world = restore::observe_with_spec(self.dir, self.record).await?;
-        let choice = Box::pin(restore::choose(self.dir, &world, binaries)).await?;
-        let programs = locate(choice.version(), binaries)?;
-        Ok((choice, programs))
+        let seed = Box::pin(restore::try_seed(self.dir, &world, binaries)).await?;
+        let programs = locate(seed.config.version, binaries)?;
+        Ok((seed, programs))
     }
 
     /// Returns the binaries from `--etcd`, or else those of the members and from `PATH`.
@@ -218,7 +217,7 @@ impl Cluster<'_> {
         on_progress: OnProgress<'_>,
     ) -> Result<Loaded> {
         let binaries = self.binaries().await?;
-        let (choice, programs) = self.choose(&binaries).await?;
+        let (seed, programs) = self.choose(&binaries).await?;
         let request = restore::Request {
             origin,
             programs,
@@ -227,7 +226,7 @@ impl Cluster<'_> {
             seen: last_revision(self.dir),
         };
         let (work, restored) =
-            Box::pin(restore::load_with(self.dir, self.record, &choice, request, on_progress)).await?;
+            Box::pin(restore::load_with(self.dir, self.record, &seed, request, on_progress)).await?;
 
         let path = ClusterDir::new(work.path()).record();
         let mut record = files::read_yaml(&path)?

@@ -11,7 +11,7 @@ use quorate_backup::{
     EtcdBinaries, Fetched, OnProgress, Origin, Restored,
     survivors::{Candidate, Survivors, narrow},
 };
-use quorate_plan::{EtcdVersion, MemberName, World, restore};
+use quorate_plan::{EtcdVersion, MemberName, World, restore, seed::Seed};
 
 use super::{
     Announcement, Purpose, RestorerError, Result, expected_version, load_until_switch, locate, newest_backup,
@@ -21,7 +21,7 @@ use crate::{
         admin::{self, Admin, History, losses},
         stored_state::{HostEntry, Replica},
     },
-    process::{binaries::Binaries, first_member::Choice, work_dir::WorkDir},
+    process::{binaries::Binaries, work_dir::WorkDir},
 };
 
 /// A cluster whose data is to be replaced. Its methods fail if an agent fails, a binary is missing, or the planner
@@ -125,17 +125,17 @@ impl<'a> Cluster<'a> {
     pub async fn check_member(&self) -> Result<Option<(String, String)>> {
         let mut replica = self.replica.clone();
         self.admin.renew_agents(&mut replica).await;
-        let (_, choice, _) = self.choose(&replica).await?;
-        Ok(choice.note)
+        let (_, seed, _) = self.choose(&replica).await?;
+        Ok(seed.note())
     }
 
     /// Chooses the host that receives a backup, the configuration of its new member, and this machine's binaries.
-    async fn choose(&self, replica: &Replica) -> Result<(HostEntry, Choice, EtcdBinaries)> {
+    async fn choose(&self, replica: &Replica) -> Result<(HostEntry, Seed, EtcdBinaries)> {
         let binaries = binaries(self.admin, self.etcd).await?;
         let host = self.admin.receiver(replica).await?;
-        let choice = self.admin.choose(replica, host, Some(&binaries)).await??;
-        let programs = locate(choice.version(), &binaries)?;
-        Ok((host.clone(), choice, programs))
+        let seed = self.admin.try_seed(replica, host, Some(&binaries)).await??;
+        let programs = locate(seed.config.version, &binaries)?;
+        Ok((host.clone(), seed, programs))
     }
 
     /// Loads the data into a new member. The cluster is not affected. If this fails or is canceled, call
@@ -166,17 +166,17 @@ impl<'a> Cluster<'a> {
         let mut replica = self.replica.clone();
         admin.renew_agents(&mut replica).await;
 
-        let (host, choice, history) = match data {
+        let (host, seed, history) = match data {
             Data::Survivor(name, host) => {
-                let choice = admin.choose(&replica, host, None).await??;
+                let seed = admin.try_seed(&replica, host, None).await??;
                 let notes = vec![("restored".into(), format!("the data of member {name}"))];
-                (host.clone(), choice, History { notes, ..History::default() })
+                (host.clone(), seed, History { notes, ..History::default() })
             }
             Data::Backup(origin) => self.upload_backup(&mut replica, origin, on_progress).await?,
         };
 
         on_progress("restoring", 0, 0);
-        let (mut replica, restored) = admin.create_seed(replica, &host, &choice, history).await?;
+        let (mut replica, restored) = admin.create_seed(replica, &host, &seed, history).await?;
 
         let mut record = replica.register.stored_record();
         let previous = self.replica.register.extras.lineage.and_then(|old| old.intent);
@@ -201,9 +201,9 @@ impl<'a> Cluster<'a> {
         replica: &mut Replica,
         origin: &Origin,
         on_progress: OnProgress<'_>,
-    ) -> Result<(HostEntry, Choice, History)> {
+    ) -> Result<(HostEntry, Seed, History)> {
         let admin = self.admin;
-        let (host, choice, binaries) = self.choose(replica).await?;
+        let (host, seed, binaries) = self.choose(replica).await?;
 
         let work = WorkDir::begin(admin.folder.scratch())?;
         let (Fetched { file, mut notes, newest }, parent, raft_index) =
@@ -219,7 +219,7 @@ impl<'a> Cluster<'a> {
         admin.upload(&host, &file, on_progress).await?;
 
         let seen = highest_revision(&admin::observe(admin, replica).await?).max(newest);
-        Ok((host, choice, History { seen, notes, parent, raft_index }))
+        Ok((host, seed, History { seen, notes, parent, raft_index }))
     }
 
     /// Deletes what an unfinished [`Self::load`] has uploaded.

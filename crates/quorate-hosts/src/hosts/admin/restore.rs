@@ -14,9 +14,10 @@ use quorate_backup::{
     timeline::{Branch, Lineage, Provenance},
 };
 use quorate_plan::{
-    Admission, ClusterState, DriftCause, Incarnation, MemberName, MemberTemplate, Peer, Side, Transport,
-    World, quorum,
+    Admission, ClusterState, DriftCause, Incarnation, MemberConfig, MemberName, Peer, Side, Transport, World,
+    quorum,
     restore::{self, Losses, Refusal},
+    seed::Seed,
     server_only,
 };
 use quorate_util::files::FileError;
@@ -30,12 +31,7 @@ use crate::{
         protocol::{BODY_LIMIT, Request, SeedOrder},
         stored_state::{HostEntry, MemberEntry, Replica, Stamp, StoredState, Uncommitted},
     },
-    process::{
-        first_member::{Choice, listeners},
-        restore::import_password,
-        state::Restore,
-        tls::ensure_password,
-    },
+    process::{first_member::listeners, restore::import_password, state::Restore, tls::ensure_password},
 };
 
 /// How many member serials a restore skips. The old cluster may allocate more names until it learns of the
@@ -230,8 +226,8 @@ impl Admin {
         parent: Option<Branch>,
         raft_index: u64,
     ) -> Result<(Replica, Restored)> {
-        let choice = self.choose(&replica, host, None).await??;
-        self.create_seed(replica, host, &choice, History { seen, notes, parent, raft_index })
+        let seed = self.try_seed(&replica, host, None).await??;
+        self.create_seed(replica, host, &seed, History { seen, notes, parent, raft_index })
             .await
     }
 
@@ -240,7 +236,7 @@ impl Admin {
         &self,
         mut replica: Replica,
         host: &HostEntry,
-        choice: &Choice,
+        seed: &Seed,
         History { seen, notes, parent, raft_index }: History,
     ) -> Result<(Replica, Restored)> {
         if replica.register.has_manual_members() {
@@ -251,17 +247,17 @@ impl Admin {
         }
 
         let clients = self.client_access(&replica).await?.with_index(raft_index);
-        let template = choice.with_transport(first_transport(&mut replica)?);
+        let config = seed.config_with(first_transport(&mut replica)?);
 
         let state = &mut replica.register;
-        state.extras.configurations.clone_from(&choice.configurations);
+        state.extras.configurations.clone_from(&seed.configurations);
         state.extras.uncommitted = Uncommitted::default();
-        let name = replace_members_with_seed(state, host, &template);
+        let name = replace_members_with_seed(state, host, &config);
 
         let last_restored = state.cluster.restored.as_ref().map(|restore| restore.revision);
         let order = SeedOrder {
-            version: template.version,
-            peer_url: state.site(&host.spec).endpoint(&template.transport).peer_url,
+            version: config.version,
+            peer_url: state.site(&host.spec).endpoint(&config.transport).peer_url,
             token: format!("{}-{name}", state.cluster.uid),
             // The term is an etcd revision too.
             seen: seen.max(last_restored).max(Some(state.stamp.term)),
@@ -271,7 +267,7 @@ impl Admin {
         let mut restored: Restored = self.agents.request(&host.spec, &Request::Seed(order.clone())).await?;
 
         restored.notes.splice(..0, notes);
-        restored.notes.extend(choice.note.clone());
+        restored.notes.extend(seed.note());
         restored.notes.extend(Lineage::replacing(state.cluster.record.cluster_id));
 
         state.extras.lineage = Some(Provenance::for_restore(parent, state.cluster.record.cluster_id));
@@ -281,17 +277,14 @@ impl Admin {
 }
 
 /// Makes a new member on `host` the only member, and returns its name.
-fn replace_members_with_seed(
-    state: &mut StoredState,
-    host: &HostEntry,
-    template: &MemberTemplate,
-) -> MemberName {
+fn replace_members_with_seed(state: &mut StoredState, host: &HostEntry, config: &MemberConfig) -> MemberName {
     state.extras.replaced_exposed_members = !state.members.is_empty() && state.members.iter().all(is_exposed);
     state.members.clear();
 
     let serial = state.cluster.record.serial + SKIPPED_SERIALS;
     let name = MemberName::nth(&state.cluster.name, &state.cluster.uid, serial);
-    let member = MemberEntry::new(name.clone(), host.agent.clone(), template.clone(), Timestamp::now());
+    let member =
+        MemberEntry::new(name.clone(), host.agent.clone(), config.template().clone(), Timestamp::now());
     state.reserve(member, serial, &host.spec);
 
     // A host that was drained or being removed may hold the only data, and its agent then has to lead.

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use futures::future::{join_all, try_join_all};
-use quorate_plan::{MemberTemplate, TrialError, quorum};
+use quorate_plan::{MemberTemplate, TrialError, quorum, seed::Seed};
 
 use super::Admin;
 use crate::{
@@ -12,10 +12,7 @@ use crate::{
         protocol::Request,
         stored_state::{HostEntry, Replica, StoredState},
     },
-    process::{
-        binaries::Binaries,
-        first_member::{self, Choice},
-    },
+    process::{binaries::Binaries, first_member},
 };
 
 /// Checks that etcd serves on every host with the spec of a cluster that is about to be created, adopted or migrated.
@@ -94,22 +91,22 @@ pub async fn try_new_store(
 impl Admin {
     /// Finds the configuration with which a restored member serves on `host`. If this machine has to read a backup, the
     /// version must be among its `binaries`.
-    pub(crate) async fn choose(
+    pub(crate) async fn try_seed(
         &self,
         replica: &Replica,
         host: &HostEntry,
         binaries: Option<&Binaries>,
-    ) -> Result<std::result::Result<Choice, TrialError>> {
+    ) -> Result<std::result::Result<Seed, TrialError>> {
         let world = Box::pin(super::observe(self, replica)).await?;
-        let choice = Choice::first_passing(&world, async |template| {
+        let seed = first_member::try_seed(&world, async |config| {
             if let Some(binaries) = binaries
-                && binaries.get(template.version).is_none()
+                && binaries.get(config.version).is_none()
             {
-                return Err(TrialError::Unknown(binaries.missing(template.version)));
+                return Err(TrialError::Unknown(binaries.missing(config.version)));
             }
-            self.try_first_member(host, template).await
+            self.try_first_member(host, config).await
         });
-        Ok(Box::pin(choice).await)
+        Ok(Box::pin(seed).await)
     }
 
     async fn try_first_member(
