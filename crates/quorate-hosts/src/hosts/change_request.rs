@@ -172,7 +172,8 @@ fn put_host(state: &mut StoredState, new: HostEntry) -> Result<()> {
     if known.agent != new.agent {
         if known.spec.host() != address {
             return Err(HostsError::Refused(format!(
-                "host {name} already exists at {}: choose a different name for the host at {address}",
+                "host {name} already exists at {}: choose a different name for the host at {address}, and run \
+                 `quorate host forget {name}` if {name} is permanently lost",
                 known.spec.host()
             )));
         }

@@ -32,6 +32,28 @@ fn a_member_whose_data_is_gone_is_replaced() {
 }
 
 #[test]
+fn the_advice_for_a_new_machine_with_the_name_of_a_dead_host_works() {
+    let hosts = Hosts::prepare(4);
+    hosts.up("size: 3", 3);
+    let lost = hosts.member_on(3).name;
+    hosts.switch("off", &[3]);
+
+    let replace_host3 = |name: &str| {
+        let old = format!("name: host3, address: {}", hosts.address(3));
+        let new = format!("name: {name}, address: {}", hosts.address(4));
+        hosts.apply(&hosts.edited_manifest("size: 3", 3, |text| text.replace(&old, &new)), &[])
+    };
+    hosts.wait_for_message("host host3 is silent");
+    assert_refused(&replace_host3("host3"), 1, "`quorate host forget host3`, and list the host at");
+
+    hosts.succeed(&["host", "forget", "host3"]);
+    quorate_test::hosts::succeeded(replace_host3("host4"));
+    hosts.wait("the member is replaced", |status| {
+        status.is("Ready") && status.members.iter().all(|member| member.name != lost)
+    });
+}
+
+#[test]
 fn a_member_whose_disk_is_full_or_not_mounted_is_waited_for() {
     let hosts = Hosts::prepare(3);
     let mount = format!("mount --bind /srv/disk {MEMBERS}");

@@ -345,20 +345,29 @@ fn check_no_data(host: &HostSpec, inspection: &Inspection) -> Result<()> {
 
 fn check_member_kept(state: &StoredState, host: &HostSpec, inspection: &Inspection) -> Result<()> {
     let name = &host.name;
-    let Some(member) = state.host(name).ok().and_then(|known| state.member_on(known)) else {
+    let Ok(known) = state.host(name) else {
+        return Ok(());
+    };
+    let Some(member) = state.member_on(known) else {
         return Ok(());
     };
 
     let was_run_by_agent = member.started && member.by_hand.is_none();
-    if was_run_by_agent && inspection.pem.is_none() {
-        let address = host.host();
-        return Err(HostsError::Refused(format!(
-            "{name} has no cluster state in {AGENT}: mount its disk, or discard member {} with \
-             `quorate host add {name}={address}`",
-            member.name
-        )));
+    if !was_run_by_agent || inspection.pem.is_some() {
+        return Ok(());
     }
-    Ok(())
+
+    // `host add` discards a member only at the recorded address. Elsewhere, the member may still be running.
+    let address = host.host();
+    let command = if known.spec.host() == address {
+        format!("`quorate host add {name}={address}`")
+    } else {
+        format!("`quorate host forget {name}`, and list the host at {address} under a new name")
+    };
+    Err(HostsError::Refused(format!(
+        "{name} has no cluster state in {AGENT}: mount its disk, or discard member {} with {command}",
+        member.name
+    )))
 }
 
 async fn inspect(host: &HostSpec) -> Result<Inspection> {
