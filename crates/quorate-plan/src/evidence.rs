@@ -149,7 +149,21 @@ fn field<'l>(entry: &'l str, name: &str) -> Option<&'l str> {
 }
 
 fn last_relevant_line(log: &str) -> Option<&str> {
-    fatal_line(log).or_else(|| log.lines().rfind(|line| !line.trim().is_empty()))
+    let last = fatal_line(log).or_else(|| log.lines().rfind(|line| !line.trim().is_empty()))?;
+    if last.contains("invalid auth options") {
+        return jwt_error(log).or(Some(last));
+    }
+
+    Some(last)
+}
+
+/// Returns the entry in which the last run says what is wrong with its JWT options, such as a missing key file. etcd
+/// exits with the same error for all of these mistakes.
+fn jwt_error(log: &str) -> Option<&str> {
+    let before_exit = log.lines().rev().skip_while(|line| !is_fatal(line)).skip(1);
+    before_exit
+        .take_while(|line| !is_fatal(line))
+        .find(|line| field(line, "msg") == Some("problem loading JWT options"))
 }
 
 /// Returns up to two log lines before the [`exit_cause`], as context.
@@ -252,6 +266,18 @@ mod tests {
         assert_eq!(of_corruption(&denied), None);
         let stale = log("failed to find database snapshot file (snap: snapshot file doesn't exist)");
         assert!(of_corruption(&stale).unwrap().contains("failed to recover v3 backend"));
+    }
+
+    #[test]
+    fn a_jwt_error_explains_only_the_run_that_logged_it() {
+        let cause =
+            r#"{"level":"error","msg":"problem loading JWT options","error":"open /key: permission denied"}"#;
+        let warning = r#"{"level":"warn","msg":"failed to create token provider","error":"auth: invalid auth options"}"#;
+        let exit = r#"{"level":"fatal","msg":"discovery failed","error":"auth: invalid auth options"}"#;
+
+        let log = [cause, warning, exit].join("\n");
+        assert_eq!(exit_cause(&log), Some(cause));
+        assert_eq!(exit_cause(&[&log, warning, exit].join("\n")), Some(exit));
     }
 
     #[test]

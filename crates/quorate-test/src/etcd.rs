@@ -359,6 +359,6 @@ pub const WRONG_OPTIONS: [(&str, &str); 9] = [
     ("extraArgs: {tls-min-version: TLS1.3, tls-max-version: TLS1.2}", "greater than max version"),
     ("extraArgs: {auth-token: nonsense}", "invalid auth options"),
     ("extraArgs: {version: 'true'}", "exit status: 0"),
-    ("extraArgs: {auth-token: 'jwt,priv-key=/missing,sign-method=RS256'}", "invalid auth options"),
+    ("extraArgs: {auth-token: 'jwt,priv-key=/missing,sign-method=RS256'}", "open /missing: no such file"),
     ("extraEnv: {GOMEMLIMIT: 2Gi}", "malformed GOMEMLIMIT"),
 ];
