@@ -89,8 +89,8 @@ impl fmt::Debug for TrialRunner {
 impl TrialRunner {
     /// Tries `start`, a command from [`quorate_util::subprocess`], with its data in a temporary subdirectory of `parent`.
     ///
-    /// The running member comes first. Without room in `parent`, etcd only parses its flags and its environment, and close
-    /// to the memory limit, nothing is tried.
+    /// Without a `parent`, etcd only parses its flags and its environment. The running member comes first: close to the
+    /// memory limit, nothing is tried, and without room in `parent`, etcd only parses. Both are [`TrialError::Skipped`].
     ///
     /// # Errors
     /// Returns why etcd does not serve. After a few seconds, returns [`TrialError::Unknown`] while the trial continues, and
@@ -100,16 +100,18 @@ impl TrialRunner {
         result.unwrap_or_else(|| Err(TrialError::Unknown("a trial of etcd has not finished yet".to_owned())))
     }
 
-    /// Like [`Self::run`], but waits for the result, which can take minutes.
+    /// Like [`Self::run`], but waits for the result, which can take minutes. A skipped trial is no error, because the
+    /// caller starts a first member next, which shows whether the command works.
     ///
     /// # Errors
     /// Returns why etcd does not serve.
     pub async fn run_to_end(&self, start: &Command, parent: Option<&Path>) -> Result<(), TrialError> {
         loop {
-            if let Some(result) = self.wait_briefly(start, parent).await {
-                return result;
+            match self.wait_briefly(start, parent).await {
+                Some(Err(TrialError::Skipped)) => return Ok(()),
+                Some(result) => return result,
+                None => sleep(REPEATED_WAIT).await,
             }
-            sleep(REPEATED_WAIT).await;
         }
     }
 
@@ -217,13 +219,14 @@ impl Outcome {
 
 async fn execute(subject: Subject, working_dir: PathBuf, parent: Option<PathBuf>) -> Outcome {
     if lacks_memory() {
-        return Outcome { result: Ok(()), is_complete: false, is_slow: false };
+        return Outcome { result: Err(TrialError::Skipped), is_complete: false, is_slow: false };
     }
 
     let started = Instant::now();
     let scratch = parent.as_deref().and_then(Scratch::create);
     let result = match &scratch {
         Some(scratch) => Box::pin(subject.serve(&working_dir, scratch)).await,
+        None if parent.is_some() => subject.parse(&working_dir).await.and(Err(TrialError::Skipped)),
         None => subject.parse(&working_dir).await,
     };
     Outcome { result, is_complete: scratch.is_some(), is_slow: started.elapsed() > FIRST_WAIT }

@@ -1,21 +1,23 @@
 //! Updates the record of a cluster's [configurations](crate::configuration) from an observation.
 
-use std::time::Duration;
+mod needed;
+
+use std::{collections::BTreeSet, time::Duration};
 
 use jiff::Timestamp;
 
 use crate::{
     changes::{in_place, learners, obstacles, stall},
     configuration::{
-        Standing, admitted, best_proven_member, candidate, candidate_for, for_restart, has_candidate,
-        has_failed, is_edited, is_known_good, is_open, is_retry_on_new_volume, is_unproven, known_good,
-        last_failure, recorded_candidate, standing,
+        Edit, admitted, best_proven_member, candidate, candidate_for, edit, for_restart, has_candidate,
+        has_failed, is_open, is_retry_on_new_volume, is_too_old, known_good, last_failure,
+        recorded_candidate,
     },
     step::Step,
     view::confirmed_view,
     world::{
         Blocker, Candidate, CandidateFailure, Change, Configuration, ConfigurationRecord, FailureKind,
-        Incarnation, PlatformKind, Process, TrialError, World, waited,
+        Incarnation, Process, TrialError, World, waited,
     },
 };
 
@@ -61,21 +63,29 @@ pub fn review(world: &World, now: Timestamp) -> Review {
         return Review::Record(record);
     }
 
-    if !is_edited(world) || world.desired.is_unfit() || world.desired.asleep {
+    if world.desired.asleep {
         return Review::Done;
     }
 
-    let next = match standing(world) {
-        Standing::Untried => find_failure(world, now).or_else(|| first_trial(world, now)),
-        Standing::Accepted => find_failure(world, now),
-        Standing::Rejected => reconsider(world, now),
+    let next = match edit(world) {
+        Edit::Unchanged | Edit::Unfit => None,
+        Edit::Untried => find_failure(world, now).or_else(|| first_trial(world, now)),
+        Edit::Proven if recorded_candidate(world).is_none() => {
+            find_failure(world, now).or_else(|| Some(accept(world)))
+        }
+        Edit::Unproven | Edit::Proven => find_failure(world, now),
+        Edit::Rejected(failure) => needed::review(world, now).or_else(|| reconsider(world, failure, now)),
     };
     next.unwrap_or(Review::Done)
 }
 
-/// The known-good configuration changes when no member has it anymore, and none may still have to return to it.
+/// The known-good configuration changes when no member has it anymore and none may still have to return to it, or when
+/// the data has become too new for its version.
 fn next_known_good(world: &World) -> Option<Box<Configuration>> {
     let recorded = world.configurations.known_good.clone();
+    if recorded.as_ref().is_some_and(|recorded| is_too_old(world, recorded.version)) {
+        return known_good(world).map(Box::new);
+    }
     if let Some(known_good) = &recorded
         && admitted(world).any(|member| may_need(member, known_good))
     {
@@ -97,14 +107,19 @@ fn may_need(member: &Incarnation, known_good: &Configuration) -> bool {
 
 /// Rejects the candidate if a member has failed with it, or if any trial has, also one that a rule asked for.
 fn find_failure(world: &World, now: Timestamp) -> Option<Review> {
-    let restored = world.successor.iter().filter_map(|successor| successor.member.as_ref());
-    for member in world.incarnations.iter().chain(restored) {
+    for member in all_members(world) {
         if let Some((kind, message)) = member_failure(world, member, now) {
             return Some(reject(world, kind, member, message, now));
         }
     }
 
     admitted(world).find_map(|member| trial_failure(world, member, now))
+}
+
+/// Returns the cluster's members, and the first member of restored data.
+fn all_members(world: &World) -> impl Iterator<Item = &Incarnation> {
+    let restored = world.successor.iter().filter_map(|successor| successor.member.as_ref());
+    world.incarnations.iter().chain(restored)
 }
 
 fn member_failure(world: &World, member: &Incarnation, now: Timestamp) -> Option<(FailureKind, String)> {
@@ -137,7 +152,7 @@ fn member_failure(world: &World, member: &Incarnation, now: Timestamp) -> Option
 /// A failed learner is replaced, and its successor would fail with the same configuration.
 fn learner_failure(world: &World, member: &Incarnation, now: Timestamp) -> Option<String> {
     let view = confirmed_view(world, now)?;
-    if !is_unproven(world) || !view.learners.iter().any(|entry| entry.is(&member.name)) {
+    if !edit(world).is_undecided() || !view.learners.iter().any(|entry| entry.is(&member.name)) {
         return None;
     }
 
@@ -178,35 +193,23 @@ fn trial_failure(world: &World, member: &Incarnation, now: Timestamp) -> Option<
 }
 
 fn first_trial(world: &World, now: Timestamp) -> Option<Review> {
-    if !is_unproven(world) {
-        return Some(accept(world));
-    }
-
     let member = member_for_trial(world, now)?;
     let change = with_candidate(world, member);
     match world.trials.result(&member.name, &change) {
         None => obstacles::trial(world, member, change).map(Review::Try),
-        Some(Ok(()) | Err(TrialError::NoRoom(_))) => Some(accept(world)),
+        Some(Ok(()) | Err(TrialError::NoRoom(_) | TrialError::Skipped)) => Some(accept(world)),
         Some(Err(TrialError::Rejected(_) | TrialError::Unknown(_))) => None,
     }
 }
 
 /// Retries a rejected candidate after its backoff, because the cause may have been outside the spec.
-fn reconsider(world: &World, now: Timestamp) -> Option<Review> {
-    let failure = last_failure(world)?;
-
+fn reconsider(world: &World, failure: &CandidateFailure, now: Timestamp) -> Option<Review> {
     if is_retry_on_new_volume(world) {
         for member in world.incarnations.iter().filter(|member| member.admission.is_none()) {
             if let Some((_, message)) = member_failure(world, member, now) {
                 return Some(reject(world, FailureKind::Member, member, message, now));
             }
         }
-    }
-
-    if fails_without_candidate(world, failure, now) {
-        let backoff = failure.backoff.min(LONG_BACKOFF.first);
-        let failure = CandidateFailure { kind: FailureKind::Inconclusive, backoff, ..failure.clone() };
-        return Some(store(world, false, Some(failure)));
     }
 
     if waited(failure.at, now) < failure.backoff {
@@ -217,14 +220,13 @@ fn reconsider(world: &World, now: Timestamp) -> Option<Review> {
     }
 
     let member = member_for_trial(world, now)?;
-    if failure.kind == FailureKind::Trial && !can_try_options(world, member) {
-        return None;
-    }
-
     let change = with_candidate(world, member);
     match world.trials.result(&member.name, &change) {
         None => obstacles::trial(world, member, change).map(Review::Try),
         Some(Ok(()) | Err(TrialError::NoRoom(_))) => Some(accept(world)),
+        // Only a trial that has run can overrule another trial.
+        Some(Err(TrialError::Skipped)) if failure.kind == FailureKind::Trial => None,
+        Some(Err(TrialError::Skipped)) => Some(accept(world)),
         Some(Err(TrialError::Unknown(_))) => None,
         Some(Err(TrialError::Rejected(message))) => {
             Some(reject(world, FailureKind::Trial, member, message.clone(), now))
@@ -232,38 +234,16 @@ fn reconsider(world: &World, now: Timestamp) -> Option<Review> {
     }
 }
 
-/// Returns whether a member is being replaced or added, and would be the first to get the candidate again. A member that
-/// fails without the candidate may need it, and overrides this.
+/// Returns whether a member is down, or is being replaced or added, and would be the first to get the candidate again.
 fn would_delay_repair(world: &World, now: Timestamp) -> bool {
     let members = &world.incarnations;
-    let may_need_candidate = members
-        .iter()
-        .any(|member| member.data_loss_evidence().is_none() && has_failed(world, member, now));
-    if may_need_candidate {
-        return false;
-    }
-
     if members.len() < world.desired_size() {
         return true;
     }
 
     members.iter().any(|member| {
-        let is_joining = !is_open(member) && waited(member.created, now) < world.policy.learner;
-        is_joining || member.data_loss_evidence().is_some()
-    })
-}
-
-/// Returns whether the member that has returned to the known-good configuration has not come to serve with it either.
-fn fails_without_candidate(world: &World, failure: &CandidateFailure, now: Timestamp) -> bool {
-    if !matches!(failure.kind, FailureKind::Member | FailureKind::Placement) {
-        return false;
-    }
-
-    admitted(world).any(|member| {
-        member.name == failure.member
-            && member.draining_since().is_some_and(|since| since <= failure.at)
-            && is_known_good(world, &member.configuration())
-            && has_failed(world, member, now)
+        let is_expected = member.admission.is_some() || waited(member.created, now) < world.policy.learner;
+        (is_expected && !is_open(member)) || member.data_loss_evidence().is_some()
     })
 }
 
@@ -283,11 +263,6 @@ fn can_host_trial(world: &World, member: &Incarnation, now: Timestamp) -> bool {
         && (is_open(member) || has_failed(world, member, now))
 }
 
-/// On Kubernetes, etcd is tried only inside a Pod that serves.
-fn can_try_options(world: &World, member: &Incarnation) -> bool {
-    world.platform != PlatformKind::Kubernetes || is_open(member) || member.options == world.desired.options
-}
-
 fn with_candidate(world: &World, member: &Incarnation) -> Change {
     Change::Restart(for_restart(world, member, candidate_for(world, member).configuration))
 }
@@ -302,15 +277,31 @@ fn reject(world: &World, kind: FailureKind, member: &Incarnation, message: Strin
     } else {
         LONG_BACKOFF
     };
-    let previous = last_failure(world).map_or(Duration::ZERO, |failure| failure.backoff);
+    let previous = match last_failure(world) {
+        Some(failure) if !is_overcome(world, failure, member) => failure.backoff,
+        _ => Duration::ZERO,
+    };
     let backoff = previous.saturating_mul(factor).clamp(first, limit);
 
     let failure = CandidateFailure { kind, member: member.name.clone(), message, at: now, backoff };
     store(world, false, Some(failure))
 }
 
+/// Returns whether the member of the last failure now serves with the candidate, so that the retry was a success.
+fn is_overcome(world: &World, last: &CandidateFailure, failing: &Incarnation) -> bool {
+    last.member != failing.name
+        && admitted(world)
+            .any(|member| member.name == last.member && has_candidate(world, member) && is_open(member))
+}
+
 fn store(world: &World, has_passed_trial: bool, failure: Option<CandidateFailure>) -> Review {
-    let candidate = Candidate { configuration: candidate(world), has_passed_trial, failure };
+    record(
+        world,
+        Candidate { configuration: candidate(world), has_passed_trial, failure, needed_by: BTreeSet::new() },
+    )
+}
+
+fn record(world: &World, candidate: Candidate) -> Review {
     Review::Record(ConfigurationRecord {
         candidate: Some(Box::new(candidate)),
         ..world.configurations.clone()

@@ -40,7 +40,7 @@ impl From<TrialError> for HostsError {
     fn from(error: TrialError) -> Self {
         match error {
             TrialError::Rejected(cause) | TrialError::NoRoom(cause) => Self::Refused(cause),
-            TrialError::Unknown(cause) => Self::Failed(cause),
+            TrialError::Unknown(_) | TrialError::Skipped => Self::Failed(error.to_string()),
         }
     }
 }

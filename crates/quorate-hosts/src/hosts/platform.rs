@@ -40,7 +40,7 @@ use super::{
     extras::Amendment,
     observe,
     own_ca::NewCas,
-    protocol::{Order, Request, Trial},
+    protocol::{Order, Report, Request, Trial},
     stored_state::{AgentId, MemberEntry, Replica, StoredState},
 };
 use crate::process::tls::UserFiles;
@@ -222,8 +222,13 @@ impl HostsPlatform {
         .await
     }
 
-    /// Sends an order to the agent of a member. An agent that is too old for a trial passes it.
+    /// Sends an order to the agent of a member.
     async fn order(&self, name: &MemberName, order: Order) -> Result<()> {
+        self.order_with_report(name, order).await.map(drop)
+    }
+
+    /// Returns the report with which the agent responds. An agent that is too old for a trial passes it.
+    async fn order_with_report(&self, name: &MemberName, order: Order) -> Result<Report> {
         let replica = self.replica();
         let placed = replica.register.placed().find(|(member, _)| member.name == *name);
         let (_, host) = placed.ok_or_else(|| HostsError::NotFound(format!("member {name} has no host")))?;
@@ -231,12 +236,12 @@ impl HostsPlatform {
         if matches!(order, Order::Try(_)) {
             let (report, _) = self.agents.request_report(host, &Request::Report).await?;
             if !report.runs_trials {
-                return Ok(());
+                return Ok(report);
             }
         }
 
-        self.agents.order(host, &replica, order).await?;
-        Ok(())
+        let (report, _) = self.agents.order(host, &replica, order).await?;
+        Ok(report)
     }
 
     /// Stores the users' files from the last pass in the cluster state, if they have changed.
@@ -428,9 +433,15 @@ impl Platform for &HostsPlatform {
             }
         };
 
-        self.order(&member.name, Order::Try(Box::new(trial)))
+        let report = self
+            .order_with_report(&member.name, Order::Try(Box::new(trial)))
             .await
-            .map_err(|error| error.to_trial_error(&member.node))
+            .map_err(|error| error.to_trial_error(&member.node))?;
+        if report.has_skipped_trial {
+            return Err(TrialError::Skipped);
+        }
+
+        Ok(())
     }
 
     async fn stop(&self, name: &MemberName) -> Result<()> {

@@ -205,6 +205,9 @@ pub(super) struct Report {
     /// Whether the agent knows [`Order::Try`], and respects the name constraints of a CA.
     #[serde(default)]
     pub runs_trials: bool,
+    /// In the response to [`Order::Try`], whether the trial was [skipped](quorate_plan::TrialError::Skipped).
+    #[serde(default)]
+    pub has_skipped_trial: bool,
     /// Whether the agent knows [`Request::TryFirstMember`], and takes edits and repairs members without a leader.
     #[serde(default)]
     pub tracks_configurations: bool,

@@ -24,7 +24,11 @@ use serde_json::{Value, json};
 use tracing::warn;
 
 use super::{
-    cluster::KubernetesPlatform, compat, formed, idle::Facts, parsed::ParsedCluster, prepare::classify,
+    cluster::KubernetesPlatform,
+    compat, formed,
+    idle::Facts,
+    parsed::ParsedCluster,
+    prepare::{Coverage, classify},
     velero::evidence,
 };
 use crate::{
@@ -138,10 +142,11 @@ impl Platform for KubernetesPlatform {
     }
 
     async fn prepare(&self, member: &Incarnation, change: &Change) -> Result<(), TrialError> {
-        Box::pin(self.try_change(member, change)).await.map_err(classify)?;
+        let coverage = Box::pin(self.try_change(member, change)).await.map_err(classify)?;
 
         match Box::pin(self.lack_of_room(member, change)).await.map_err(classify)? {
             Some(cause) => Err(TrialError::NoRoom(cause)),
+            None if coverage == Coverage::WithoutEtcd => Err(TrialError::Skipped),
             None => Ok(()),
         }
     }

@@ -48,6 +48,15 @@ pub struct Guards {
     keep: AtomicBool,
 }
 
+/// What a guard has done with a request.
+pub(crate) enum Response {
+    Done,
+    /// The guard has left out a trial, to protect its etcd.
+    Skipped,
+    /// The guard rejects the contents of the request, for this reason.
+    Rejected(String),
+}
+
 impl Default for Guards {
     fn default() -> Self {
         Self { one_shot: Http::new(), keep_alive: Http::keeping(), keep: AtomicBool::new(false) }
@@ -168,15 +177,15 @@ impl Guards {
 
     /// Has the guard start a scratch etcd with other options.
     ///
-    /// Returns why etcd rejects the options, if it does. After an error, that is unknown. A slow trial continues in the
-    /// guard, and a later call gets its result.
+    /// After an error, the result is unknown. A slow trial continues in the guard, and a later call gets its result. A guard
+    /// up to dc998d0 reports a skipped trial as passed.
     pub(crate) async fn try_options(
         &self,
         pod: &PodView,
         name: &str,
         uid: &str,
         request: &TryOptions,
-    ) -> Result<Option<String>, GuardError> {
+    ) -> Result<Response, GuardError> {
         let body = serde_json::to_vec(request).unwrap_or_default();
         self.post_within(TRIAL_WAIT + PATIENCE, Some(pod), name, uid, "trial", body)
             .await
@@ -191,12 +200,11 @@ impl Guards {
         body: Vec<u8>,
     ) -> Result<(), GuardError> {
         match self.post_within(PATIENCE, pod, name, uid, path, body).await? {
-            Some(why) => Err(GuardError::Refused { member: name.to_owned(), what: path, why }),
-            None => Ok(()),
+            Response::Rejected(why) => Err(GuardError::Refused { member: name.to_owned(), what: path, why }),
+            Response::Done | Response::Skipped => Ok(()),
         }
     }
 
-    /// Returns the guard's reason if it rejects the contents of the request.
     async fn post_within(
         &self,
         deadline: Duration,
@@ -205,7 +213,7 @@ impl Guards {
         uid: &str,
         path: &'static str,
         body: Vec<u8>,
-    ) -> Result<Option<String>, GuardError> {
+    ) -> Result<Response, GuardError> {
         let address = pod
             .and_then(|pod| pod.address.as_ref())
             .ok_or_else(|| GuardError::NoAddress(name.to_owned()))?;
@@ -216,8 +224,9 @@ impl Guards {
             .map_err(|source| GuardError::Silent { member: name.to_owned(), source })?;
 
         match reply.status {
-            200..=299 => Ok(None),
-            422 => Ok(Some(String::from_utf8_lossy(&reply.body).into_owned())),
+            204 => Ok(Response::Skipped),
+            200..=299 => Ok(Response::Done),
+            422 => Ok(Response::Rejected(String::from_utf8_lossy(&reply.body).into_owned())),
             404 => Err(GuardError::Older(name.to_owned())),
             _ => Err(GuardError::Refused {
                 member: name.to_owned(),

@@ -13,6 +13,7 @@ use quorate_plan::{Change, Incarnation, MemberName, PodSettings, TrialError};
 
 use super::{
     cluster::KubernetesPlatform,
+    guards::Response,
     quota,
     volumes::{self, compare},
 };
@@ -22,6 +23,15 @@ use crate::{
     labels, render,
     resources::references,
 };
+
+/// How much of a trial has run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Coverage {
+    /// Every check that exists for this change.
+    Complete,
+    /// The change has other options, but no second etcd could try them.
+    WithoutEtcd,
+}
 
 /// Returns what the error of a trial proves.
 pub(super) fn classify(error: KubernetesError) -> TrialError {
@@ -39,7 +49,7 @@ impl KubernetesPlatform {
         &self,
         observed: &Incarnation,
         change: &Change,
-    ) -> Result<(), KubernetesError> {
+    ) -> Result<Coverage, KubernetesError> {
         let name = &observed.name;
         let parsed = self.parsed()?;
 
@@ -66,16 +76,17 @@ impl KubernetesPlatform {
         Box::pin(certificates.prepare_member_secret(&member, &config.transport)).await?;
         references::check(&self.objects.writer, &pod).await?;
 
-        // A member that does not serve may lack the CPU for a trial, and has nothing to lose.
-        if matches!(change, Change::Restart(_)) && is_serving(observed) {
-            Box::pin(self.try_in_pod(&member, &next, &settings)).await?;
-        }
+        let coverage = match change {
+            Change::Restart(_) => Box::pin(self.try_in_pod(observed, &member, &next, &settings)).await?,
+            Change::Replace(_) => Coverage::Complete,
+        };
 
         // A second Pod of the successor would count toward the quotas twice.
-        if successor_has_pod {
-            return Ok(());
+        if !successor_has_pod {
+            self.try_pod_creation(&pod, &next, name).await?;
         }
-        self.try_pod_creation(&pod, &next, name).await
+
+        Ok(coverage)
     }
 
     fn reserved_successor(&self, predecessor: &MemberName) -> Option<Arc<MemberView>> {
@@ -142,28 +153,35 @@ impl KubernetesPlatform {
     /// Tries a member's next options in its current Pod. That requires the same image, volumes and environment.
     async fn try_in_pod(
         &self,
+        observed: &Incarnation,
         member: &MemberView,
         next: &EtcdMember,
         settings: &PodSettings,
-    ) -> Result<(), KubernetesError> {
+    ) -> Result<Coverage, KubernetesError> {
         let name = &member.identity.name;
         let current = &member.object.spec;
-        let Some(pod) = self.objects.pod(name) else {
-            return Ok(());
-        };
         if render::pod_difference(current, settings).is_some() {
-            return Ok(());
+            return Ok(Coverage::Complete);
         }
         if current.version != next.spec.version || current.options == next.spec.options {
-            return Ok(());
+            return Ok(Coverage::Complete);
+        }
+
+        let Some(pod) = self.objects.pod(name) else {
+            return Ok(Coverage::WithoutEtcd);
+        };
+        // A member that does not serve may lack the CPU for a trial, and has nothing to lose.
+        if !is_serving(observed) {
+            return Ok(Coverage::WithoutEtcd);
         }
 
         // The kubelet evicts a Pod that exceeds the size limit of its emptyDir, and the guard cannot see that limit.
         let may_write = current.storage.as_ref().is_none_or(|storage| storage.empty_dir.is_none());
         let request = TryOptions { options: next.spec.options.clone(), may_write };
         match self.shared.guards.try_options(&pod, name, &member.identity.uid, &request).await {
-            Ok(None) | Err(GuardError::Older(_)) => Ok(()),
-            Ok(Some(cause)) => Err(unworkable(format!("the next Pod {name}"), cause)),
+            Ok(Response::Done) | Err(GuardError::Older(_)) => Ok(Coverage::Complete),
+            Ok(Response::Skipped) => Ok(Coverage::WithoutEtcd),
+            Ok(Response::Rejected(cause)) => Err(unworkable(format!("the next Pod {name}"), cause)),
             Err(error) => Err(error.into()),
         }
     }

@@ -133,17 +133,21 @@ async fn try_options(
     State(shared): State<Arc<SharedState>>,
     headers: HeaderMap,
     body: Bytes,
-) -> Result<(), Refusal> {
+) -> Result<StatusCode, Refusal> {
     let request = authorize_and_parse(&shared, &headers, &body, "trial")?;
     let etcd = shared
         .etcd
         .get()
         .ok_or((StatusCode::CONFLICT, "the guard is still starting".to_owned()))?;
 
-    trial::run(&shared, etcd, request).await.map_err(|error| match error {
-        TrialError::Rejected(cause) => (StatusCode::UNPROCESSABLE_ENTITY, cause),
-        TrialError::Unknown(cause) | TrialError::NoRoom(cause) => (StatusCode::SERVICE_UNAVAILABLE, cause),
-    })
+    match trial::run(&shared, etcd, request).await {
+        Ok(()) => Ok(StatusCode::OK),
+        Err(TrialError::Skipped) => Ok(StatusCode::NO_CONTENT),
+        Err(TrialError::Rejected(cause)) => Err((StatusCode::UNPROCESSABLE_ENTITY, cause)),
+        Err(TrialError::Unknown(cause) | TrialError::NoRoom(cause)) => {
+            Err((StatusCode::SERVICE_UNAVAILABLE, cause))
+        }
+    }
 }
 
 async fn reconnect(

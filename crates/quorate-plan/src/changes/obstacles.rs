@@ -51,6 +51,7 @@ pub fn failed_restart(world: &World, member: &Incarnation) -> Option<String> {
         TrialError::Unknown(cause) => {
             format!("the trial for {} was inconclusive and will be repeated: {cause}", member.name)
         }
+        TrialError::Skipped => return None,
     })
 }
 
@@ -59,7 +60,7 @@ pub fn rejection(view: &View<'_>, entry: &ListedMember<'_>) -> Option<String> {
     members_to_try(view, entry, entry.incarnation?).find_map(|member| {
         match restart_error(view.world, member)? {
             TrialError::Rejected(cause) | TrialError::NoRoom(cause) => Some(would_fail(member, cause)),
-            TrialError::Unknown(_) => None,
+            TrialError::Unknown(_) | TrialError::Skipped => None,
         }
     })
 }
@@ -70,13 +71,14 @@ fn restart_error<'w>(world: &'w World, member: &Incarnation) -> Option<&'w Trial
 
 /// Returns why a healthy voter must not be removed before its successor exists.
 pub fn to_removal(view: &View<'_>, member: &Incarnation) -> Option<String> {
-    if let Some(Err(error)) = view.world.trials.result(&member.name, &replacement(view.world)) {
-        return Some(match error {
-            TrialError::Rejected(cause) | TrialError::NoRoom(cause) => {
-                format!("its successor could not start: {cause}")
-            }
-            TrialError::Unknown(cause) => format!("the trial for its successor was inconclusive: {cause}"),
-        });
+    match view.world.trials.result(&member.name, &replacement(view.world)) {
+        Some(Err(TrialError::Rejected(cause) | TrialError::NoRoom(cause))) => {
+            return Some(format!("its successor could not start: {cause}"));
+        }
+        Some(Err(TrialError::Unknown(cause))) => {
+            return Some(format!("the trial for its successor was inconclusive: {cause}"));
+        }
+        Some(Ok(()) | Err(TrialError::Skipped)) | None => {}
     }
 
     voters(view)

@@ -19,7 +19,7 @@ const PROVISIONING_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns a step for each member that is needed but not reserved yet.
 pub fn missing(view: &View<'_>) -> Vec<Step> {
-    let at_once = if configuration::is_unproven(view.world) {
+    let at_once = if configuration::edit(view.world).is_undecided() {
         needed(view).min(1)
     } else {
         needed(view)

@@ -13,22 +13,41 @@ use crate::{
 
 /// Describes the progress of the rolling update, such as `1 of 3 members updated`.
 pub fn progress(view: &View<'_>) -> String {
-    let members: Vec<_> = view.listed_members().filter_map(|entry| entry.incarnation).collect();
-    let changed = members
-        .iter()
-        .filter(|member| difference(view.world, member).is_none() && member.in_place.due.is_none())
-        .count();
-    format!("{changed} of {} members updated", members.len())
+    let world = view.world;
+    let members = || world.incarnations.iter().filter(|member| member.admission.is_some());
+    let updated = members().filter(|member| is_updated(world, member)).count();
+    format!("{updated} of {} members updated", members().count())
+}
+
+/// Returns whether a member has the spec's settings.
+pub fn is_updated(world: &World, member: &Incarnation) -> bool {
+    let lacks_rejected_edit =
+        configuration::is_rejected(world) && !configuration::matches_spec(world, member);
+
+    !lacks_rejected_edit && difference(world, member).is_none() && member.in_place.due.is_none()
 }
 
 /// Returns the decision reason for recreating a member.
 pub fn recreate_reason(view: &View<'_>, member: &Incarnation) -> String {
-    let difference = difference(view.world, member).unwrap_or_default();
-    if template::is_returning(view.world, member) {
-        return format!("returning {} to the known-good configuration ({difference})", member.name);
+    let world = view.world;
+    let difference = difference(world, member).unwrap_or_default();
+    if template::is_falling_back(world, member) {
+        return format!("{} ({difference})", recreate_action(world, member));
     }
 
-    format!("recreating {} to apply the spec ({difference}; {})", member.name, progress(view))
+    format!("{} ({difference}; {})", recreate_action(world, member), progress(view))
+}
+
+/// Says which configuration a member is recreated from.
+pub fn recreate_action(world: &World, member: &Incarnation) -> String {
+    let name = &member.name;
+    if !template::is_falling_back(world, member) {
+        format!("recreating {name} to apply the spec")
+    } else if configuration::needed_by(world).any(|needing| needing == name) {
+        format!("giving {name} the rejected edit, because it does not serve without that edit")
+    } else {
+        format!("returning {name} to the known-good configuration")
+    }
 }
 
 /// Returns the operation that the status shows for the update of a member.
@@ -53,7 +72,7 @@ pub fn may_update_next(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
         .iter()
         .filter(|other| other.listed.id != entry.listed.id)
         .filter_map(|other| other.incarnation);
-    if configuration::is_unproven(world)
+    if configuration::edit(world).is_undecided()
         && other_learners.any(|learner| configuration::is_testing_candidate(world, learner))
     {
         return false;

@@ -9,7 +9,7 @@ use super::{
     template::{self, difference},
 };
 use crate::{
-    evidence, space, timing,
+    configuration, evidence, space, timing,
     view::{ListedMember, View},
     world::{Blocker, Incarnation, Process, World, elapsed},
 };
@@ -66,6 +66,8 @@ fn remedy(world: &World, member: &Incarnation) -> String {
 
     if space::is_full(member) {
         space::remedy(world, member).to_owned()
+    } else if member.blocker == Some(Blocker::Unschedulable) && !configuration::is_rejected(world) {
+        "the update continues when a node fits; if none will, fix or revert the spec".to_owned()
     } else if start::stall(member).is_some() {
         "if the change caused that, revert the spec".to_owned()
     } else if lacks_leader {

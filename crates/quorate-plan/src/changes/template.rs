@@ -23,7 +23,7 @@ pub fn difference(world: &World, member: &Incarnation) -> Option<String> {
     if let Some(option) = options::difference(&member.options, &goal.configuration.options) {
         return Some(option);
     }
-    if returns_to_other_pod(&goal, member) {
+    if falls_back_to_other_pod(&goal, member) {
         return Some("the image or the Pod template".into());
     }
     if member.server_only != world.desired.server_only {
@@ -56,11 +56,11 @@ pub fn would_change(world: &World, config: &MemberConfig, member: &Incarnation) 
     let choice = configuration::choose(world, Subject::Existing(member));
     config.template != member.template()
         || drift_from(&choice, member).is_some()
-        || returns_to_other_pod(&choice, member)
+        || falls_back_to_other_pod(&choice, member)
 }
 
-/// Returns whether a member is due to go back to the known-good configuration, although the spec differs.
-pub fn is_returning(world: &World, member: &Incarnation) -> bool {
+/// Returns whether a member does not serve, and is due to get the other configuration outside a rolling update.
+pub fn is_falling_back(world: &World, member: &Incarnation) -> bool {
     let goal = configuration::goal(world, member);
     !goal.follows_spec && goal.configuration != member.configuration()
 }
@@ -73,7 +73,7 @@ fn drift_from<'m>(choice: &Choice, member: &'m Incarnation) -> Option<&'m Drift>
 }
 
 /// Only the spec's Pod settings can be applied in place. The platform reports a drift if they cannot.
-fn returns_to_other_pod(choice: &Choice, member: &Incarnation) -> bool {
+fn falls_back_to_other_pod(choice: &Choice, member: &Incarnation) -> bool {
     !choice.follows_spec && choice.configuration.pod != member.pod
 }
 

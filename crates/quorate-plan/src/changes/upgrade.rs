@@ -47,10 +47,22 @@ pub fn refusal(world: &World) -> Option<String> {
     Some(format!("spec.version is not applied to any member: {refused}"))
 }
 
-/// Returns whether the member would be the first to move to the minor version of `to`.
+/// Returns whether the cluster has to be prepared before the member moves to the minor version of `to`.
 pub fn needs_preparation(world: &World, member: &Incarnation, to: EtcdVersion) -> bool {
+    if world.record.cluster_id.is_none() || member.version.minor() == to.minor() {
+        return false;
+    }
+    if configuration::is_too_old(world, to) {
+        return true;
+    }
+
+    // While the last member of an upgrade serves, etcd is about to raise the cluster version.
+    if !configuration::is_open(member) && configuration::is_cluster_at(world, to) {
+        return false;
+    }
+
     let has_begun = world.incarnations.iter().any(|other| other.version.minor() == to.minor());
-    world.record.cluster_id.is_some() && member.version.minor() != to.minor() && !has_begun
+    !has_begun
 }
 
 /// Returns what must happen before the member moves to version `to`, or `None` if it can proceed.

@@ -1,21 +1,22 @@
 //! Chooses between the candidate and the known-good configuration.
 
 use super::{
-    health::{is_open, is_suspect},
-    standing::{
-        Standing, candidate, has_candidate, have_same_settings, is_rejected, is_testing_candidate,
-        is_unproven, known_good, last_failure, standing,
+    edit::{
+        Edit, admitted, candidate, edit, has_candidate, have_same_settings, is_testing_candidate, known_good,
+        last_failure, needed_by,
     },
+    health::{is_open, is_shut_off, is_suspect},
+    versions::{can_return, cluster_version, is_too_old},
 };
 use crate::{
     advisories::anonymous_access,
     name::MemberName,
     timing, tls_migration,
     transport::Transport,
-    version::{self, EtcdVersion},
+    version::EtcdVersion,
     world::{
         Configuration, ConfigurationRecord, Desired, FailureKind, Incarnation, MemberConfig, MemberTemplate,
-        Membership, World,
+        World,
     },
 };
 
@@ -65,15 +66,34 @@ pub fn goal(world: &World, member: &Incarnation) -> Choice {
     if member.has_unknown_template {
         return Choice::other(member.configuration());
     }
-    if !is_rejected(world) {
-        return candidate_for(world, member);
+    // The cluster version has risen while the member was going back. A downgrade needs this member to serve first.
+    if is_too_old(world, member.version)
+        && let Some(known_good) = known_good(world)
+    {
+        return Choice::other(known_good);
+    }
+
+    if edit(world).is_rejected() {
+        Choice::other(during_rejection(world, member))
+    } else {
+        candidate_for(world, member)
+    }
+}
+
+/// A member that serves keeps what it has. Any other member gets the configuration that has not just failed for it.
+fn during_rejection(world: &World, member: &Incarnation) -> Configuration {
+    if needed_by(world).any(|name| *name == member.name) {
+        if has_candidate(world, member) {
+            return member.configuration();
+        }
+        return candidate_for(world, member).configuration;
     }
 
     match known_good(world) {
         Some(known_good) if must_return(world, member) && can_return(world, member, known_good.version) => {
-            Choice::other(known_good)
+            known_good
         }
-        _ => Choice::other(member.configuration()),
+        _ => member.configuration(),
     }
 }
 
@@ -85,32 +105,22 @@ pub fn candidate_for(world: &World, member: &Incarnation) -> Choice {
 fn for_existing(world: &World, member: &Incarnation) -> Choice {
     // A running member has a trial of its own before it stops, and the edit may be the fix for a failing member.
     let can_wait_for_trial = !member.running() && !is_suspect(member);
-    if can_wait_for_trial && standing(world) == Standing::Untried {
+    if can_wait_for_trial && edit(world) == Edit::Untried {
         return Choice::other(member.configuration());
     }
 
     goal(world, member)
 }
 
-/// A member that serves is never restarted only to undo an edit.
 fn must_return(world: &World, member: &Incarnation) -> bool {
     let has_caused_rejection = last_failure(world)
         .is_some_and(|failure| failure.member == member.name && failure.kind != FailureKind::Trial);
-    is_suspect(member) || (has_caused_rejection && !is_open(member))
+    is_suspect(member) || is_shut_off(member) || (has_caused_rejection && !is_open(member))
 }
 
-/// etcd converts its data once every member has a new minor version. Until then, a member can go back.
-fn can_return(world: &World, member: &Incarnation, to: EtcdVersion) -> bool {
-    if member.version.minor() == to.minor() {
-        return true;
-    }
-
-    let has_quorum = matches!(world.membership, Membership::Known(_));
-    let is_still_in_use = world
-        .incarnations
-        .iter()
-        .any(|other| other.version.minor() == to.minor() && is_open(other));
-    has_quorum && is_still_in_use && version::transition(member.version, to).is_ok()
+/// Returns whether a new member has failed with the known-good configuration, so that the next one gets the candidate.
+fn is_needed_by_new_member(world: &World) -> bool {
+    needed_by(world).any(|name| admitted(world).all(|member| member.name != *name))
 }
 
 /// A new member gets the lowest version in the cluster, because versions change only through a rolling upgrade.
@@ -136,30 +146,46 @@ fn for_joining(world: &World, reserved: Option<&Incarnation>) -> Choice {
 }
 
 fn may_join_with_candidate(world: &World, reserved: Option<&Incarnation>) -> bool {
-    match standing(world) {
-        Standing::Untried => false,
-        Standing::Rejected => is_retry_on_new_volume(world),
-        Standing::Accepted if reserved.is_some_and(|member| has_candidate(world, member)) => true,
-        Standing::Accepted => {
-            !is_unproven(world) || !world.others(reserved).any(|other| is_testing_candidate(world, other))
+    match edit(world) {
+        Edit::Unchanged | Edit::Proven => true,
+        Edit::Unfit | Edit::Untried => false,
+        Edit::Rejected(_) => is_retry_on_new_volume(world) || is_needed_by_new_member(world),
+        Edit::Unproven => {
+            reserved.is_some_and(|member| has_candidate(world, member))
+                || !world.others(reserved).any(|other| is_testing_candidate(world, other))
         }
     }
 }
 
 /// Returns whether an administrator moves a member whose volume kept it from the nodes that the edit selects.
 pub fn is_retry_on_new_volume(world: &World) -> bool {
-    !world.desired.is_unfit()
+    edit(world) != Edit::Unfit
         && last_failure(world).is_some_and(|failure| failure.kind == FailureKind::Placement)
         && world.incarnations.iter().any(|member| member.replace_requested)
 }
 
-/// Restored data may need the spec's version or its memory limit, so the candidate comes first. A restore is no
-/// occasion for a retry.
+/// Restored data may need the spec's version or its memory limit, so the candidate comes first unless it has failed.
 fn for_founding(world: &World) -> Choice {
-    match known_good(world) {
-        Some(known_good) if is_rejected(world) || last_failure(world).is_some() => Choice::other(known_good),
-        _ => Choice::spec(world, world.desired.version),
+    let spec = Choice::spec(world, world.desired.version);
+    let Some(known_good) = known_good(world) else {
+        return spec;
+    };
+
+    if edit(world) == Edit::Unfit {
+        return Choice::other(known_good);
     }
+    if last_failure(world).is_none() || is_needed_by_new_member(world) || may_be_upgraded(world, &known_good)
+    {
+        return spec;
+    }
+
+    Choice::other(known_good)
+}
+
+/// Returns whether an upgrade has reached every member, and none reports whether etcd has raised the cluster version.
+fn may_be_upgraded(world: &World, known_good: &Configuration) -> bool {
+    let lowest = admitted(world).map(|member| member.version.minor()).min();
+    lowest > Some(known_good.version.minor()) && cluster_version(world).is_none()
 }
 
 fn for_adopted(world: &World, version: Option<EtcdVersion>) -> Choice {
@@ -218,8 +244,15 @@ pub fn build(
 /// a trial. `serverOnly` stays off, because authentication may be disabled in that data.
 pub fn for_restore(world: &World, transport: Transport) -> Vec<MemberConfig> {
     let mut configurations = vec![choose(world, Subject::Founding).configuration];
-    configurations.extend(known_good(world));
-    configurations.dedup();
+    let mut others = Vec::from_iter(known_good(world));
+    if edit(world) != Edit::Unfit {
+        others.push(candidate(world));
+    }
+    for other in others {
+        if !configurations.contains(&other) {
+            configurations.push(other);
+        }
+    }
 
     configurations
         .into_iter()

@@ -4,17 +4,31 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use crate::world::{Blocker, Incarnation, Process, World, elapsed};
+use crate::{
+    quorum::quorum,
+    world::{Blocker, DriftCause, Incarnation, Process, World, elapsed},
+};
 
 /// How long a platform may fail to start a member, for example to schedule its Pod or to find its image.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long a start may take that shows no error. Kubernetes waits six minutes before it detaches a volume by force.
+/// How long a start may take that shows no error. Kubernetes waits six minutes before it detaches a volume by force, and
+/// an autoscaler needs up to five minutes for a node.
 const SLOW_START_TIMEOUT: Duration = Duration::from_secs(600);
+/// How long the rest of a Pod may keep clients from a healthy etcd, while no other member serves them.
+const OUTAGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns whether a member serves, and nothing in its Pod keeps clients away.
 pub fn is_open(member: &Incarnation) -> bool {
-    let is_ready = member.report.as_ref().is_some_and(|report| report.ready);
-    member.running() && is_ready && member.closed.is_none()
+    is_etcd_ready(member) && member.closed.is_none()
+}
+
+/// Returns whether etcd is healthy, but something else in its Pod keeps clients away.
+pub fn is_shut_off(member: &Incarnation) -> bool {
+    is_etcd_ready(member) && member.closed.is_some()
+}
+
+fn is_etcd_ready(member: &Incarnation) -> bool {
+    member.running() && member.report.as_ref().is_some_and(|report| report.ready)
 }
 
 /// Returns whether a member is down in a way that its configuration could cause.
@@ -34,39 +48,82 @@ pub fn is_waiting_for_administrator(member: &Incarnation) -> bool {
     lacks_its_volume || matches!(member.blocker, Some(Blocker::Manual | Blocker::Stopped))
 }
 
-/// Returns whether a member has had its time to start, and has not come to serve.
+/// Returns whether a member has had its time to start with its configuration, and has not come to serve.
 pub fn has_failed(world: &World, member: &Incarnation, now: Timestamp) -> bool {
-    if world.silence(member).is_some() || is_waiting_for_administrator(member) {
+    // Such a Pod shows the state of the member's previous configuration.
+    let has_stale_pod = member
+        .drift
+        .as_ref()
+        .is_some_and(|drift| matches!(drift.cause, DriftCause::StalePod(_)));
+    if has_stale_pod || world.silence(member).is_some() || is_waiting_for_administrator(member) {
         return false;
     }
 
     match member.process {
         Process::NotStarted => false,
         Process::Exited { .. } => is_suspect(member),
-        Process::Blocked { at, .. } => is_suspect(member) && elapsed(at, now) >= start_timeout(member),
+        Process::Blocked { at, .. } => is_suspect(member) && elapsed(at, now) >= start_timeout(world, member),
         Process::Running { since } => never_becomes_ready(world, member, since, now),
     }
 }
 
-fn start_timeout(member: &Incarnation) -> Duration {
+fn start_timeout(world: &World, member: &Incarnation) -> Duration {
     if !member.supervised {
-        Duration::ZERO
-    } else if member.blocker == Some(Blocker::Infrastructure) {
-        SLOW_START_TIMEOUT
-    } else {
-        START_TIMEOUT
+        return Duration::ZERO;
+    }
+
+    match member.blocker {
+        Some(Blocker::Infrastructure) => SLOW_START_TIMEOUT,
+        Some(Blocker::Unschedulable) if can_wait_for_node(world, member) => SLOW_START_TIMEOUT,
+        _ => START_TIMEOUT,
     }
 }
 
+/// An edit may select nodes that an autoscaler has yet to add. The wait lasts only while other members serve the clients,
+/// and until the edit has been judged.
+fn can_wait_for_node(world: &World, member: &Incarnation) -> bool {
+    let is_in_cluster = world.incarnations.iter().any(|other| other.name == member.name);
+    let is_judged = world
+        .configurations
+        .candidate
+        .as_ref()
+        .is_some_and(|candidate| !candidate.has_passed_trial);
+
+    is_in_cluster && !is_judged && world.incarnations.iter().any(is_open)
+}
+
 fn never_becomes_ready(world: &World, member: &Incarnation, started: Timestamp, now: Timestamp) -> bool {
-    // Without a quorum, no configuration makes a member ready.
-    if is_open(member) || !world.incarnations.iter().any(is_open) {
+    if is_open(member) {
         return false;
     }
+
+    let timeout = if world.incarnations.iter().any(is_open) {
+        SLOW_START_TIMEOUT
+    } else if is_shut_off(member) {
+        OUTAGE_TIMEOUT
+    } else if member.draining.is_some() && could_have_quorum(world, now) {
+        SLOW_START_TIMEOUT
+    } else {
+        // Without a quorum, no configuration makes a member ready.
+        return false;
+    };
 
     // A recreated member stays drained until it serves.
     let Some(unready_since) = member.unready_since.or(member.draining_since()) else {
         return false;
     };
-    elapsed(unready_since.max(started), now) >= SLOW_START_TIMEOUT
+    elapsed(unready_since.max(started), now) >= timeout
+}
+
+/// Returns whether enough members for a quorum have run for longer than a large database takes to load.
+fn could_have_quorum(world: &World, now: Timestamp) -> bool {
+    let admitted = || world.incarnations.iter().filter(|member| member.admission.is_some());
+    let has_run_long = |member: &&Incarnation| match member.process {
+        Process::Running { since } => {
+            world.silence(member).is_none() && elapsed(since, now) >= SLOW_START_TIMEOUT
+        }
+        _ => false,
+    };
+
+    admitted().filter(has_run_long).count() >= quorum(admitted().count())
 }

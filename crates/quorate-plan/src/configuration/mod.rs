@@ -6,27 +6,33 @@
 //!   candidate, and makes it the known-good configuration when the rolling update is complete.
 //! * `choose` reads that record, and selects the configuration for every start and every new member.
 //!
+//! Trials and backoffs protect the members that serve clients. A member that cannot serve gets whichever configuration has
+//! not just failed for it, and in doubt the spec's.
+//!
 //! TLS settings and `serverOnly` are not part of a configuration, so they never fall back.
 
 mod choice;
+mod edit;
 mod health;
-mod standing;
+mod rejection;
+mod versions;
 
 pub(crate) use self::{
     choice::{
         Choice, Subject, build, candidate_for, choose, for_restart, goal, is_outdated_founder,
         is_retry_on_new_volume, is_usable_reservation,
     },
-    health::{has_failed, is_open, is_suspect},
-    standing::{
-        Standing, admitted, best_proven_member, candidate, has_candidate, is_edited, is_known_good,
-        is_testing_candidate, is_unproven, known_good, last_failure, matches_spec, recorded_candidate,
-        rejection, rejection_by_failure, standing,
+    edit::{
+        Edit, admitted, best_proven_member, candidate, edit, has_candidate, is_testing_candidate, known_good,
+        last_failure, matches_spec, needed_by, recorded_candidate,
     },
+    health::{has_failed, is_open, is_suspect},
+    rejection::{rejection, rejection_by_failure},
+    versions::{is_cluster_at, is_too_old},
 };
 pub use self::{
     choice::{assumed, for_restore, for_volume},
-    standing::{is_rejected, options_in_effect},
+    edit::{is_rejected, options_in_effect},
 };
 pub use crate::world::{
     Candidate, CandidateFailure, Configuration, ConfigurationRecord, FailureKind, MemberConfig, PodSettings,

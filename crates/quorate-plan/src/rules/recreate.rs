@@ -72,7 +72,14 @@ fn next_config(view: &View<'_>, entry: &ListedMember<'_>) -> Option<MemberConfig
 }
 
 fn is_next_in_line(view: &View<'_>, entry: &ListedMember<'_>, member: &Incarnation) -> bool {
-    template::is_returning(view.world, member) || roll::may_update_next(view, entry)
+    needs_other_configuration(view.world, member) || roll::may_update_next(view, entry)
+}
+
+/// Returns whether a member's configuration may be what keeps it down, and there is another one. Such a member has no
+/// clients to lose, so it waits for no other member.
+fn needs_other_configuration(world: &World, member: &Incarnation) -> bool {
+    let has_other = configuration::goal(world, member).configuration != member.configuration();
+    template::is_falling_back(world, member) || (configuration::is_suspect(member) && has_other)
 }
 
 /// Returns whether the platform can recreate a member, and the member could then start.
@@ -85,18 +92,19 @@ fn would_serve_again(member: &Incarnation) -> bool {
     member.data.started && !is_failing_to_start(member)
 }
 
-/// Returns what a member is recreated from next, but with the minor version that the member has.
+/// Returns what a member is recreated from next, with its own minor version or with the cluster's.
 fn next_without_quorum(world: &World, member: &Incarnation) -> Option<MemberConfig> {
     let config = template::next(world, member)?;
-    if config.version.minor() == member.version.minor() {
+    if config.version.minor() == member.version.minor() || configuration::is_cluster_at(world, config.version)
+    {
         return Some(config);
     }
 
     within_minor(world, config, member)
 }
 
-/// Recreates one member while there is no quorum, in case its configuration is the cause. The minor version is never
-/// changed.
+/// Recreates one member while there is no quorum, in case its configuration is the cause. No minor version change
+/// begins or continues.
 pub fn without_quorum(world: &World, now: Timestamp) -> Option<Decision> {
     let members: Vec<_> = world
         .incarnations
@@ -107,13 +115,9 @@ pub fn without_quorum(world: &World, now: Timestamp) -> Option<Decision> {
     let mut due = failing(world, &members, now).into_iter().chain(stuck(world, &members, now));
     let (member, config) = due.find_map(|member| Some((member, next_without_quorum(world, member)?)))?;
 
-    let action = if template::is_returning(world, member) {
-        format!("returning {} to the known-good configuration", member.name)
-    } else {
-        format!("recreating {} to apply the spec", member.name)
-    };
     let reason = format!(
-        "{action} ({}): {}",
+        "{} ({}): {}",
+        roll::recreate_action(world, member),
         difference(world, member).unwrap_or_default(),
         start::cause(member).unwrap_or_else(|| "it is running, but no quorum forms".into())
     );
@@ -123,51 +127,22 @@ pub fn without_quorum(world: &World, now: Timestamp) -> Option<Decision> {
     Some(Decision::act(operation, vec![step(member, config)], reason))
 }
 
-/// Returns the failing members that may be recreated, in order.
+/// Returns the failing members that may be recreated, in order. A change of TLS never falls back, so it reaches one
+/// member at a time, and any member with a lasting failure.
 fn failing<'a>(world: &World, members: &[&'a Incarnation], now: Timestamp) -> Vec<&'a Incarnation> {
-    let down: Vec<_> = members.iter().copied().filter(|member| is_down(member, now)).collect();
+    let down = || members.iter().copied().filter(|member| is_down(member, now));
 
-    if configuration::is_unproven(world) && members.iter().any(|member| is_about_to_test(world, member)) {
-        return Vec::new();
-    }
-
-    let mut due = if configuration::is_unproven(world) {
-        next_for_candidate(world, down)
-    } else {
-        next_for_known_good(world, &down, now)
-    };
-    due.retain(|member| is_failing_to_start(member) && stays_down(member, now));
-    due
-}
-
-fn is_about_to_test(world: &World, member: &Incarnation) -> bool {
-    member.process == Process::NotStarted && configuration::is_testing_candidate(world, member)
-}
-
-/// The edit may be bad too, so one member has to run with it before the next member follows. A retry begins with
-/// another member, because the last one may have a fault of its own.
-fn next_for_candidate<'a>(world: &World, mut down: Vec<&'a Incarnation>) -> Vec<&'a Incarnation> {
-    if let Some(testing) = down.iter().find(|member| configuration::is_testing_candidate(world, member)) {
-        return vec![testing];
-    }
-
-    match configuration::last_failure(world) {
-        Some(failure) => down.sort_by_key(|member| (member.name <= failure.member, &member.name)),
-        None => down.sort_by_key(|member| !is_reached_by_update(world, member)),
-    }
-    down
-}
-
-/// Other changes, such as those of TLS, also reach one member at a time. A member with a lasting failure does not wait.
-fn next_for_known_good<'a>(world: &World, down: &[&'a Incarnation], now: Timestamp) -> Vec<&'a Incarnation> {
-    let down = || down.iter().copied();
-    let returning = down().filter(|member| template::is_returning(world, member));
+    let misconfigured = down().filter(|member| needs_other_configuration(world, member));
     let next = down()
         .find(|member| is_reached_by_update(world, member))
         .or_else(|| down().find(|member| is_failing_to_start(member)));
     let lasting = down().filter(|member| has_lasting_failure(member, now));
 
-    returning.chain(next).chain(lasting).collect()
+    misconfigured
+        .chain(next)
+        .chain(lasting)
+        .filter(|member| is_failing_to_start(member) && stays_down(member, now))
+        .collect()
 }
 
 fn has_lasting_failure(member: &Incarnation, now: Timestamp) -> bool {

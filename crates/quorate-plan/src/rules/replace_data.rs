@@ -19,7 +19,7 @@ use crate::{
 
 /// Withdraws a refused request. A member that was refused its data is discarded first: after a crash between the two
 /// steps, a new member is refused again.
-pub fn withdraw(world: &World, _: Timestamp) -> Option<Decision> {
+pub fn withdraw(world: &World, now: Timestamp) -> Option<Decision> {
     let successor = world.successor.as_ref()?;
 
     let mut steps = Vec::new();
@@ -31,7 +31,7 @@ pub fn withdraw(world: &World, _: Timestamp) -> Option<Decision> {
             return None;
         };
         // Without previous members there is no cluster to go back to, so the request stays.
-        if world.incarnations.is_empty() {
+        if world.incarnations.is_empty() || needs_other_configuration(world, member, now) {
             return None;
         }
 
@@ -60,8 +60,7 @@ pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
         return Some(act(steps, "creating a member for the restored data"));
     };
 
-    let is_failing = configuration::is_suspect(member) || configuration::has_failed(world, member, now);
-    if is_failing && report.is_none() && configuration::is_outdated_founder(world, member) {
+    if report.is_none() && needs_other_configuration(world, member, now) {
         let steps = vec![Step::Discard { name: member.name.clone() }];
         let cause = start::cause(member).unwrap_or_else(|| "it is not becoming ready".into());
         return Some(act(steps, format!("recreating {} from another configuration: {cause}", member.name)));
@@ -95,6 +94,14 @@ pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
             start::decide(world, &[member], now).or_else(|| wait_without_quorum(world, member, now))
         }
     }
+}
+
+/// Returns whether the new member does not start, and another configuration is due for it.
+fn needs_other_configuration(world: &World, member: &Incarnation, now: Timestamp) -> bool {
+    let is_failing = configuration::is_suspect(member)
+        || configuration::has_failed(world, member, now)
+        || matches!(member.blocker, Some(Blocker::RestoreRefused(_)));
+    is_failing && configuration::is_outdated_founder(world, member)
 }
 
 fn wait_without_quorum(world: &World, member: &Incarnation, now: Timestamp) -> Option<Decision> {

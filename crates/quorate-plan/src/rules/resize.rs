@@ -15,7 +15,7 @@ use crate::{
     reason::Reason,
     step::Step,
     view::View,
-    world::{Change, Incarnation, World},
+    world::{Change, Incarnation, TrialError, World},
 };
 
 /// Removes one surplus voter. All surplus voters are drained together, so that clients move only once and
@@ -93,8 +93,9 @@ fn open_sole_voter(view: &View<'_>) -> Option<Decision> {
     if let Some(trial) = obstacles::trial(view.world, member, change.clone()) {
         return Some(Decision::trials(operation, vec![trial]));
     }
-    let has_passed_trial = view.world.trials.result(&member.name, &change) == Some(Ok(()));
-    if !has_passed_trial {
+    let may_proceed =
+        matches!(view.world.trials.result(&member.name, &change), Some(Ok(()) | Err(TrialError::Skipped)));
+    if !may_proceed {
         return None;
     }
 

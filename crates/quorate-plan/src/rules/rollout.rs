@@ -94,7 +94,7 @@ pub fn next(view: &View<'_>) -> Option<Decision> {
 pub fn wait_for_preparation(view: &View<'_>) -> Option<Decision> {
     let mut due = view.voters.iter().filter(|entry| is_due(view, entry));
     let Some(obstacle) = due.find_map(|entry| obstacles::to_restart(view, entry)) else {
-        let rejection = configuration::rejection_by_failure(view.world)?;
+        let rejection = configuration::rejection_by_failure(view.world, view.now)?;
         return Some(Decision::wait(WaitingOn::Preparation, None, rejection));
     };
 

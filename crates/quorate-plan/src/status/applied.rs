@@ -56,14 +56,16 @@ pub(super) fn spec_applied(view: &View<'_>) -> Fact {
         .chain(world.desired.not_applied().map(str::to_owned))
         .collect();
     if !not_applied.is_empty() {
-        not_applied.extend(configuration::rejection_by_failure(world));
+        not_applied.extend(configuration::rejection_by_failure(world, view.now));
         return Fact::new(SpecApplied, false, Reason::NotApplied, not_applied.join("; "));
     }
 
     if let Some(obstacle) = obstacles(world).find(|obstacle| !obstacle.is_transient) {
         return Fact::new(SpecApplied, false, Reason::CertificatesNotReady, obstacle.message);
     }
-    if let Some(reason) = configuration::rejection_by_failure(world).or_else(|| stall::stopped(view)) {
+    if let Some(reason) =
+        configuration::rejection_by_failure(world, view.now).or_else(|| stall::stopped(view))
+    {
         return Fact::new(SpecApplied, false, Reason::RolloutStopped, reason);
     }
 

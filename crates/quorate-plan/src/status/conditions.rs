@@ -253,7 +253,7 @@ fn progressing(view: &View<'_>, decision: &Decision, applied: &Fact) -> Fact {
         return Fact::new(Progressing, true, Reason::Operation(operation.kind), decision.reason());
     }
     if decision.waiting_on() == Some(WaitingOn::Preparation)
-        && let Some(rejection) = configuration::rejection_by_failure(view.world)
+        && let Some(rejection) = configuration::rejection_by_failure(view.world, view.now)
     {
         return Fact::new(Progressing, false, Reason::RolloutStopped, rejection);
     }

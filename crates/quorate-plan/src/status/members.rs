@@ -4,6 +4,7 @@ use super::{ClusterStatus, MemberStatus, Role};
 use crate::{
     Incarnation, Membership, Process, Report, World,
     changes::start,
+    configuration,
     join::JoinPhase,
     links,
     view::{ListedMember, View},
@@ -128,13 +129,24 @@ fn from_incarnation(world: &World, member: &Incarnation) -> MemberStatus {
         name: member.name.0.clone(),
         role: Role::Unstarted.to_string(),
         ready: false,
-        version: Some(report.map_or_else(|| member.version.to_string(), |report| report.version.clone())),
+        version: version(world, member),
         peer_url: member.peer_url.clone(),
         client_url: member.client_url.clone(),
         node: member.node.clone(),
         message: problem(world, member),
         ..from_report(report)
     }
+}
+
+/// Returns the version that a member runs or has run. A version that was only requested may not even exist.
+fn version(world: &World, member: &Incarnation) -> Option<String> {
+    if let Some(report) = &member.report {
+        return Some(report.version.clone());
+    }
+
+    let has_served =
+        configuration::known_good(world).is_none_or(|known_good| known_good.version == member.version);
+    has_served.then(|| member.version.to_string())
 }
 
 fn from_report(report: Option<&Report>) -> MemberStatus {

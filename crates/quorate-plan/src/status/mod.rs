@@ -33,7 +33,7 @@ pub use self::{
 };
 use super::{
     Decision, Incarnation, MemberName, Membership, Side, World, backups::VerifiedBackup,
-    certificates::Source, changes::template, configuration, join::Join, rules::authorities, view::View,
+    certificates::Source, changes::roll, join::Join, rules::authorities, view::View,
 };
 
 /// The condition of a hibernating cluster.
@@ -360,13 +360,7 @@ fn side_status(view: &View<'_>, side: Side) -> Option<SideStatus> {
 
 /// Returns whether a member matches the current spec, including its placement and storage.
 fn is_updated(world: &World, member: &Incarnation) -> bool {
-    let lacks_rejected_edit =
-        configuration::is_rejected(world) && !configuration::matches_spec(world, member);
-
-    !lacks_rejected_edit
-        && template::difference(world, member).is_none()
-        && member.misplaced.is_none()
-        && member.in_place.due.is_none()
+    roll::is_updated(world, member) && member.misplaced.is_none()
 }
 
 /// Returns the members that clients may be routed to: all voters that are not drained. Each member's own

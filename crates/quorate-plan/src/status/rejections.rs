@@ -63,7 +63,7 @@ pub(crate) fn all(world: &World, decision: &Decision, now: Timestamp) -> Vec<Rej
     }
 
     let Some(view) = confirmed_view(world, now) else {
-        if let Some(cause) = configuration::rejection(world) {
+        if let Some(cause) = configuration::rejection(world, now) {
             rejections.push(Rejection::new(RejectionKind::Update, cause));
         }
         return rejections;
@@ -117,7 +117,7 @@ fn blocked_voters<'a>(view: &View<'a>, decision: &Decision) -> Vec<(&'a Incarnat
 
 /// Returns why the rolling update cannot proceed.
 fn rejected_update(view: &View<'_>, blocked_voters: &[(&Incarnation, String)]) -> Option<String> {
-    if let Some(cause) = configuration::rejection(view.world) {
+    if let Some(cause) = configuration::rejection(view.world, view.now) {
         return Some(cause);
     }
 

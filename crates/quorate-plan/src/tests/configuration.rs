@@ -6,19 +6,19 @@ use crate::{
     Successor, Transport, Trial, TrialError, Trials, World, configuration, review,
 };
 
-const EDITED: Option<i64> = Some(7);
+pub(super) const EDITED: Option<i64> = Some(7);
 
-type Outcome = fn(&MemberConfig) -> Result<(), TrialError>;
-const PASSES: Outcome = |_| Ok(());
+pub(super) type Outcome = fn(&MemberConfig) -> Result<(), TrialError>;
+pub(super) const PASSES: Outcome = |_| Ok(());
 const TIMES_OUT: Outcome = |_| Err(TrialError::Unknown("timed out".into()));
 const MEMBER_FAILS: Outcome = |_| Err(TrialError::Rejected("the disk is full".into()));
-const EDIT_FAILS: Outcome = |config| match config.options.snapshot_count {
+pub(super) const EDIT_FAILS: Outcome = |config| match config.options.snapshot_count {
     EDITED => Err(TrialError::Rejected("a wrong flag".into())),
     _ => Ok(()),
 };
 
 /// Reviews the world `seconds` from now, as the reconciler does.
-fn reviewed_after(seconds: i64, mut world: World, outcome: Outcome) -> World {
+pub(super) fn reviewed_after(seconds: i64, mut world: World, outcome: Outcome) -> World {
     world.trials = Trials::default();
     loop {
         match review(&world, ago(-seconds)) {
@@ -38,23 +38,23 @@ fn reviewed_after(seconds: i64, mut world: World, outcome: Outcome) -> World {
     }
 }
 
-fn reviewed(world: World, outcome: Outcome) -> World {
+pub(super) fn reviewed(world: World, outcome: Outcome) -> World {
     reviewed_after(0, world, outcome)
 }
 
-fn edited(world: World, outcome: Outcome) -> World {
+pub(super) fn edited(world: World, outcome: Outcome) -> World {
     reviewed(world.with(|world| world.desired.options.snapshot_count = EDITED), outcome)
 }
 
-fn with_edit(member: &mut Incarnation) {
+pub(super) fn with_edit(member: &mut Incarnation) {
     member.options.snapshot_count = EDITED;
 }
 
-fn all_crashing(world: World) -> World {
+pub(super) fn all_crashing(world: World) -> World {
     (1..=3).fold(world.no_quorum(), |world, serial| world.exited(serial, 9, 100, ""))
 }
 
-fn restoring(world: World) -> World {
+pub(super) fn restoring(world: World) -> World {
     world.with(|world| {
         world.on_kubernetes("demo.svc");
         world.desired.restores = true;
@@ -118,17 +118,6 @@ fn a_stopped_member_gets_no_rejected_edit() {
     ]);
 }
 
-/// Simulator seed 637.
-#[test]
-fn a_failing_voter_waits_for_a_learner_that_has_the_edit() {
-    let world = edited(cluster(2, 3).learner(3, true), PASSES).change(3, with_edit).no_quorum();
-    let world = world
-        .exited(2, 3, 100, "")
-        .change(3, |member| member.process = Process::NotStarted);
-
-    assert_eq!(world.decision_summary(), "Start 2, Start 3");
-}
-
 #[test]
 fn a_member_that_fails_with_an_edit_returns() {
     let failed = || {
@@ -149,18 +138,6 @@ fn a_member_that_fails_with_an_edit_returns() {
         assert_eq!(returned.decide().steps(), []);
         assert_eq!(returned.status().updated_members, 0);
     }
-}
-
-#[test]
-fn a_member_returns_to_a_minor_version_only_while_another_member_runs_it() {
-    let upgraded = |member: &mut Incarnation| member.version = "3.7.5".parse().unwrap();
-    let upgrade =
-        reviewed(cluster(3, 3).with(|world| world.desired.version = "3.7.5".parse().unwrap()), PASSES);
-    let first = upgrade.change(2, upgraded).drained(2).exited(2, 2, 100, "");
-    let last = first.clone().change(1, upgraded).change(3, upgraded);
-
-    assert_eq!(reviewed(first, PASSES).template().version, version());
-    assert_eq!(reviewed(last, PASSES).decision_summary(), "Start 2");
 }
 
 #[test]
@@ -192,6 +169,23 @@ fn a_rejection_is_retried_with_a_backoff() {
 }
 
 #[test]
+fn a_skipped_trial_holds_up_no_edit_and_lifts_no_rejection() {
+    const IS_SKIPPED: Outcome = |_| Err(TrialError::Skipped);
+    assert_eq!(edited(cluster(3, 5), IS_SKIPPED).template().options.snapshot_count, EDITED);
+
+    let retried = reviewed_after(3600, edited(cluster(3, 3), EDIT_FAILS), IS_SKIPPED);
+    assert!(configuration::is_rejected(&retried));
+    assert_eq!(retried.decide().steps(), []);
+}
+
+#[test]
+fn a_rejection_names_the_time_of_its_retry() {
+    let message = edited(cluster(3, 3), EDIT_FAILS).condition("SpecApplied").message;
+
+    assert!(message.contains(&format!("is retried at {}", ago(-5))), "{message}");
+}
+
+#[test]
 fn a_retry_that_may_fail_a_member_waits_for_a_repair() {
     let failed = edited(cluster(3, 3), PASSES)
         .change(2, with_edit)
@@ -205,12 +199,13 @@ fn a_retry_that_may_fail_a_member_waits_for_a_repair() {
 
     assert!(is_retried(cluster(3, 3)));
     assert!(!is_retried(cluster(3, 3).dead(3).emptied(3)));
+    assert!(!is_retried(cluster(3, 3).exited(3, 2, 100, "")));
     assert!(!is_retried(cluster(2, 3)));
     assert!(!is_retried(cluster(2, 3).learner(3, true)));
 }
 
 #[test]
-fn restored_data_gets_no_rejected_edit_even_if_no_member_is_left() {
+fn restored_data_gets_the_known_good_configuration_before_a_rejected_edit_even_if_no_member_is_left() {
     let choices = |world: &World| {
         Vec::from_iter(
             configuration::for_restore(world, Transport::default())
@@ -224,7 +219,7 @@ fn restored_data_gets_no_rejected_edit_even_if_no_member_is_left() {
     let emptied = reviewed_after(3600, emptied, PASSES);
 
     assert_eq!(choices(&edited(cluster(3, 3), PASSES)), [EDITED, None]);
-    assert_eq!(choices(&emptied), [None]);
+    assert_eq!(choices(&emptied), [None, EDITED]);
     assert_eq!(restoring(emptied).template().options.snapshot_count, None);
 }
 
@@ -253,7 +248,7 @@ fn only_a_requested_move_retries_a_pod_that_found_no_node_beside_its_volume() {
         member.drift = None;
         member.supervised = true;
         member.blocker = Some(Blocker::Unschedulable);
-        member.process = Process::Blocked { why: "no node fits".into(), at: ago(61) };
+        member.process = Process::Blocked { why: "no node fits".into(), at: ago(601) };
     });
     let pending = reviewed(pending, PASSES);
     let returned = World { configurations: pending.configurations.clone(), ..before };

@@ -17,6 +17,7 @@ mod moves;
 mod nodes;
 mod old_members;
 mod order;
+mod outages;
 mod planned;
 mod platforms;
 mod preparing;

@@ -267,7 +267,7 @@ fn without_a_quorum_members_restart_with_their_current_template() {
     check([
         ("both are started on what they have", down(), "Start 1, Start 2"),
         ("one fails with that: it alone is changed", down().exited(2, 2, 100, ""), "Renew 2"),
-        ("no other before it runs", down().exited(1, 2, 100, "").change(2, changed), "Start 1, Start 2"),
+        ("it waits for no other", down().exited(1, 2, 100, "").change(2, changed), "Renew 1"),
     ]);
 }
 

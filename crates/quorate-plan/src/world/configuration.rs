@@ -1,6 +1,6 @@
 //! What members are built from, and what a cluster remembers about that. [`crate::configuration`] has the rules.
 
-use std::{ops::Deref, time::Duration};
+use std::{collections::BTreeSet, ops::Deref, time::Duration};
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -96,6 +96,10 @@ pub struct Candidate {
     /// The last failure. It is kept during a retry, for the backoff.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<CandidateFailure>,
+    /// The members that get the configuration although it is rejected, because they have failed without it since they last
+    /// failed with it. A member that was discarded for that reason stays listed until a new member takes its place.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub needed_by: BTreeSet<MemberName>,
 }
 
 /// Why a candidate was rejected.
@@ -120,9 +124,8 @@ pub enum FailureKind {
     /// A trial has failed, and no member was changed.
     Trial,
     /// A member has failed with the candidate.
+    #[serde(alias = "Inconclusive")]
     Member,
     /// No node has accepted a member's Pod together with its volume. A member with a new volume may find a node.
     Placement,
-    /// A member has failed with the candidate, and then with the known-good configuration too.
-    Inconclusive,
 }

@@ -17,7 +17,7 @@ pub enum Change {
     Replace(MemberConfig),
 }
 
-/// Why a trial has not passed. The voter keeps serving in all cases.
+/// Why a trial has not passed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TrialError {
     /// The change would fail.
@@ -26,14 +26,19 @@ pub enum TrialError {
     NoRoom(String),
     /// The trial timed out or could not run, so the next one may pass.
     Unknown(String),
+    /// All other checks have passed, but no second etcd could start without endangering the member. That may never change,
+    /// so the change proceeds, and the first member shows whether it works. Such a trial lifts no rejection.
+    Skipped,
 }
 
 impl std::error::Error for TrialError {}
 
 impl fmt::Display for TrialError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (Self::Rejected(cause) | Self::NoRoom(cause) | Self::Unknown(cause)) = self;
-        f.write_str(cause)
+        match self {
+            Self::Rejected(cause) | Self::NoRoom(cause) | Self::Unknown(cause) => f.write_str(cause),
+            Self::Skipped => f.write_str("no second etcd could start for the trial"),
+        }
     }
 }
 

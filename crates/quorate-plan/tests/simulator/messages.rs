@@ -57,8 +57,11 @@ fn messages(world: &mut World) -> Vec<&mut String> {
             .finished
             .iter_mut()
             .filter_map(|trial| trial.result.as_mut().err())
-            .map(|(TrialError::Rejected(cause) | TrialError::NoRoom(cause) | TrialError::Unknown(cause))| {
-                cause
+            .filter_map(|error| match error {
+                TrialError::Rejected(cause) | TrialError::NoRoom(cause) | TrialError::Unknown(cause) => {
+                    Some(cause)
+                }
+                TrialError::Skipped => None,
             }),
     );
     all.extend(world.hosts.iter_mut().filter_map(|host| host.trouble.as_mut()));

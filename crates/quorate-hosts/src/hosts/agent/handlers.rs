@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use jiff::Timestamp;
+use quorate_plan::TrialError;
 use quorate_util::files;
 use serde_json::{Value, to_value};
 use tokio::time::Instant;
@@ -13,7 +14,7 @@ use crate::{
         error::{HostsError, Result},
         listen::ListenFile,
         platform::HostsPlatform,
-        protocol::{AgentView, Order, Request},
+        protocol::{AgentView, Order, Report, Request},
         stored_state::{Replica, Uncommitted},
     },
     process::requests,
@@ -33,9 +34,10 @@ impl Agent {
             Request::Order(agent, replica, order) => {
                 // If the order is for another agent, the report tells the caller which agent it reached.
                 if agent == self.id() {
-                    self.execute_order(*replica, order).await?;
+                    to_value(self.execute_order(*replica, order).await?)
+                } else {
+                    to_value(self.report())
                 }
-                to_value(self.report())
             }
             Request::Wish(change) => {
                 to_value(leading.ok_or(HostsError::NotLeading)?.request_change(change).await?)
@@ -97,7 +99,7 @@ impl Agent {
         Some(known)
     }
 
-    async fn execute_order(&self, replica: Replica, order: Order) -> Result<()> {
+    async fn execute_order(&self, replica: Replica, order: Order) -> Result<Report> {
         if let Some(known) = self.replica() {
             let cluster = &known.register.cluster;
             if cluster.uid != replica.register.cluster.uid {
@@ -123,24 +125,29 @@ impl Agent {
 
         self.merge_state(replica);
 
+        let mut has_skipped_trial = false;
         match order {
-            Order::Follow => Ok(()),
-            Order::Keep => self.save(),
+            Order::Follow => {}
+            Order::Keep => self.save()?,
             Order::WriteCredentials => {
                 self.save()?;
                 self.distribute_credentials().await;
                 self.share_credentials();
-                Ok(())
             }
             Order::Start(name) => {
                 self.to_start.replace(Some(name));
-                self.reconcile_member().await
+                self.reconcile_member().await?;
             }
-            Order::Restart(name) => self.restart(&name, None).await,
-            Order::Recreate(name, template) => self.restart(&name, Some(&template)).await,
-            Order::Try(trial) => Box::pin(self.run_trial(*trial)).await,
-            Order::Snapshot(name, to) => Ok(self.members.snapshot(self.check_own_member(&name)?, to)?),
+            Order::Restart(name) => self.restart(&name, None).await?,
+            Order::Recreate(name, template) => self.restart(&name, Some(&template)).await?,
+            Order::Try(trial) => match Box::pin(self.run_trial(*trial)).await? {
+                Err(TrialError::Skipped) => has_skipped_trial = true,
+                result => result?,
+            },
+            Order::Snapshot(name, to) => self.members.snapshot(self.check_own_member(&name)?, to)?,
         }
+
+        Ok(Report { has_skipped_trial, ..self.report() })
     }
 
     async fn down(&self, down: bool) -> Result<()> {

@@ -57,6 +57,7 @@ impl Agent {
             database_revision: None,
             certificate_faults: Sides { peer: peer.shortcoming, client: client.shortcoming },
             runs_trials: true,
+            has_skipped_trial: false,
             tracks_configurations: true,
             tries_stores: true,
             uncommitted_generation: self

@@ -1,7 +1,7 @@
 //! Tries a change for the leading agent, while the member keeps serving.
 
 use quorate_etcd::Endpoint;
-use quorate_plan::MemberTemplate;
+use quorate_plan::{MemberTemplate, TrialError};
 
 use super::Agent;
 use crate::{
@@ -10,10 +10,11 @@ use crate::{
 };
 
 impl Agent {
-    pub(super) async fn run_trial(&self, trial: Trial) -> Result<()> {
+    /// Returns the result of a trial, or the error that kept this agent from beginning it.
+    pub(super) async fn run_trial(&self, trial: Trial) -> Result<std::result::Result<(), TrialError>> {
         // No start follows the stop, and the fault may be the very reason for the maintenance.
         if matches!(trial, Trial::Restart(..)) && self.stays_stopped() {
-            return Ok(());
+            return Ok(Err(TrialError::Skipped));
         }
 
         // This also restores CA files that were deleted.
@@ -23,19 +24,18 @@ impl Agent {
         match trial {
             Trial::Restart(name, template) => {
                 self.check_own_member(&name)?;
-                self.members.try_restart(&name, &template, self.desired_site()).await?;
+                Ok(self.members.try_restart(&name, &template, self.desired_site()).await)
             }
             Trial::Successor(template, bytes) => {
                 // A manually started member has no directory here.
                 let member_dir = self.member().map(|name| self.dir.member(&name));
                 let working_dir = member_dir.as_ref().map_or(self.dir.root(), |dir| dir.root());
-                self.members.try_successor(&template, bytes, working_dir).await?;
+                Ok(self.members.try_successor(&template, bytes, working_dir).await)
             }
             Trial::Authority(side, id) => {
-                self.members.try_authority(side, &id, self.other_member().as_ref()).await??;
+                Ok(self.members.try_authority(side, &id, self.other_member().as_ref()).await?)
             }
         }
-        Ok(())
     }
 
     pub(super) async fn try_first_member(&self, template: &MemberTemplate) -> Result<()> {

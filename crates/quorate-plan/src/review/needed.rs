@@ -1,0 +1,97 @@
+//! Keeps [`Candidate::needed_by`] up to date, so that no backoff keeps a member down.
+//!
+//! The known-good configuration can stop working, for example when its node pool is removed. A member that fails with both
+//! configurations gets them in turn, until one of them works.
+
+use std::collections::BTreeSet;
+
+use jiff::Timestamp;
+
+use super::{Review, all_members, record, with_candidate};
+use crate::{
+    changes::obstacles,
+    configuration::{admitted, has_candidate, has_failed, is_open, recorded_candidate},
+    evidence,
+    name::MemberName,
+    space,
+    world::{Blocker, Candidate, Incarnation, Process, TrialError, World},
+};
+
+/// After this many exits in a row, a member leaves a configuration that has served for one that has been rejected. With
+/// the kubelet's delays and with Quorate's, that takes about half a minute.
+const SUPERVISED_EXITS: u32 = 3;
+const EXITS: u32 = 6;
+
+/// Returns the next step toward a list that matches the observation of a rejected candidate.
+pub(super) fn review(world: &World, now: Timestamp) -> Option<Review> {
+    let recorded = recorded_candidate(world)?;
+    let is_gone = |name: &MemberName| all_members(world).all(|member| member.name != *name);
+    let mut discarded: BTreeSet<_> =
+        recorded.needed_by.iter().filter(|name| is_gone(name)).cloned().collect();
+
+    let mut needed_by = BTreeSet::new();
+    for member in all_members(world) {
+        let was_listed = recorded.needed_by.contains(&member.name);
+
+        if has_candidate(world, member) {
+            let is_in_place_of_discarded =
+                !was_listed && !is_admitted(world, member) && discarded.pop_first().is_some();
+            if (was_listed || is_in_place_of_discarded) && !has_failed(world, member, now) {
+                needed_by.insert(member.name.clone());
+            }
+            continue;
+        }
+
+        if !may_need_candidate(world, member, now) {
+            continue;
+        }
+        if !was_listed && is_admitted(world, member) {
+            let change = with_candidate(world, member);
+            match world.trials.result(&member.name, &change) {
+                None => return obstacles::trial(world, member, change).map(Review::Try),
+                Some(Err(TrialError::Rejected(_))) => continue,
+                Some(_) => {}
+            }
+        }
+        needed_by.insert(member.name.clone());
+    }
+
+    let is_complete = world.successor.is_none()
+        && world.incarnations.len() >= world.desired_size()
+        && world.incarnations.iter().all(is_open);
+    if !is_complete {
+        needed_by.append(&mut discarded);
+    }
+
+    (needed_by != recorded.needed_by).then(|| record(world, Candidate { needed_by, ..recorded.clone() }))
+}
+
+fn is_admitted(world: &World, member: &Incarnation) -> bool {
+    admitted(world).any(|other| other.name == member.name)
+}
+
+/// Returns whether a member has failed without the candidate, and its configuration may be the cause.
+fn may_need_candidate(world: &World, member: &Incarnation, now: Timestamp) -> bool {
+    if member.has_unknown_template || has_own_fault(member) {
+        return false;
+    }
+    if matches!(member.blocker, Some(Blocker::RestoreRefused(_))) {
+        return member.version.minor() < world.desired.version.minor();
+    }
+
+    let is_lasting = match member.process {
+        Process::Exited { failures, .. } if member.supervised => failures >= SUPERVISED_EXITS,
+        Process::Exited { failures, .. } => failures >= EXITS,
+        _ => true,
+    };
+    is_lasting && has_failed(world, member, now)
+}
+
+/// No configuration repairs these faults, and recreating the member would erase the evidence that its repair needs.
+fn has_own_fault(member: &Incarnation) -> bool {
+    member.data_loss_evidence().is_some()
+        || member.data.risk().is_some()
+        || member.replace_requested
+        || space::is_full(member)
+        || member.crash_loop_log().is_some_and(evidence::reports_divergence)
+}
