@@ -45,6 +45,7 @@ pub fn incarnation(facts: &Facts<'_>) -> Incarnation {
         node_failed: false,
         clock_offset: facts.ahead,
         readiness_observed_at: facts.seen,
+        obstructed_since: None,
         formed: facts.formed,
         peers_placed: facts.peers_placed,
         volume_gone: facts.volume_gone,

@@ -33,6 +33,16 @@ groups:
       summary: 'etcd cluster {{ $labels.etcd_cluster }}{{ with $labels.etcd_namespace }} in {{ . }}{{ end }} has no leader'
       description: 'No member has reported a leader and the cluster has not been available for 2 minutes. Check the nodes or hosts, the network and the disks. A new cluster that has not formed also triggers this alert.'
       runbook_url: docs/runbooks/EtcdNoLeader.md
+  # A crash-looping sidecar makes its Pod ready for a moment at each restart, which would reset a pending alert.
+  - alert: EtcdUnavailable
+    expr: >-
+      count_over_time((max by (etcd_namespace, etcd_cluster) (quorate_cluster_condition{condition="Available"}) == 0
+      and max by (etcd_namespace, etcd_cluster) (quorate_cluster_has_leader) == 1)[5m:15s]) > 8
+    labels: {severity: critical}
+    annotations:
+      summary: 'etcd cluster {{ $labels.etcd_cluster }}{{ with $labels.etcd_namespace }} in {{ . }}{{ end }} cannot serve clients'
+      description: 'The cluster has a leader, but was not available for 2 of the last 5 minutes, for example because no Pod is ready or the CORRUPT alarm is raised. Check the Available condition.'
+      runbook_url: docs/runbooks/EtcdUnavailable.md
   - alert: EtcdMemberDown
     expr: >-
       max by (etcd_namespace, etcd_cluster, etcd_member) (quorate_member_ready) == 0

@@ -60,6 +60,38 @@ tests:
   - {series: 'quorate_cluster_condition{etcd_namespace="prod", etcd_cluster="demo", condition="Available"}', values: '1x10'}
   alert_rule_test:
   - {eval_time: 10m, alertname: EtcdNoLeader}
+- name: etcd has a leader, but no Pod is ready for ten minutes
+  interval: 30s
+  input_series:
+  - {series: 'quorate_cluster_condition{etcd_namespace="prod", etcd_cluster="demo", condition="Available"}', values: '1x1 0x19 1x20'}
+  - {series: 'quorate_cluster_has_leader{etcd_namespace="prod", etcd_cluster="demo"}', values: '1x42'}
+  alert_rule_test:
+  - {eval_time: 2m, alertname: EtcdUnavailable}
+  - {eval_time: 10m, alertname: EtcdNoLeader}
+  - eval_time: 3m
+    alertname: EtcdUnavailable
+    exp_alerts:
+    - exp_labels: {etcd_namespace: prod, etcd_cluster: demo, severity: critical}
+      exp_annotations:
+        summary: 'etcd cluster demo in prod cannot serve clients'
+        description: 'The cluster has a leader, but was not available for 2 of the last 5 minutes, for example because no Pod is ready or the CORRUPT alarm is raised. Check the Available condition.'
+        runbook_url: docs/runbooks/EtcdUnavailable.md
+  - {eval_time: 14m, alertname: EtcdUnavailable}
+- name: a crash-looping sidecar makes a Pod ready every two minutes
+  interval: 30s
+  input_series:
+  - {series: 'quorate_cluster_condition{etcd_namespace="prod", etcd_cluster="demo", condition="Available"}', values: '1 0 0 0 1 0 0 0 1 0 0 0 1 0 0 0 1'}
+  - {series: 'quorate_cluster_has_leader{etcd_namespace="prod", etcd_cluster="demo"}', values: '1x16'}
+  promql_expr_test:
+  - {eval_time: 8m, expr: 'count(ALERTS{alertname="EtcdUnavailable", alertstate="firing"})', exp_samples: [{value: 1}]}
+- name: the leader returns after an outage, a moment before the first Pod is ready
+  interval: 30s
+  input_series:
+  - {series: 'quorate_cluster_condition{etcd_namespace="prod", etcd_cluster="demo", condition="Available"}', values: '0x20 1x10'}
+  - {series: 'quorate_cluster_has_leader{etcd_namespace="prod", etcd_cluster="demo"}', values: '0x19 1x11'}
+  alert_rule_test:
+  - {eval_time: 9m, alertname: EtcdUnavailable}
+  - {eval_time: 11m, alertname: EtcdUnavailable}
 - name: a member stays down
   interval: 1m
   input_series:

@@ -11,7 +11,7 @@ use quorate_member::{
         protocol::{CERTIFICATES, VOLUME},
     },
 };
-use quorate_plan::status::{ClusterStatus, ConditionType};
+use quorate_plan::status::{ClusterStatus, quorum_serves};
 
 use crate::{cache::cached::MemberView, platform::incarnation, render};
 
@@ -34,7 +34,7 @@ pub fn for_member(object: &EtcdMember, status: &ClusterStatus, pod: Option<&Pod>
     let addresses = Addresses { listen_client_url, ..defaults };
 
     // The guard skips the initial corruption check if it cannot reach a quorum of its peers.
-    let checks_corruption = !has_started || status.holds(ConditionType::Available);
+    let checks_corruption = !has_started || quorum_serves(status);
     let data_dir = Path::new(VOLUME).join("data");
     let certificates = Path::new(CERTIFICATES);
     Some(guard::flags(

@@ -9,7 +9,7 @@ use quorate_backup::survivors::{Candidate, Survivors, narrow};
 use quorate_plan::{
     MemberName,
     restore::{Losses, Refusal},
-    status::{ClusterStatus, ConditionType, LossesStatus, RestorePhase},
+    status::{ClusterStatus, ConditionType, LossesStatus, RestorePhase, quorum_serves},
 };
 
 use super::{
@@ -105,7 +105,7 @@ fn check_recovery(
     let name = cluster.name_any();
     let refusal = |reason: &str| AdminError::Refused(format!("cannot recover EtcdCluster {name}: {reason}"));
 
-    if status.holds(ConditionType::Available) {
+    if quorum_serves(status) {
         return Err(Refusal::Serving(name).into());
     }
     if status.joining().is_some() {

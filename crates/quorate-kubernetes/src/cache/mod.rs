@@ -5,6 +5,7 @@ pub mod cached;
 pub(crate) mod managed_fields;
 pub(crate) mod partial_types;
 pub(crate) mod pod_progress;
+mod pod_readiness;
 pub(crate) mod pod_resources;
 pub(crate) mod pod_wait;
 pub mod store;

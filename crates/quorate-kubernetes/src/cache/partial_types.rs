@@ -29,6 +29,13 @@ pub struct PodSpec {
     pub tolerations: Vec<serde_json::Value>,
     pub containers: Vec<Container>,
     pub volumes: Vec<Volume>,
+    pub readiness_gates: Vec<ReadinessGate>,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct ReadinessGate {
+    pub condition_type: String,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]

@@ -1,4 +1,4 @@
-//! The state of a Pod's CPU and memory. It is cached beside [`PodView`], which the library has released.
+//! The state of a Pod's CPU and memory, and the other facts that are cached beside [`PodView`], which the library has released.
 
 use jiff::Timestamp;
 use kube::ResourceExt;
@@ -7,11 +7,12 @@ use serde::{Deserialize, Serialize};
 use super::{
     cached::PodView,
     partial_types::{Container, Pod, Resources},
+    pod_readiness::obstructed_since,
     store::{Entry, erase},
 };
 use crate::labels;
 
-/// The state of a Pod's CPU and memory.
+/// The facts about a Pod that [`PodView`] lacks.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(from = "Pod")]
 pub(crate) struct PodResources {
@@ -23,6 +24,8 @@ pub(crate) struct PodResources {
     pub resize: Option<Resize>,
     /// Why the containers do not have the resources of the Pod's spec, regardless of who requested those.
     pub unapplied: Option<String>,
+    /// Since when something other than the operator's readiness gate has kept the Pod unready.
+    pub obstructed_since: Option<Timestamp>,
 }
 
 /// The value of the annotation [`labels::RESIZED`]. Earlier releases wrote `true`, which is read as the default.
@@ -51,6 +54,7 @@ impl PodResources {
                 .collect(),
             resize: resize.map(|text| serde_json::from_str(text).unwrap_or_default()),
             unapplied: unapplied(pod),
+            obstructed_since: obstructed_since(pod),
         }
     }
 }

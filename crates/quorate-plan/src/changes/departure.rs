@@ -86,9 +86,9 @@ pub fn prepare(view: &View<'_>, entry: &ListedMember<'_>, purpose: Purpose, caus
     // A member that receives no client traffic can go without disturbing clients, and changing it may be
     // what lets the other members receive traffic again.
     if member.closed.is_none()
-        && let Some((remaining, reason)) = reconnect_delay(view, member, purpose)
+        && let Some(wait) = wait_for_other_members(view, entry, member, purpose)
     {
-        return Some(wait_for_clients(operation(view, entry, purpose), remaining, reason));
+        return Some(wait);
     }
 
     yield_to_comparison(view, entry, operation(view, entry, purpose), cause)
@@ -121,7 +121,8 @@ fn prepare_restart(
     obstacles::missing_trials(view, entry)
 }
 
-/// Returns the next step of draining a member, or `None` once its clients have had time to move.
+/// Returns the next step of draining a member, or `None` once its clients have had time to move. A closed member has
+/// none, and is drained only so that it gets none in the meantime.
 fn drain_clients(
     view: &View<'_>,
     member: &Incarnation,
@@ -132,6 +133,10 @@ fn drain_clients(
         let drain = Step::Drain { name: member.name.clone() };
         return Some(Decision::act(operation, vec![drain], format!("{cause}; draining its clients first")));
     };
+
+    if member.closed.is_some() {
+        return None;
+    }
 
     let Some(propagated_at) = draining.spread else {
         let reason = format!("{cause}; waiting until clients are no longer routed to it");
@@ -234,36 +239,52 @@ pub fn await_comparison(
     Some(wait_for_comparison(operation(view, entry, purpose), cause))
 }
 
-/// Returns the remaining time and a reason to wait if another voter came back so recently that its clients
-/// may not have reconnected yet.
-fn reconnect_delay(view: &View<'_>, leaving: &Incarnation, purpose: Purpose) -> Option<(Duration, String)> {
-    // Another member may stay closed to clients indefinitely. A drained member that is being scaled in need
-    // not wait for that, and a member that lost its data must not. For those, only the start times of closed
-    // members count.
-    let is_drained_for_scale_in = purpose == Purpose::ScaleIn && leaving.draining.is_some();
-    let ignores_closed_members = is_drained_for_scale_in || leaving.data_loss_evidence().is_some();
+/// Returns a wait while another voter takes no clients, or came back so recently that its clients may not have
+/// reconnected yet.
+fn wait_for_other_members(
+    view: &View<'_>,
+    entry: &ListedMember<'_>,
+    leaving: &Incarnation,
+    purpose: Purpose,
+) -> Option<Decision> {
+    let operation = operation(view, entry, purpose);
 
     // The removal follows the promotion at once, so the successor's start counts while it is still a learner. The
     // successor has no clients that could reconnect, and those of the drained voter have already moved.
     let is_handover = purpose == Purpose::Move && leaving.draining.is_some();
     let others: Vec<_> = view
         .listed_members()
-        .filter(|entry| is_handover || !entry.listed.learner)
-        .filter(|entry| !entry.is(&leaving.name))
+        .filter(|other| is_handover || !other.listed.learner)
+        .filter(|other| !other.is(&leaving.name))
         .collect();
+    let members = || others.iter().filter_map(|other| other.incarnation);
+
+    // Another member may stay closed to clients indefinitely. A drained member that is being scaled in need
+    // not wait for that, and an unhealthy member must not.
+    let is_drained_for_scale_in = purpose == Purpose::ScaleIn && leaving.draining.is_some();
+    let ignores_closed_members = is_handover || is_drained_for_scale_in || !entry.is_healthy(view.world);
+    if !ignores_closed_members
+        && let Some(closed) = members().find(|member| member.running() && member.closed.is_some())
+    {
+        let reason = format!(
+            "waiting before taking down {}, because clients are not routed to {}",
+            leaving.name, closed.name
+        );
+        // A member that the operation does not name gets its clients back, and the closed member can go first.
+        return Some(wait_for_clients(Operation::on_cluster(operation.kind), RECHECK_INTERVAL, reason));
+    }
 
     // The clients of a member that is not in service yet have nowhere to go.
     if leaving.draining.is_none()
-        && !ignores_closed_members
-        && let Some(cause) = others.iter().find_map(|entry| links::hold(view, entry))
+        && leaving.data_loss_evidence().is_none()
+        && let Some(cause) = others.iter().find_map(|other| links::hold(view, other))
     {
         let reason = format!("waiting before taking down {}, because {cause}", leaving.name);
-        return Some((RECHECK_INTERVAL, reason));
+        return Some(wait_for_clients(operation, RECHECK_INTERVAL, reason));
     }
 
-    let ages = others.iter().filter_map(|entry| {
-        let member = entry.incarnation?;
-        let counts_only_start = is_handover || (ignores_closed_members && member.closed.is_some());
+    let ages = members().filter_map(|member| {
+        let counts_only_start = is_handover || member.closed.is_some();
         Some((&member.name, waited(back_since(member, counts_only_start)?, view.now)))
     });
     let (name, age) = ages.min_by_key(|(_, age)| *age)?;
@@ -273,7 +294,7 @@ fn reconnect_delay(view: &View<'_>, leaving: &Incarnation, purpose: Purpose) -> 
     }
 
     let reason = format!("waiting for clients to reconnect to {name} before taking down {}", leaving.name);
-    Some((remaining, reason))
+    Some(wait_for_clients(operation, remaining, reason))
 }
 
 /// Returns when a running member started or got its clients back, whichever is later.

@@ -30,8 +30,7 @@ fn next_to_remove<'v, 'a>(view: &View<'a>, voters: &[&'v ListedMember<'a>]) -> O
         (
             entry.is_healthy(view.world),
             member.is_none_or(|member| member.data.risk().is_none()),
-            // Drained comes before closed. A drained member no longer counts as closed, and would otherwise
-            // be kept after all.
+            // Drained comes before closed, so that a removal that has begun is finished.
             !entry.is_drained(),
             // While a closed member stays, its clients never reconnect, which blocks the removal of any other
             // member.

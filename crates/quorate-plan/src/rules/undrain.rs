@@ -6,6 +6,7 @@ use crate::{
     name::MemberName,
     step::Step,
     view::View,
+    world::Incarnation,
 };
 
 /// Undrains a member that has restarted or is no longer due to go down. This happens once the member is
@@ -15,10 +16,14 @@ pub fn decide(view: &View<'_>, decision: &Decision) -> Option<Decision> {
         .operation()
         .map(|operation| leaving_members(view, operation))
         .unwrap_or_default();
+    let is_waiting = decision.waiting_on().is_some();
     let member = view
         .healthy()
         .filter_map(|entry| entry.incarnation)
-        .find(|member| member.draining.is_some() && !leaving.contains(&&member.name))?;
+        .filter(|member| member.draining.is_some())
+        .find(|member| {
+            !leaving.contains(&&member.name) || (is_waiting && is_needed_by_clients(view, member))
+        })?;
 
     // In these states, no change is made other than starting members.
     if view.world.desired.paused || view.majority_data_lost() {
@@ -34,6 +39,16 @@ pub fn decide(view: &View<'_>, decision: &Decision) -> Option<Decision> {
         vec![Step::Undrain { name: member.name.clone() }],
         format!("routing clients to {} again", member.name),
     ))
+}
+
+/// Returns whether only the drain of `member` keeps clients from a cluster whose other healthy voters are all closed.
+fn is_needed_by_clients(view: &View<'_>, member: &Incarnation) -> bool {
+    let others: Vec<_> = view.healthy().filter(|entry| !entry.is(&member.name)).collect();
+    let are_all_closed = others
+        .iter()
+        .all(|entry| entry.incarnation.is_some_and(|other| other.closed.is_some()));
+
+    member.closed.is_none() && !others.is_empty() && are_all_closed
 }
 
 /// Returns the members that `operation` keeps drained.

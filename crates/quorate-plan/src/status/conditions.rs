@@ -42,15 +42,23 @@ const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(30);
 /// The alarm that etcd raises when it detects that a member's data differs from that of its peers.
 const CORRUPT: &str = "CORRUPT";
 
-/// `was_applied` is whether the previous status reported this generation of the spec as applied, and
-/// `was_stopped` whether it reported a stop on request or preceded a restore.
+/// What the previous status reported.
+#[derive(Clone, Copy)]
+pub(super) struct Previous {
+    /// This generation of the spec was applied.
+    pub was_applied: bool,
+    /// The members were stopped on request, or a restore has followed.
+    pub was_stopped: bool,
+    /// The cluster had yet to take its first clients.
+    pub was_forming: bool,
+}
+
 pub(super) fn all(
     view: &View<'_>,
     is_confirmed: bool,
     decision: &Decision,
     status: &ClusterStatus,
-    was_applied: bool,
-    was_stopped: bool,
+    Previous { was_applied, was_stopped, was_forming }: Previous,
     now: Timestamp,
 ) -> Vec<Fact> {
     if let Some(facts) = inactive(view, now) {
@@ -65,7 +73,7 @@ pub(super) fn all(
 
     let mut applied = spec_applied(view);
     let degraded = degraded(view, &lost, decision, now);
-    let available = available(view, is_confirmed, &lost);
+    let available = available(view, is_confirmed, &lost, was_forming || was_stopped);
     let ready = ready(view, status, decision, [&available, &applied, &degraded]);
 
     // `Ready` gives its own reasons for an unfinished change, so it is computed first.
@@ -212,7 +220,7 @@ fn ready_when_idle(view: &View<'_>, status: &ClusterStatus) -> Fact {
     Fact::new(Ready, true, Reason::AllMembersReady, summary)
 }
 
-fn available(view: &View<'_>, is_confirmed: bool, lost: &Fact) -> Fact {
+fn available(view: &View<'_>, is_confirmed: bool, lost: &Fact, was_forming: bool) -> Fact {
     if view.world.record.cluster_id.is_none() {
         return Fact::new(Available, false, Reason::Forming, "the cluster has not formed yet");
     }
@@ -223,6 +231,10 @@ fn available(view: &View<'_>, is_confirmed: bool, lost: &Fact) -> Fact {
 
     let serving = view.voters.iter().filter(|entry| entry.is_serving(view.world)).count();
     if is_confirmed && serving >= quorum(view.voters.len()) {
+        if !view.voters.iter().any(|entry| takes_clients(view.world, entry)) {
+            return without_endpoints(view, was_forming);
+        }
+
         let message = format!("{serving} of {} voters are serving linearizable reads", view.voters.len());
         return Fact::new(Available, true, Reason::QuorumServes, message);
     }
@@ -241,6 +253,36 @@ fn available(view: &View<'_>, is_confirmed: bool, lost: &Fact) -> Fact {
         }
         None => Fact::new(Available, false, Reason::NoLeader, lost.message.clone()),
     }
+}
+
+/// Returns whether a voter serves, and clients can find it. Only Kubernetes has a Service in between.
+fn takes_clients(world: &World, entry: &ListedMember<'_>) -> bool {
+    if !entry.is_serving(world) {
+        return false;
+    }
+    // The clients of a source member connect to it directly.
+    let Some(member) = entry.incarnation else {
+        return true;
+    };
+
+    let is_withdrawn = world.platform == PlatformKind::Kubernetes && member.draining.is_some();
+    member.closed.is_none() && member.unready_since.is_none() && !is_withdrawn
+}
+
+/// Returns the `Available` condition of a cluster that has a quorum, but no member that takes clients.
+fn without_endpoints(view: &View<'_>, was_forming: bool) -> Fact {
+    let causes: Vec<_> = view
+        .voters
+        .iter()
+        .filter_map(|entry| entry.incarnation)
+        .filter_map(|member| Some(format!("; {}: {}", member.name, member.closed.as_ref()?)))
+        .collect();
+    if was_forming && causes.is_empty() {
+        return Fact::new(Available, false, Reason::Forming, "waiting for the first member to take clients");
+    }
+
+    let message = format!("etcd has a quorum, but the client Service has no ready Pod{}", causes.concat());
+    Fact::new(Available, false, Reason::MembersNotReady, message)
 }
 
 fn progressing(view: &View<'_>, decision: &Decision, applied: &Fact) -> Fact {

@@ -28,7 +28,7 @@ pub use self::{
         AddedStatus, DecisionStatus, LossesStatus, RestorePhase, RestoreStatus, Status, StepStatus, Survivor,
     },
     optional::{OptionalPart, add_failures},
-    typed::{ConditionType, Reason, Role},
+    typed::{ConditionType, Reason, Role, quorum_serves},
     unobserved::{MAX_AGE, unobserved, with_age},
 };
 use super::{
@@ -264,9 +264,11 @@ pub fn describe(
         world.restored.is_some() && previous.is_none_or(|previous| previous.cluster_id != status.cluster_id);
     let was_asleep =
         previous.is_some_and(|previous| previous.reason(ConditionType::QuorumLost) == Some(Reason::Asleep));
-    let was_stopped = was_restored || was_asleep;
+    let was_forming =
+        previous.is_some_and(|previous| previous.reason(ConditionType::Available) == Some(Reason::Forming));
+    let before = conditions::Previous { was_applied, was_stopped: was_restored || was_asleep, was_forming };
 
-    let facts = conditions::all(&view, is_confirmed, decision, &status, was_applied, was_stopped, now);
+    let facts = conditions::all(&view, is_confirmed, decision, &status, before, now);
     status.conditions = facts
         .into_iter()
         .map(|fact| fact.into_condition(generation, previous, now))

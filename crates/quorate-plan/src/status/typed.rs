@@ -14,7 +14,7 @@ named_enum! {
     pub enum ConditionType {
         /// All desired members are ready, and the spec is applied.
         Ready,
-        /// A quorum serves requests.
+        /// A client can be served, through the client Service on Kubernetes.
         Available,
         /// An operation is in progress.
         Progressing,
@@ -107,6 +107,12 @@ impl ClusterStatus {
             _ => false,
         }
     }
+}
+
+/// Returns whether etcd serves requests at the members' own addresses, even if the client Service has no ready Pod.
+pub fn quorum_serves(status: &ClusterStatus) -> bool {
+    status.holds(ConditionType::Available)
+        || status.reason(ConditionType::Available) == Some(Reason::MembersNotReady)
 }
 
 impl Condition {

@@ -2,6 +2,7 @@
 
 mod advisories;
 mod auth;
+mod available;
 mod bootstrap;
 pub(crate) mod builder;
 mod comparing;

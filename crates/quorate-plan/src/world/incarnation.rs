@@ -74,7 +74,7 @@ pub struct Incarnation {
     /// Whether the data is stored in the Pod, so that recreating the member loses it.
     pub ephemeral: bool,
     /// Why clients are not routed to the member although etcd may be healthy, for example because a sidecar
-    /// is not ready.
+    /// is not ready. A drain is no such cause, and does not hide one.
     pub closed: Option<String>,
     /// Whether the member's Pod has yet to get its readiness gate opened.
     pub awaits_service: bool,

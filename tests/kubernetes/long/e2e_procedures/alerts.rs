@@ -94,6 +94,7 @@ fn clear_a_corrupt_alarm(site: &Site) {
         .unwrap();
     drop(client);
     site.wait_for_reason("Available", "AlarmActive");
+    site.terminal.diagnose("EtcdUnavailable", "CORRUPT");
     let status = site.terminal.set("MEMBER", &member).step(CORRUPT, "quorate status");
     assert!(status.lines().any(|line| line.contains("CORRUPT") && line.contains(&member)));
     site.terminal.step(CORRUPT, "quorate replace");

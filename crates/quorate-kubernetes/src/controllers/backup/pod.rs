@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use kube::{Resource, ResourceExt};
 use quorate_api::{EtcdBackup, EtcdBackupStatus, EtcdCluster};
-use quorate_plan::status::ConditionType;
+use quorate_plan::status::quorum_serves;
 use tracing::info;
 
 use super::{
@@ -177,14 +177,14 @@ async fn create_pod(backup: &EtcdBackup, caches: &Caches<'_>) -> Result<Stage, C
     }
 }
 
-/// Returns `None` unless the cluster is available.
+/// Returns `None` unless a quorum serves.
 fn render_pod(
     backup: &EtcdBackup,
     cluster: &EtcdCluster,
     caches: &Caches<'_>,
 ) -> Option<Result<Pod, RenderError>> {
     let status = cluster.status.as_ref()?;
-    if published_id(cluster).is_none() || !status.holds(ConditionType::Available) {
+    if published_id(cluster).is_none() || !quorum_serves(status) {
         return None;
     }
 

@@ -13,7 +13,13 @@ use quorate_backup::{
     recorder_state::{self, RecorderCheck},
 };
 use quorate_etcd::http::Http;
-use quorate_plan::{Scheme, backlog::Backlog, backups::Recording, elapsed, status::ConditionType};
+use quorate_plan::{
+    Scheme,
+    backlog::Backlog,
+    backups::Recording,
+    elapsed,
+    status::{ConditionType, quorum_serves},
+};
 use tracing::{info, warn};
 
 use super::{
@@ -264,7 +270,7 @@ pub(super) async fn reconcile(
         return Ok(policy.map(|_| Recording::Fails(reason.to_owned())));
     }
 
-    let is_serving = holds(ConditionType::Available) && published_id(cluster).is_some();
+    let is_serving = cluster.status.as_ref().is_some_and(quorum_serves) && published_id(cluster).is_some();
     if cluster.spec.paused || cluster.spec.asleep || !is_serving {
         if policy.is_none() {
             return Ok(None);

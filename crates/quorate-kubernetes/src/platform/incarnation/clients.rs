@@ -46,16 +46,22 @@ pub fn returned(facts: &Facts<'_>) -> Option<Timestamp> {
     }
 }
 
-/// How long a Pod may stay unready after its readiness gate opens before this is reported.
+/// How long a Pod may stay unready for another cause than its readiness gate before this is reported.
 const READY_GRACE_PERIOD: Duration = Duration::from_secs(10);
 
-/// Returns why a Pod is unready although its readiness gate is open, for example because of another container
-/// or another gate.
+/// Returns why a Pod is unready regardless of its readiness gate, for example because of another container or another
+/// gate.
 pub fn closed(facts: &Facts<'_>) -> Option<String> {
-    let pod = facts.pod.filter(|pod| !pod.identity.deleting && pod.in_service == Some(true))?;
+    let pod = facts.pod.filter(|pod| !pod.identity.deleting)?;
     let Readiness { is: is_ready, since, why: reason } = &pod.ready;
-    let opened_at = (*since).max(pod.in_service_since)?;
-    if *is_ready || elapsed(opened_at, facts.now) < READY_GRACE_PERIOD {
+
+    let obstructed_since = facts.obstructed_since.map(|since| to_operator_clock(facts, since));
+    let unready_with_open_gate = match pod.in_service {
+        Some(true) => (*since).max(pod.in_service_since),
+        Some(false) | None => None,
+    };
+    let closed_at = obstructed_since.into_iter().chain(unready_with_open_gate).min()?;
+    if *is_ready || elapsed(closed_at, facts.now) < READY_GRACE_PERIOD {
         return None;
     }
 

@@ -29,6 +29,7 @@ struct Fixture {
     volume_gone: Option<String>,
     pod_wait: Option<PodWait>,
     seen: Option<Timestamp>,
+    obstructed_since: Option<Timestamp>,
 }
 
 fn fixture() -> Fixture {
@@ -67,6 +68,7 @@ fn fixture() -> Fixture {
         volume_gone: None,
         pod_wait: None,
         seen: None,
+        obstructed_since: None,
     }
 }
 
@@ -81,6 +83,7 @@ fn observed(change: impl FnOnce(&mut Fixture)) -> Incarnation {
         guard: fixture.guard.as_ref(),
         clock_offset: None,
         readiness_observed_at: fixture.seen,
+        obstructed_since: fixture.obstructed_since,
         formed: true,
         peers_placed: true,
         volume_gone: fixture.volume_gone.as_deref(),
@@ -290,6 +293,24 @@ fn a_pod_that_a_sidecar_keeps_unready_is_reported() {
     });
     assert_eq!(fresh.closed, None, "its gate was opened a moment ago");
     assert_eq!(fresh.returned, Some(at(NOW)), "the next member to stop must wait for its clients");
+}
+
+#[test]
+fn a_member_stays_closed_through_a_drain() {
+    for (in_service, obstructed_since, expected) in [
+        (Some(false), "2026-01-01T00:00:10Z", true),
+        (Some(true), "2026-01-01T00:00:10Z", true),
+        (None, "2026-01-01T00:00:10Z", true),
+        (Some(false), "2026-01-01T00:00:55Z", false),
+    ] {
+        let member = observed(|fixture| {
+            fixture.obstructed_since = Some(at(obstructed_since));
+            let pod = fixture.pod.as_mut().unwrap();
+            pod.in_service = in_service;
+            pod.in_service_since = in_service.map(|_| at(NOW));
+        });
+        assert_eq!(member.closed.is_some(), expected, "{in_service:?} since {obstructed_since}");
+    }
 }
 
 #[test]
