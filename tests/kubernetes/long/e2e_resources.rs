@@ -322,6 +322,69 @@ fn a_manual_resize_that_the_node_defers_restarts_no_member() {
     assert_eq!(reason(), "Deferred");
 }
 
+/// Binds each member's volume to the node of its Pod, like a local volume. Returns the memory of such a node in KiB.
+fn bind_volumes_to_nodes(namespace: &TestNamespace) -> u64 {
+    let get = |kind: &str, name: &str, field: &str| {
+        namespace
+            .kubectl
+            .must(&["get", kind, name, &format!("--output=jsonpath={{{field}}}")], "")
+    };
+
+    let mut node = String::new();
+    for name in namespace.names() {
+        node = get("pod", &name, ".spec.nodeName");
+        let on_node = json!({"key": "kubernetes.io/hostname", "operator": "In", "values": [node]});
+        let affinity = json!({"required": {"nodeSelectorTerms": [{"matchExpressions": [on_node]}]}});
+        let patch = json!({"spec": {"nodeAffinity": affinity}}).to_string();
+        namespace
+            .kubectl
+            .must(&["patch", "pv", &get("pvc", &name, ".spec.volumeName"), "--patch", &patch], "");
+    }
+
+    get("node", &node, ".status.allocatable.memory")
+        .trim_end_matches("Ki")
+        .parse()
+        .unwrap()
+}
+
+#[test]
+fn an_edit_that_needs_a_new_pod_stops_no_member_on_a_local_volume_without_room() {
+    const LIMITED: &str = "requests: {memory: 128Mi}, limits: {memory: 512Mi}";
+    let namespace = cluster("quorate-no-room", LIMITED);
+    let memory = bind_volumes_to_nodes(&namespace);
+    let pods = namespace.pod_uids();
+
+    // The kubelet defers a request for all of the node's memory, and twice as much can never fit.
+    for (case, resources, pod_fields) in [
+        ("a resize", format!("requests: {{memory: {memory}Ki}}, limits: {{memory: {memory}Ki}}"), ""),
+        ("without the limit", format!("requests: {{memory: {memory}Ki}}"), ""),
+        ("larger than the node", format!("requests: {{memory: {}Ki}}", 2 * memory), ""),
+        (
+            "with another field",
+            format!("requests: {{memory: {memory}Ki}}"),
+            "terminationGracePeriodSeconds: 31, ",
+        ),
+    ] {
+        let template = with_resources(&resources).replace("{spec: {", &format!("{{spec: {{{pod_fields}"));
+        namespace.apply("demo", &format!("size: 3\n{template}"));
+        let stopped = namespace.wait_up_to("demo", case, SECONDS(360), |status| {
+            assert_eq!(namespace.pod_uids(), pods, "{case}: a Pod was deleted");
+            status
+                .get(ConditionType::SpecApplied)
+                .is_some_and(|found| found.message.contains("a node without room"))
+        });
+        println!("{case}: the update stopped after {stopped:?}");
+
+        assert_recovers(&namespace, LIMITED);
+        let requests = "--output=jsonpath={.items[*].spec.containers[0].resources.requests.memory}";
+        assert_eq!(namespace.kubectl.must(&["get", "pods", requests], ""), "128Mi 128Mi 128Mi", "{case}");
+        assert_eq!(namespace.pod_uids(), pods, "{case}");
+    }
+
+    assert_recovers(&namespace, "requests: {memory: 160Mi}");
+    assert!(namespace.pod_uids().iter().all(|uid| !pods.contains(uid)), "an edit that fits gets new Pods");
+}
+
 #[test]
 fn a_mistyped_cpu_limit_reaches_one_member() {
     let namespace = cluster("quorate-mistyped", "limits: {cpu: 2}");

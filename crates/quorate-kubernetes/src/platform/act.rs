@@ -143,11 +143,11 @@ impl Platform for KubernetesPlatform {
 
     async fn prepare(&self, member: &Incarnation, change: &Change) -> Result<(), TrialError> {
         let coverage = Box::pin(self.try_change(member, change)).await.map_err(classify)?;
+        Box::pin(self.check_room(member, change)).await?;
 
-        match Box::pin(self.lack_of_room(member, change)).await.map_err(classify)? {
-            Some(cause) => Err(TrialError::NoRoom(cause)),
-            None if coverage == Coverage::WithoutEtcd => Err(TrialError::Skipped),
-            None => Ok(()),
+        match coverage {
+            Coverage::Complete => Ok(()),
+            Coverage::WithoutEtcd => Err(TrialError::Skipped),
         }
     }
 

@@ -21,7 +21,10 @@ use crate::{
     cache::cached::MemberView,
     error::{GuardError, KubernetesError, unworkable},
     labels, render,
-    resources::references,
+    resources::{
+        references,
+        reserve::{Reservation, Room},
+    },
 };
 
 /// How much of a trial has run.
@@ -120,34 +123,50 @@ impl KubernetesPlatform {
         Err(refusal.into())
     }
 
-    /// Returns why the spec's CPU and memory do not fit on the only node that a member's next Pod could use.
-    pub(super) async fn lack_of_room(
+    /// Checks that the spec's CPU and memory fit on the node of a member whose next Pod could use no other.
+    pub(super) async fn check_room(&self, observed: &Incarnation, change: &Change) -> Result<(), TrialError> {
+        match self.room_on_own_node(observed, change).await.map_err(classify)? {
+            Room::NotLacking => Ok(()),
+            Room::Lacking(cause) => Err(TrialError::NoRoom(format!(
+                "its volume binds it to a node without room ({cause}); free room there, or run `quorate replace {}`",
+                observed.name
+            ))),
+            Room::Unknown => Err(TrialError::Unknown(
+                "the kubelet has not confirmed that its node has room for the higher requests".into(),
+            )),
+        }
+    }
+
+    async fn room_on_own_node(
         &self,
         observed: &Incarnation,
         change: &Change,
-    ) -> Result<Option<String>, KubernetesError> {
+    ) -> Result<Room, KubernetesError> {
         let parsed = self.parsed()?;
         let name = &observed.name;
         let follows_spec =
             matches!(change, Change::Restart(config) if config.pod() == parsed.desired.pod.as_ref());
         if !follows_spec || !is_serving(observed) {
-            return Ok(None);
+            return Ok(Room::NotLacking);
         }
 
         let member = self.objects.existing_member(name)?;
         let Some((pod, pvc)) = self.objects.pod(&name.0).zip(self.objects.pvc(&name.0)) else {
-            return Ok(None);
+            return Ok(Room::NotLacking);
         };
-        let Some(cause) = self.in_place.missing_capacity(&member, &pod, &parsed.cluster) else {
-            return Ok(None);
-        };
+        let desired = parsed.cluster.spec.pod_template.as_ref();
+        let reservation = Reservation { objects: &self.objects, member: &member, desired };
+
+        // Without a drift, the update in place is still to make the request.
+        let is_premature = observed.drift.is_none() && !reservation.is_requested(&pod);
+        if is_premature || reservation.outstanding(&pod).is_empty() {
+            return Ok(Room::NotLacking);
+        }
         if !volumes::is_local(&self.objects.writer, &pvc).await? {
-            return Ok(None);
+            return Ok(Room::NotLacking);
         }
 
-        Ok(Some(format!(
-            "its volume binds it to a node without room ({cause}); free room there, or run `quorate replace {name}`"
-        )))
+        Ok(reservation.make(&pod).await?)
     }
 
     /// Tries a member's next options in its current Pod. That requires the same image, volumes and environment.

@@ -226,12 +226,7 @@ pub fn differ_in_place(old: Option<&Value>, new: Option<&Value>) -> bool {
 /// Only CPU and memory can. If `resizePolicy` requires a container restart, the change is left to a rolling
 /// update, which restarts one member at a time.
 fn resizable(container: &Value) -> Option<&Value> {
-    let policies = container.get("resizePolicy").and_then(Value::as_array);
-    let needs_restart = policies
-        .into_iter()
-        .flatten()
-        .any(|policy| policy.get("restartPolicy").and_then(Value::as_str) == Some("RestartContainer"));
-    if needs_restart {
+    if restarts_on_resize(container) {
         return None;
     }
 
@@ -240,6 +235,14 @@ fn resizable(container: &Value) -> Option<&Value> {
         (field == "requests" || field == "limits") && has_only_cpu_and_memory(amounts)
     });
     is_resizable.then_some(resources)
+}
+
+pub(super) fn restarts_on_resize(container: &Value) -> bool {
+    let policies = container.get("resizePolicy").and_then(Value::as_array);
+    policies
+        .into_iter()
+        .flatten()
+        .any(|policy| policy.get("restartPolicy").and_then(Value::as_str) == Some("RestartContainer"))
 }
 
 fn has_only_cpu_and_memory(amounts: &Value) -> bool {

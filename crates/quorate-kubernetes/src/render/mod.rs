@@ -23,6 +23,7 @@ mod probes;
 mod pull;
 mod pvc;
 mod requests;
+mod reservation;
 mod reserved;
 mod restore;
 mod secret;
@@ -50,6 +51,7 @@ pub use pod::{assignment, etcd_path, existing_client_listen, literal, pod, pod_f
 pub use pull::ImagePull;
 pub use pvc::{deletes_pvcs_with, pvc, pvc_metadata, transport_annotation};
 pub(crate) use requests::ResourceDefaults;
+pub(crate) use reservation::reservation;
 pub use reserved::{ignored, ignored_of_service};
 pub use restore::{RestoreRequest, first_data, lineage, succeeds};
 pub(crate) use restore::{last_restore, selection};

@@ -3,4 +3,5 @@
 pub(crate) mod adopt;
 pub(crate) mod ensure;
 pub(crate) mod references;
+pub(crate) mod reserve;
 pub(crate) mod update_in_place;

@@ -29,7 +29,7 @@ use crate::{
 /// The pause after an update whose outcome is unknown. A webhook that times out must not hold up repairs.
 const RETRY_INTERVAL: Duration = Duration::from_secs(15);
 /// How long the kubelet may take to confirm a resize.
-const RESIZE_TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const RESIZE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Updates running Pods in place.
 ///
@@ -51,8 +51,6 @@ struct Refusal {
     desired: InPlaceFields,
     /// The API server's error.
     reason: String,
-    /// Whether the Pod's node is too small for the update.
-    exceeds_node: bool,
 }
 
 impl InPlaceUpdates {
@@ -134,7 +132,6 @@ impl InPlaceUpdates {
             pod: pod.identity.uid.clone(),
             desired: InPlaceFields::of(cluster.spec.pod_template.as_ref()),
             reason: error.to_string(),
-            exceeds_node: error.exceeds_node(),
         };
         self.refusals.lock().insert(member.identity.name.clone(), refusal);
     }
@@ -171,30 +168,6 @@ impl InPlaceUpdates {
             .obstacle(member, pod, &desired)
             .or_else(|| overdue_resize(member, pod, &state, cluster))?;
         Some(format!("podTemplate cannot be applied to the running Pod: {reason}"))
-    }
-
-    /// Returns why the CPU and memory of the spec do not fit on the Pod's node, if the operator's resize has shown that.
-    pub(crate) fn missing_capacity(
-        &self,
-        member: &MemberView,
-        pod: &PodView,
-        cluster: &EtcdCluster,
-    ) -> Option<String> {
-        let desired = InPlaceFields::of(cluster.spec.pod_template.as_ref());
-        if let Some(refusal) = self.refusal(member, pod, &desired) {
-            return refusal.exceeds_node.then_some(refusal.reason);
-        }
-
-        let is_own_resize = !needs_resize(pod, cluster) && !unrecorded_containers(member, pod).is_empty();
-        if !is_own_resize {
-            return None;
-        }
-
-        // Before Kubernetes 1.36, only the message tells a node that is too small from the other causes of `Infeasible`,
-        // such as a static CPU policy, with which a new Pod works.
-        let (reason, message) = pod.unresized.as_ref()?;
-        let lacks_capacity = reason == "Deferred" || message.contains("enough capacity");
-        lacks_capacity.then(|| message.clone())
     }
 
     /// Returns why it is useless to request an update of this Pod.

@@ -9,4 +9,5 @@ mod lifecycle;
 mod loss;
 mod storage;
 mod tls;
+mod unready_pods;
 mod velero;
