@@ -36,6 +36,7 @@ pub struct Contents {
 }
 
 /// How a client identifies itself.
+#[derive(Clone)]
 pub enum Login {
     None,
     Password {

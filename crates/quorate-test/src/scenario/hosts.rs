@@ -1,7 +1,13 @@
 //! How the scenario operates a cluster on hosts: from a workstation, without root.
 
-use std::{fs, path::PathBuf, process::Output};
+use std::{
+    fs,
+    net::{IpAddr, SocketAddr},
+    path::PathBuf,
+    process::Output,
+};
 
+use quorate_api::manifest::hosts::DEFAULT_PORT;
 use quorate_hosts::hosts::{
     admin::{Admin, published_status},
     host_dir::HostDir,
@@ -10,7 +16,8 @@ use quorate_plan::status::{MemberStatus, Status};
 
 use super::{
     Platform, USER,
-    client::{Files, read_files},
+    client::{Endpoint, Files, read_files},
+    observer::{CLIENT_AND_PEER_OFFSETS, Network},
 };
 use crate::{
     etcd::wait_until,
@@ -20,6 +27,24 @@ use crate::{
 };
 
 pub const HOSTS: usize = 5;
+
+/// The addresses of all hosts, with a member or without.
+struct Addresses(Vec<IpAddr>);
+
+impl Network for Addresses {
+    fn ports(&self) -> Vec<SocketAddr> {
+        let ports = CLIENT_AND_PEER_OFFSETS.map(|offset| DEFAULT_PORT + offset);
+        self.0
+            .iter()
+            .flat_map(|address| ports.map(|port| SocketAddr::new(*address, port)))
+            .collect()
+    }
+
+    fn endpoints(&self, scheme: &str) -> Vec<Endpoint> {
+        let urls = self.0.iter().map(|address| format!("{scheme}://{address}:{DEFAULT_PORT}"));
+        urls.map(|url| Endpoint { url, server_name: None }).collect()
+    }
+}
 
 impl Platform for Hosts {
     fn create(&mut self, fields: &[&str]) {
@@ -66,6 +91,11 @@ impl Platform for Hosts {
 
     fn user_files(&self) -> Files {
         read_files(&self.dir().join("users"), &[USER])
+    }
+
+    fn network(&self) -> Option<Box<dyn Network>> {
+        let addresses = (1..=HOSTS).map(|host| self.address(host).parse().unwrap());
+        Some(Box::new(Addresses(addresses.collect())))
     }
 
     fn process(&self, member: &MemberStatus) -> String {

@@ -1,15 +1,55 @@
 //! How the scenario operates a cluster on Kubernetes: as the administrator of its namespace.
 
+use std::{net::SocketAddr, sync::OnceLock};
+
+use k8s_openapi::api::core::v1::Service;
+use kube::{Api, Client};
+use quorate_member::guard::protocol::{CLIENT_PORT, CLIENT_TLS_PORT, PEER_PORT, PEER_TLS_PORT};
 use quorate_plan::status::{MemberStatus, Status};
 
 use super::{
     Platform, USER,
     client::{Endpoint, Files},
+    observer::Network,
 };
-use crate::kubernetes::{
-    PVC,
-    namespace::{TestNamespace, secret},
+use crate::{
+    kubernetes::{
+        PVC,
+        namespace::{TestNamespace, addresses, runtime, secret},
+    },
+    load::Endpoints,
 };
+
+/// The members' Pods, and the client Service.
+struct Services {
+    namespace: String,
+    /// The addresses behind the peer Service, which includes unready Pods.
+    pod_addresses: Endpoints,
+    /// The address of the client Service, which no operation may change.
+    cluster_ip: OnceLock<String>,
+}
+
+impl Services {
+    async fn read_cluster_ip(&self) -> String {
+        let client = Client::try_default().await.expect("KUBECONFIG selects a cluster");
+        let service = Api::<Service>::namespaced(client, &self.namespace).get("demo").await.unwrap();
+        service.spec.unwrap().cluster_ip.unwrap()
+    }
+}
+
+impl Network for Services {
+    fn ports(&self) -> Vec<SocketAddr> {
+        let ports = [CLIENT_PORT, CLIENT_TLS_PORT, PEER_PORT, PEER_TLS_PORT];
+        let pods = (self.pod_addresses)().into_iter().map(|address| address.parse().unwrap());
+        pods.flat_map(|pod| ports.map(|port| SocketAddr::new(pod, port))).collect()
+    }
+
+    fn endpoints(&self, scheme: &str) -> Vec<Endpoint> {
+        let address = self.cluster_ip.get_or_init(|| runtime().block_on(self.read_cluster_ip()));
+        let server_name = Some(format!("demo.{}.svc", self.namespace));
+        vec![Endpoint { url: format!("{scheme}://{address}:{CLIENT_PORT}"), server_name }]
+    }
+}
 
 impl Platform for TestNamespace {
     fn create(&mut self, fields: &[&str]) {
@@ -66,6 +106,14 @@ impl Platform for TestNamespace {
             url: format!("{scheme}://{}:{port}", self.address(&member.name)),
             server_name: Some(format!("demo.{}.svc", self.kubectl.name())),
         }
+    }
+
+    fn network(&self) -> Option<Box<dyn Network>> {
+        Some(Box::new(Services {
+            namespace: self.kubectl.name().to_owned(),
+            pod_addresses: self.endpoints_by("demo-peers", |slice| addresses(slice).cloned().collect()),
+            cluster_ip: OnceLock::new(),
+        }))
     }
 
     fn process(&self, member: &MemberStatus) -> String {

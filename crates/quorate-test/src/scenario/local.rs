@@ -1,12 +1,42 @@
 //! How the scenario operates a cluster in local mode.
 
+use std::{
+    net::{Ipv4Addr, SocketAddr},
+    path::PathBuf,
+};
+
 use quorate_plan::status::{MemberStatus, Status};
 
 use super::{
     Platform, USER,
-    client::{Files, read_files},
+    client::{Endpoint, Files, read_files},
+    observer::{CLIENT_AND_PEER_OFFSETS, Network},
 };
-use crate::up::Up;
+use crate::up::{Up, read_status};
+
+/// Each member takes the next block of ten ports, and no scenario creates more members than this.
+const PORT_BLOCKS: u16 = 29;
+
+/// The ports that the test has reserved on the loopback address.
+struct Loopback {
+    dir: PathBuf,
+    first_port: u16,
+}
+
+impl Network for Loopback {
+    fn ports(&self) -> Vec<SocketAddr> {
+        let blocks = (0..PORT_BLOCKS).map(|block| self.first_port + 10 * block);
+        let ports = blocks.flat_map(|first| CLIENT_AND_PEER_OFFSETS.map(|offset| first + offset));
+        ports.map(|port| (Ipv4Addr::LOCALHOST, port).into()).collect()
+    }
+
+    fn endpoints(&self, _: &str) -> Vec<Endpoint> {
+        let members = read_status(&self.dir).members.into_iter();
+        members
+            .map(|member| Endpoint { url: member.client_url, server_name: None })
+            .collect()
+    }
+}
 
 impl Platform for Up {
     fn create(&mut self, fields: &[&str]) {
@@ -22,7 +52,7 @@ impl Platform for Up {
         self.apply(&fields.join(", "), manifest);
     }
 
-    fn program(&self) -> std::path::PathBuf {
+    fn program(&self) -> PathBuf {
         self.quorate.clone()
     }
 
@@ -51,6 +81,10 @@ impl Platform for Up {
 
     fn user_files(&self) -> Files {
         read_files(&self.dir().join("users"), &[USER])
+    }
+
+    fn network(&self) -> Option<Box<dyn Network>> {
+        Some(Box::new(Loopback { dir: self.dir(), first_port: self.port }))
     }
 
     fn process(&self, member: &MemberStatus) -> String {

@@ -10,6 +10,7 @@ pub mod isolation;
 pub mod kubernetes;
 pub mod local;
 pub mod noise;
+pub mod observer;
 mod process;
 pub mod rejected_edit;
 mod watch;
@@ -28,6 +29,7 @@ use quorate_plan::status::{ClusterStatus, MemberStatus, Status};
 use self::{
     client::{Contents, Endpoint, Files, Keys, Login},
     noise::Noise,
+    observer::{Network, Observer, STATUS_LAG},
     watch::Watch,
 };
 use crate::{MILLIS, SECONDS, up::quorate_path, users::user};
@@ -78,6 +80,9 @@ pub trait Platform {
     fn endpoint(&self, member: &MemberStatus) -> Endpoint {
         Endpoint { url: member.client_url.clone(), server_name: None }
     }
+
+    /// Returns how the [`Observer`] reaches the cluster, or `None` if this machine has no route to it.
+    fn network(&self) -> Option<Box<dyn Network>>;
 
     /// Returns a value that changes when a member is restarted.
     fn process(&self, member: &MemberStatus) -> String;
@@ -137,8 +142,13 @@ fn run_steps(
     is_strict: bool,
 ) -> Noise {
     let mut noise = Noise::new(is_strict);
+    let status_command = build_command(platform, &["status", "-o", "json"]);
+    let observer = platform
+        .network()
+        .map(|network| Observer::start(network, setup.tls, status_command, STATUS_LAG));
     let mut scenario = Scenario {
         platform,
+        observer,
         setup,
         fields,
         status: ClusterStatus::default(),
@@ -159,10 +169,16 @@ fn run_steps(
             let status = printed(&scenario.command(&["status", "-o", "wide"]));
             eprintln!("{}\n{status}\nstep {name} failed with {setup:?}", scenario.platform.diagnostics());
             eprintln!("reported so far:\n{}", noise.unexcused());
+            eprintln!("seen from outside: {:?}", scenario.observer.as_ref().map(Observer::findings));
             resume_unwind(panic);
         }
 
         println!("--- step {name} took {:.1?}", start.elapsed());
+    }
+
+    if let Some(observer) = &scenario.observer {
+        observer.assert_reaches_cluster();
+        observer.assert_no_fault();
     }
 
     noise
@@ -192,6 +208,9 @@ fn run_step(scenario: &mut Scenario<'_>, name: &str, step: Step, is_strict: bool
     if scenario.has_rejected_edit {
         rejected_edit::check(scenario);
     }
+    if let Some(observer) = &scenario.observer {
+        observer.assert_no_fault();
+    }
 
     let seen = watch.finish();
     if is_planned {
@@ -211,6 +230,7 @@ type Step = fn(&mut Scenario<'_>);
 /// A cluster, and what it must contain.
 struct Scenario<'p> {
     platform: &'p mut dyn Platform,
+    observer: Option<Observer>,
     setup: Setup,
     /// The fields of the spec besides those of `setup`. They may include `tls`.
     fields: &'static [&'static str],
@@ -230,6 +250,10 @@ impl Scenario<'_> {
         self.platform.create(&self.fields());
         self.status = self.wait_ready(3, |_| true);
         self.admin = eventually("the admin credentials", || self.login(&self.platform.admin_files()));
+
+        if let Some(observer) = &self.observer {
+            observer.log_in(&self.admin);
+        }
     }
 
     fn add_user(&mut self) {

@@ -16,6 +16,7 @@ use quorate_test::{
     scenario::{
         Platform,
         client::{Endpoint, Files, Login},
+        observer::Network,
     },
 };
 
@@ -174,6 +175,10 @@ impl Platform for Site {
 
     fn user_files(&self) -> Files {
         self.namespace.user_files()
+    }
+
+    fn network(&self) -> Option<Box<dyn Network>> {
+        None
     }
 
     fn process(&self, member: &MemberStatus) -> String {
