@@ -16,6 +16,7 @@
 pub mod age;
 pub mod bench;
 pub mod cases;
+pub mod cgroup;
 pub mod clients;
 pub mod clock;
 pub mod cloud;

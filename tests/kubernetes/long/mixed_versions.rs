@@ -7,11 +7,15 @@ use k8s_openapi::api::core::v1::Secret;
 use quorate_pki::{Authority, Request};
 use quorate_test::{
     SECONDS,
+    kubernetes::pools::Pool,
     up::{quorate_path, release},
 };
 use serde_json::json;
 
-use crate::long::e2e_faults::{operator::Operator, scenario::Scenario, script::Script};
+use crate::long::{
+    e2e_failures::node_pools::{is_rejected, postpone_retry},
+    e2e_faults::{operator::Operator, scenario::Scenario, script::Script},
+};
 
 #[test]
 fn an_operator_of_cfcb24f_and_the_current_one_take_over_from_each_other() {
@@ -19,8 +23,8 @@ fn an_operator_of_cfcb24f_and_the_current_one_take_over_from_each_other() {
 }
 
 #[test]
-fn an_operator_of_a7114d8_and_the_current_one_take_over_from_each_other() {
-    assert_operators_take_over(&release("a7114d8"), "3.6.18");
+fn an_operator_of_dc998d0_and_the_current_one_take_over_from_each_other() {
+    assert_operators_take_over(&release("dc998d0"), "3.6.18");
 }
 
 /// Each release begins to scale the cluster and is killed, and the other release finishes.
@@ -54,6 +58,41 @@ fn assert_operators_take_over(old: &Path, default_version: &str) {
         scenario.write();
     }
     assert!(scenario.member_ids() <= 5, "etcd has had {} members", scenario.member_ids());
+    scenario.assert_nothing_lost();
+}
+
+/// The edit passes its trial, so an operator that did not know of the rejection would give it to a member.
+#[test]
+fn an_edit_that_dc998d0_rejected_stays_rejected_until_it_is_reverted() {
+    let scenario = Scenario::new("quorate-mixed-rejection");
+    let namespace = &scenario.namespace;
+    let start = |binary: &Path| {
+        Operator::start_binary(binary, &scenario.proxy, &[namespace.kubectl.name()], Script::default(), None)
+    };
+    let missing = Pool::new(namespace, "missing");
+
+    let old = start(&release("dc998d0"));
+    scenario.settled(3, SECONDS(150));
+    scenario.write();
+    missing.select();
+    namespace.wait("demo", "the edit is rejected", is_rejected);
+    postpone_retry(namespace);
+    namespace
+        .wait("demo", "the member has returned", |status| missing.pods() == 0 && status.ready_members == 3);
+    old.kill();
+    let before = scenario.observe().pods;
+
+    let _new = start(&quorate_path());
+    namespace.scale(5);
+    let scaled = scenario.until("five members serve", SECONDS(240), |observed| {
+        observed.pods.len() == 5 && namespace.status("demo").ready_members == 5
+    });
+    assert!(is_rejected(&namespace.status("demo")));
+    assert_eq!(missing.pods(), 0, "the new members have the known-good configuration");
+    assert!(before.is_subset(&scaled.pods), "{before:?} became {:?}", scaled.pods);
+
+    namespace.apply("demo", "size: 5");
+    assert_eq!(scenario.settled(5, SECONDS(150)).pods, scaled.pods, "the revert restarts no member");
     scenario.assert_nothing_lost();
 }
 

@@ -6,6 +6,7 @@ pub mod disruption;
 pub mod machines;
 pub mod namespace;
 pub mod operator;
+pub mod pools;
 pub mod pressure;
 pub mod reader;
 

@@ -7,6 +7,7 @@ mod free_node;
 mod invalid_specs;
 mod lifecycle;
 mod loss;
+pub mod node_pools;
 mod storage;
 mod tls;
 mod unready_pods;

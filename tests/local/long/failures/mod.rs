@@ -1,5 +1,6 @@
 //! The long suite `failures`.
 
+mod configurations;
 mod damage;
 mod divergence;
 mod explain;
