@@ -27,31 +27,46 @@ pub struct Availability {
 impl Model {
     /// Returns whether a client reaches this member, and gets a linearizable read from it.
     pub fn serves_clients(&self, member: &SimMember) -> bool {
-        let has_service = self.platform() == PlatformKind::Kubernetes;
-        if has_service && !member.pod.is_endpoint() {
-            return false;
-        }
+        self.is_routed_to(member) && self.etcd.as_ref().is_some_and(|etcd| etcd.ready(member, &self.members))
+    }
 
-        self.etcd.as_ref().is_some_and(|etcd| etcd.ready(member, &self.members))
+    /// Only Kubernetes has a Service between clients and members.
+    fn is_routed_to(&self, member: &SimMember) -> bool {
+        self.platform() != PlatformKind::Kubernetes || member.pod.is_endpoint()
+    }
+
+    /// Returns the indices of the members that serve clients. It finds the leader only once.
+    pub fn serving_members(&self) -> Vec<usize> {
+        let Some(etcd) = &self.etcd else {
+            return Vec::new();
+        };
+        let Some(leader) = etcd.serving(&self.members) else {
+            return Vec::new();
+        };
+
+        let serves = |member: &SimMember| self.is_routed_to(member) && etcd.follows(member, leader);
+        (0..self.members.len()).filter(|index| serves(&self.members[*index])).collect()
     }
 
     pub fn can_serve_a_client(&self) -> bool {
-        self.members.iter().any(|member| self.serves_clients(member))
+        !self.serving_members().is_empty()
     }
 
     /// Accounts for the `elapsed` milliseconds that have just passed.
     pub fn record_availability(&mut self, elapsed: i64) {
-        if self.can_serve_a_client() {
+        let mut is_served = false;
+        for index in self.serving_members() {
+            self.members[index].pod.served_at = self.now;
+            is_served = true;
+        }
+
+        if is_served {
             self.availability = Availability { served_at: self.now, avoidable_outage: 0 };
         } else if !self.is_outage_avoidable() {
             self.availability.avoidable_outage = 0;
-        } else if !self.members.iter().any(|member| self.is_node_on_its_way(member)) {
+        } else if !self.environment.is_adding_node(self.template, self.now) {
             self.availability.avoidable_outage += elapsed;
         }
-    }
-
-    fn is_node_on_its_way(&self, member: &SimMember) -> bool {
-        member.pod.is_pending && self.environment.can_run_template(member.pod.template)
     }
 
     /// Returns whether the spec's options and Pod template work.

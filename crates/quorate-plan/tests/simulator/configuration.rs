@@ -9,7 +9,7 @@ use quorate_plan::{
 use crate::{
     in_place::Setting,
     invariants::{self, Violation, require},
-    model::{Model, SimMember, at, bad_options, good_options, is_bad},
+    model::{Model, SimMember, State, at, bad_options, good_options, is_bad},
     pods,
     run::with_faults,
 };
@@ -23,12 +23,16 @@ pub const REVERT_IS_QUIET: &str = "a revert changes no member";
 
 /// The time within which the cluster must reach a state, in ms. It covers several retries of an edit.
 const TIMEOUT: i64 = 1_800_000;
+/// The time within which an ordinary Pod starts, in ms.
+const POD_START_LIMIT: i64 = 1_500;
 
 #[derive(Default)]
 pub struct Configurations {
     pub record: ConfigurationRecord,
     /// Whether a trial finds bad options. On Kubernetes, it cannot if the image or the Pod template changes too.
     pub trials_run_etcd: bool,
+    /// Whether a member that never served was discarded while it was failing, and has no successor yet.
+    pub has_newcomer_failed: bool,
     /// A deliberate flaw: the platform loses the record after each pass.
     pub forgets: bool,
 }
@@ -38,6 +42,31 @@ impl Model {
     pub fn pod_settings(&self, template: u64, setting: Setting) -> Option<PodSettings> {
         let template = Some(format!("{template} {}", setting.name()));
         self.supervised.then(|| PodSettings { template, ..PodSettings::default() })
+    }
+
+    /// Returns whether a member has a configuration with which it could never have served.
+    pub fn has_bad_spec(&self, member: &SimMember) -> bool {
+        is_bad(&member.options)
+            || member.pod.never_ready()
+            || self.in_place.is_harmful(member)
+            || (!member.joined && self.startup_error(member).is_some())
+    }
+
+    /// Returns whether a member crash loops, cannot start or gets no clients. A single exit is not enough.
+    pub fn is_failing(&self, member: &SimMember) -> bool {
+        let is_down = match member.process {
+            State::Exited { failures, .. } => failures >= 2,
+            State::Blocked { .. } => true,
+            State::NotStarted | State::Running { .. } => false,
+        };
+        let is_pod_stuck = self.unready(member).is_some_and(|since| self.now - since >= POD_START_LIMIT);
+
+        is_down || is_pod_stuck || member.is_closed()
+    }
+
+    /// Returns whether a member is failing, unless it was taken out of service by a bad spec.
+    pub fn has_nothing_to_lose(&self, member: &SimMember) -> bool {
+        self.is_failing(member) && (member.had_nothing_to_lose || !self.has_bad_spec(member))
     }
 }
 
@@ -74,7 +103,17 @@ pub fn check_step(model: &Model, world: &World, step: &Step) -> Result<(), Viola
         return Ok(());
     }
 
-    let fails_trial = model.configurations.trials_run_etcd && is_bad(&recipe.options);
+    // Caution protects only members that serve.
+    let has_nothing_to_lose = match model.index(name) {
+        Some(index) => model.has_nothing_to_lose(&model.members[index]),
+        None => model.configurations.has_newcomer_failed,
+    };
+    if has_nothing_to_lose {
+        return Ok(());
+    }
+
+    let runs_etcd = model.configurations.trials_run_etcd && !model.environment.skips_trials;
+    let fails_trial = runs_etcd && is_bad(&recipe.options);
     let was_tried = world.configurations.candidate.is_some();
     let is_rejected = configuration::is_rejected(world) || (fails_trial && was_tried);
     require(!is_rejected, REACHES_NO_MEMBER, || format!("{step:?}"))?;
@@ -82,7 +121,10 @@ pub fn check_step(model: &Model, world: &World, step: &Step) -> Result<(), Viola
     // Without a quorum, a new learner cannot be admitted, so waiting for its result would never end.
     let has_quorum = matches!(world.membership, Membership::Known(_));
     let can_run = |member: &&SimMember| !member.lost() && (has_quorum || member.admission.is_some());
-    let other = invariants::members(model).filter(has_same_fault).find(can_run);
+    let other = invariants::members(model)
+        .filter(has_same_fault)
+        .filter(|member| !member.had_nothing_to_lose)
+        .find(can_run);
     require(other.is_none(), ONE_MEMBER, || format!("{step:?} after {}", other.unwrap().name))
 }
 

@@ -49,6 +49,10 @@ impl Model {
                 if self.record.cluster_id.is_none() {
                     self.coverage.hit("bootstrap started over");
                 }
+                if let Some(member) = self.index(name).map(|index| &self.members[index]) {
+                    let has_failed = member.had_nothing_to_lose || self.has_nothing_to_lose(member);
+                    self.configurations.has_newcomer_failed |= has_failed && member.healthy_at == 0;
+                }
                 self.members.retain(|member| member.name != *name);
                 Ok(Ok(()))
             }
@@ -84,8 +88,10 @@ impl Model {
                     return Ok(Err("no such member"));
                 };
                 let (from, to) = (self.members[index].version, template.version);
+                let had_nothing_to_lose = self.has_nothing_to_lose(&self.members[index]);
                 let pod = self.build_pod(self.members[index].uid, template, false);
                 let member = &mut self.members[index];
+                member.had_nothing_to_lose = had_nothing_to_lose;
                 member.stop_process(now, 0, "");
                 member.pod = pod;
                 if self.supervised && !member.started {
@@ -201,6 +207,7 @@ impl Model {
             commit: 0,
             form: VersionState::default(),
             healthy_at: 0,
+            had_nothing_to_lose: std::mem::take(&mut self.configurations.has_newcomer_failed),
             last_report: None,
         });
     }

@@ -20,7 +20,8 @@ const POD_START: i64 = 1_000;
 pub enum PodDefect {
     /// No node accepts a new Pod. Running Pods stay until they are evicted.
     NoNodes,
-    /// Every Pod needs a new node, which arrives after this many milliseconds.
+    /// Every member needs a new node, which arrives this many milliseconds after its Pod first asked for it. An
+    /// autoscaler does not cancel a node whose Pod is gone.
     SlowNodes(i64),
     /// A sidecar fails this many milliseconds after the Pod has started. etcd stays healthy.
     Sidecar(i64),
@@ -39,6 +40,8 @@ pub enum VersionDefect {
 pub struct Environment {
     /// The defects by generation of the Pod template.
     pub pods: BTreeMap<u64, PodDefect>,
+    /// When the node of each member arrives, by generation of the Pod template and by UID.
+    arrivals: BTreeMap<(u64, u32), i64>,
     /// Valid options with which etcd exits, for example because a file that they name is gone.
     pub broken_options: Vec<EtcdOptions>,
     /// The UID of a member, and the version with which it cannot serve.
@@ -57,13 +60,27 @@ impl Environment {
         !pods::is_bad(template) && matches!(self.pods.get(&template), None | Some(PodDefect::SlowNodes(_)))
     }
 
-    /// Returns whether a Pod of this template has a node, `age` milliseconds after its creation.
-    pub fn has_node(&self, template: u64, age: i64) -> bool {
+    /// Returns whether a new Pod of this template has to look for a node.
+    pub fn lacks_nodes(&self, template: u64) -> bool {
+        matches!(self.pods.get(&template), Some(PodDefect::NoNodes | PodDefect::SlowNodes(_)))
+    }
+
+    /// Returns whether there is a node for a member's Pod, and asks the autoscaler for one otherwise.
+    fn find_node(&mut self, template: u64, uid: u32, now: i64) -> bool {
         match self.pods.get(&template) {
             Some(PodDefect::NoNodes) => false,
-            Some(PodDefect::SlowNodes(delay)) => age >= *delay,
+            Some(PodDefect::SlowNodes(delay)) => {
+                now >= *self.arrivals.entry((template, uid)).or_insert(now + delay)
+            }
             Some(PodDefect::Sidecar(_)) | None => true,
         }
+    }
+
+    /// Returns whether the autoscaler is adding a node for a Pod of this template.
+    pub fn is_adding_node(&self, template: u64, now: i64) -> bool {
+        self.arrivals
+            .iter()
+            .any(|((pool, _), arrival)| *pool == template && now < *arrival)
     }
 
     pub fn version_defect(&self, uid: u32, version: EtcdVersion) -> Option<VersionDefect> {
@@ -82,7 +99,7 @@ impl Model {
         let now = self.now;
         for member in &mut self.members {
             let pod = &mut member.pod;
-            if pod.is_pending && self.environment.has_node(pod.template, now - pod.created_at) {
+            if pod.is_pending && self.environment.find_node(pod.template, member.uid, now) {
                 pod.is_pending = false;
                 pod.ready_at = now + POD_START;
             }
@@ -113,6 +130,7 @@ impl Model {
     }
 
     pub fn set_pod_defect(&mut self, template: u64, defect: Option<PodDefect>) {
+        self.environment.arrivals.retain(|(pool, _), _| *pool != template);
         match defect {
             Some(defect) => self.environment.pods.insert(template, defect),
             None => self.environment.pods.remove(&template),

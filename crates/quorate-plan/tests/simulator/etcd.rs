@@ -137,7 +137,7 @@ impl Etcd {
         self.serving(members).is_some_and(|leader| self.follows(member, leader))
     }
 
-    fn follows(&self, member: &SimMember, leader: &SimMember) -> bool {
+    pub fn follows(&self, member: &SimMember, leader: &SimMember) -> bool {
         let votes = member.joined && self.voter(member.uid) && member.commit >= self.term_start;
         votes && self.linked(leader, member)
     }

@@ -10,11 +10,11 @@ const INVARIANTS: &[(&str, &str)] = &[
     ),
     (
         configuration::REACHES_NO_MEMBER,
-        "no member is built from a configuration that a trial or a member has rejected",
+        "a configuration that a trial or a member has rejected reaches only members that fail without it",
     ),
     (
         configuration::ONE_MEMBER,
-        "at most one member of etcd has a configuration with which no member can serve",
+        "a configuration with which no member can serve reaches at most one member that is not failing anyway",
     ),
     (
         configuration::HAS_SERVED,
@@ -48,7 +48,7 @@ const INVARIANTS: &[(&str, &str)] = &[
     (
         "a bad spec reaches one member",
         "once the cluster has formed, at most one intact voter has options that etcd rejects or a version \
-         that crashes on its data",
+         that crashes on its data, apart from those that were failing anyway",
     ),
     ("times go together", "every member's heartbeat interval is compatible with every election timeout"),
     ("unconfirmed list", "membership changes require a confirmed member list"),

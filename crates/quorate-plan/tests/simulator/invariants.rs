@@ -3,7 +3,7 @@
 
 use quorate_plan::{
     Admission, Change, ClusterState, Data, Decision, Incarnation, Listed, Membership, ProbeError, Scheme,
-    Side, Step, World, certificates::Source, quorum, transport::Listen,
+    Side, Step, TrialError, World, certificates::Source, quorum, transport::Listen,
 };
 
 use crate::{
@@ -187,7 +187,8 @@ pub fn step(model: &Model, world: &World, from: i64, step: &Step) -> Result<(), 
     }
 }
 
-/// Checks that a member that serves in a confirmed cluster restarts only after that exact change has passed its trial.
+/// Checks that a member that serves in a confirmed cluster restarts only after that exact change has passed its
+/// trial, or as much of it as can run.
 pub fn tried(world: &World, step: &Step) -> Result<(), Violation> {
     let serves = |member: &&Incarnation| {
         member.name.0 == step.member()
@@ -203,7 +204,11 @@ pub fn tried(world: &World, step: &Step) -> Result<(), Violation> {
     };
     let is_expected = |change: &Change| matches!(change, Change::Restart(config) if (config.template().clone(), config.pod()) == expected);
 
-    let mut passed = world.trials.finished.iter().filter(|trial| trial.result.is_ok());
+    let mut passed = world
+        .trials
+        .finished
+        .iter()
+        .filter(|trial| matches!(trial.result, Ok(()) | Err(TrialError::Skipped)));
     require(passed.any(|trial| trial.member.0 == step.member() && is_expected(&trial.change)), TRIED, || {
         format!("{step:?}")
     })
@@ -273,8 +278,9 @@ fn check_disruption_is_safe(
     require(!leads, "leadership is handed over first", &all)?;
     let drain = model.policy.drain.as_millis() as i64;
     let draining = member.draining.is_some_and(|since| model.now - since >= drain);
-    // Clients are not sent to a member that is reported as down.
-    require(draining || model.machines.hides_start(member), "clients are told first", &all)?;
+    // Clients are not sent to a member that is reported as down, or whose Pod is not ready.
+    let has_no_clients = model.machines.hides_start(member) || member.is_closed();
+    require(draining || has_no_clients, "clients are told first", &all)?;
     let settle = model.policy.settle.as_millis() as i64;
     // A member that receives no client traffic can go without disturbing clients.
     let young = !member.is_closed()
@@ -297,13 +303,9 @@ fn check_disruption_is_safe(
 
 /// Checks the invariants of the state itself, after every step and every fault.
 pub fn state(model: &Model) -> Result<(), Violation> {
-    let crashes = |member: &SimMember| {
-        is_bad(&member.options)
-            || member.pod.never_ready()
-            || model.in_place.is_harmful(member)
-            || (!member.joined && model.startup_error(member).is_some())
-    };
-    let bad = |uid: u32| model.member_by_uid(uid).is_some_and(|member| !member.lost() && crashes(member));
+    let is_victim =
+        |member: &SimMember| !member.lost() && !member.had_nothing_to_lose && model.has_bad_spec(member);
+    let bad = |uid: u32| model.member_by_uid(uid).is_some_and(is_victim);
     let formed = model.formed.is_some();
     let damaged = model
         .etcd

@@ -1,8 +1,8 @@
 //! Models faults that last until an administrator removes them, and the observations and trials that they make fail.
 
 use quorate_plan::{
-    Change, Contents, EtcdOptions, Incarnation, Process, Review, Ruling, Step, Trial, TrialError, Trials,
-    World, apply_rules, review,
+    Change, Contents, EtcdOptions, Incarnation, MemberName, PlatformKind, Process, Review, Ruling, Step,
+    Trial, TrialError, Trials, World, apply_rules, review,
 };
 
 use crate::{
@@ -176,17 +176,26 @@ impl Model {
         let (Change::Restart(config) | Change::Replace(config)) = &*change;
         let result = match error {
             Some(error) => Err(TrialError::Rejected(error.into())),
+            None if self.skips_trial(&name, &config.options) => Err(TrialError::Skipped),
             None => self.try_options(&config.options),
         };
 
         Some(Trial { member: name, change: *change, result })
     }
 
-    /// Runs etcd with these options on empty data, if the platform can.
-    pub fn try_options(&self, options: &EtcdOptions) -> Result<(), TrialError> {
-        if self.environment.skips_trials {
-            return Err(TrialError::Unknown("there is not enough memory for a trial".into()));
-        }
+    /// Returns whether no second etcd can start beside a member. On Kubernetes, it needs a Pod that serves.
+    fn skips_trial(&self, name: &MemberName, options: &EtcdOptions) -> bool {
+        let Some(member) = self.index(name).map(|index| &self.members[index]) else {
+            return false;
+        };
+
+        let serves = self.etcd.as_ref().is_some_and(|etcd| etcd.ready(member, &self.members));
+        let lacks_pod = self.platform() == PlatformKind::Kubernetes && !serves && member.options != *options;
+        lacks_pod || self.environment.skips_trials
+    }
+
+    /// Runs etcd with these options on empty data.
+    fn try_options(&self, options: &EtcdOptions) -> Result<(), TrialError> {
         if self.configurations.trials_run_etcd && !self.environment.can_run_options(options) {
             return Err(TrialError::Rejected("flag provided but not defined".into()));
         }

@@ -28,7 +28,11 @@ pub fn renewed(model: &Model, member: &SimMember, to: EtcdVersion) -> Result<(),
     if from.minor() == minor {
         return Ok(());
     }
-    let first = !members(model).any(|other| other.minor() == minor);
+    // A member that goes back to the version of the data changes nothing that a snapshot could undo.
+    let versions = model.etcd.as_ref().map(|etcd| &etcd.versions);
+    let is_return =
+        versions.is_some_and(|versions| versions.cluster == Some(minor) && versions.downgrade.is_none());
+    let first = !is_return && !members(model).any(|other| other.minor() == minor);
     require(
         !first || model.has_recent_snapshot(minor),
         "a snapshot is kept before another minor version",

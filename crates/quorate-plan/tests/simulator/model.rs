@@ -5,8 +5,7 @@ use std::{collections::HashSet, fmt::Write as _};
 use jiff::Timestamp;
 use quorate_plan::{
     Admission, Attempts, ClusterId, ClusterSize, Contents, Data, Deferral, Desired, Draining, EtcdOptions,
-    EtcdVersion, Incarnation, MemberId, MemberName, PlatformKind, Policy, Process, Record, Report, Sides,
-    Transport,
+    EtcdVersion, Incarnation, MemberId, MemberName, Policy, Process, Record, Report, Sides, Transport,
     certificates::{Certificates, LeafFacts, Source},
     evidence::Integrity,
 };
@@ -82,6 +81,8 @@ pub struct SimMember {
     pub form: VersionState,
     /// When the member was last a healthy voter in the true state.
     pub healthy_at: i64,
+    /// Whether the member got its configuration while it was failing anyway, and not because of a bad spec.
+    pub had_nothing_to_lose: bool,
     /// The last report, which a stale probe returns again.
     pub last_report: Option<(i64, Report)>,
 }
@@ -323,11 +324,7 @@ impl Model {
             resources: self.in_place.resources(member, self.now),
             unready_since: match member.process {
                 State::Running { since } if self.supervised && !member.served => Some(at(since)),
-                _ => self
-                    .unready(member)
-                    .or(member.pod.crash_loops_since)
-                    .or(self.in_place.unready_since(member, self.now))
-                    .map(at),
+                _ => self.unready(member).or(self.in_place.unready_since(member, self.now)).map(at),
             },
             drift: self.drift(member),
             ephemeral: false,
@@ -336,7 +333,7 @@ impl Model {
             misplaced: (member.storage != self.storage).then(|| "its volume is another one".into()),
             shrinks_to: None,
             keeps_address: false,
-            awaits_service: self.platform() == PlatformKind::Kubernetes && !member.pod.has_open_gate(),
+            awaits_service: false,
             active_peers: None,
             on_cloud_node: false,
             in_place: self.in_place.observe(member),

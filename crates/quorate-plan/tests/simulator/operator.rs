@@ -193,6 +193,7 @@ impl Model {
                 silent.insert(member.name.clone(), silence);
             }
             let observed = self.through_fault(member, self.incarnation(member, report));
+            let observed = self.through_kubelet(member, observed);
             let observed = self.through_machine(member, observed);
             incarnations.push(self.through_environment(member, observed));
         }

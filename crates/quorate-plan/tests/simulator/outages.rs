@@ -132,11 +132,7 @@ impl<'m> Run<'m> {
     }
 
     fn serving(&self) -> usize {
-        self.model
-            .members
-            .iter()
-            .filter(|member| self.model.serves_clients(member))
-            .count()
+        self.model.serving_members().len()
     }
 
     fn check_protection(&self) -> Result<(), Violation> {

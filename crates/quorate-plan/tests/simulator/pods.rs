@@ -1,12 +1,15 @@
 //! Models a platform such as Kubernetes that restarts members on its own. A Pod takes time to start, or never
 //! starts with a bad template, and clients are routed to a member only while its whole Pod is ready.
 
-use quorate_plan::{Drift, DriftCause, World, status};
+use quorate_plan::{Drift, DriftCause, Incarnation, PlatformKind, World, status};
 
 use crate::{
     etcd::Etcd,
-    model::{Model, SimMember, State},
+    model::{Model, SimMember, State, at},
 };
+
+/// How long a Pod is unready before the platform reports it as closed, in ms.
+const READY_GRACE_PERIOD: i64 = 10_000;
 
 /// The Pod that a member's process runs in.
 #[derive(Clone, Copy, Default)]
@@ -19,6 +22,8 @@ pub struct Pod {
     pub is_pending: bool,
     /// Since when clients are routed to the Pod.
     opened: Option<i64>,
+    /// When the Pod was last an endpoint of the Service.
+    pub served_at: i64,
     /// Whether a sidecar container is not ready, because of a fault of this Pod.
     pub sidecar: bool,
     /// Since when a sidecar container fails because of the template.
@@ -65,7 +70,7 @@ impl Model {
         let slow = fresh && self.slow_nodes;
         let (low, high) = if slow { (22_000, 30_000) } else { (100, 1500) };
         let ready_at = self.now + self.rng.between(low, high);
-        let is_pending = !self.environment.has_node(template, 0);
+        let is_pending = self.environment.lacks_nodes(template);
         Pod { template, created_at: self.now, ready_at, is_pending, ..Pod::default() }
     }
 
@@ -74,6 +79,29 @@ impl Model {
         let is_placed = self.missing_class != Some(member.storage) && !self.is_unscheduled(member);
         let is_ready = is_placed && member.pod.ready(self.now) && self.start_error(member).is_none();
         (self.supervised && !member.running() && !is_ready).then_some(member.pod.created_at)
+    }
+
+    /// Adds the readiness of a member's Pod, which on Kubernetes covers etcd, the sidecars and the readiness gate.
+    pub fn through_kubelet(&self, truth: &SimMember, mut member: Incarnation) -> Incarnation {
+        if self.platform() != PlatformKind::Kubernetes {
+            return member;
+        }
+
+        let pod = &truth.pod;
+        member.awaits_service = !pod.has_open_gate();
+        if self.serves_clients(truth) {
+            return member;
+        }
+
+        let unready_since = pod.served_at.max(pod.created_at);
+        let with_open_gate = pod.opened.map(|opened| opened.max(unready_since));
+        let closed_at = with_open_gate.into_iter().chain(pod.crash_loops_since).min();
+        let is_closed = closed_at.is_some_and(|since| self.now - since >= READY_GRACE_PERIOD);
+
+        member.unready_since = Some(at(unready_since));
+        member.closed = is_closed.then(|| "its Pod is not ready".into());
+        member.returned = member.returned.max(pod.opened.map(|_| at(self.now)));
+        member
     }
 
     /// Blocks the operator from the Pods with a NetworkPolicy, so that it sees only what the API server

@@ -172,7 +172,7 @@ impl<'m> Run<'m> {
         let (template, _) = parse_pod(new.config.pod());
         let blocked = |why: &str| Process::Blocked { why: why.into(), at: at(new.created) };
 
-        if !new.started && !environment.has_node(template, self.model.now - new.created) {
+        if !new.started && environment.lacks_nodes(template) {
             return Some((unschedulable(new.created), Some(Blocker::Unschedulable)));
         }
         if pods::is_bad(template) {
