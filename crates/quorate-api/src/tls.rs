@@ -177,7 +177,7 @@ impl Tls {
     }
 
     /// Returns the certificate source that the spec requests, or `None` if the mode is unset. See
-    /// [`Source::of`] for the default.
+    /// [`quorate_plan::security::tls_source`] for the default.
     pub fn requested_source(spec: Option<&Self>, side: Side) -> Option<Source> {
         Some(match Self::side(spec, side).mode? {
             "Managed" => Source::Managed,

@@ -51,6 +51,8 @@ pub struct Observed {
     pub snapshots: Vec<Snapshot>,
     /// See [`World::orphaned_volumes`].
     pub orphaned_volumes: Vec<MemberName>,
+    /// See [`World::plaintext_volumes`].
+    pub plaintext_volumes: BTreeSet<MemberName>,
     /// The cluster that will replace this cluster with different data.
     pub successor: Option<Successor>,
     /// The state of the backups, or `None` if the platform does not know it yet.

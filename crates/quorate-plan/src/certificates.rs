@@ -9,7 +9,7 @@ use std::{collections::BTreeSet, time::Duration};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::transport::{AuthorityId, Listen};
+use super::transport::AuthorityId;
 
 /// How far the start of a certificate's validity is backdated. This tolerates clock skew, including a clock
 /// that is an hour off because of a wrong time zone.
@@ -28,25 +28,6 @@ pub enum Source {
 }
 
 impl Source {
-    /// Returns the source to use for peer or client TLS. `members` is how the existing members listen, and
-    /// `left` is how the members listened whose volumes a previous cluster left behind.
-    ///
-    /// The spec (`requested`) decides. If it names no source, a new cluster gets a managed CA, and an existing
-    /// cluster keeps its mode.
-    ///
-    /// Leftover volumes that used TLS override the spec until the cluster has formed on them. Their member
-    /// list has `https` URLs, and the members must listen there before the URLs can be changed.
-    pub fn of(requested: Option<Self>, formed: bool, members: &[Listen], left: &[Listen]) -> Self {
-        let uses_tls = |listeners: &[Listen]| listeners.iter().any(|listen| *listen != Listen::Plain);
-        match requested {
-            Some(Self::None) | None if !formed && uses_tls(left) => Self::Managed,
-            Some(requested) => requested,
-            None if !formed && members.is_empty() && left.is_empty() => Self::Managed,
-            None if uses_tls(members) || uses_tls(left) => Self::Managed,
-            None => Self::None,
-        }
-    }
-
     /// Returns whether this source enables TLS.
     pub fn under_tls(self) -> bool {
         self != Self::None
@@ -337,37 +318,6 @@ mod tests {
             (awaited(presented.since, second(999)), awaited(presented.since, second(1000))),
             (Some(second(1000)), None)
         );
-    }
-
-    #[test]
-    fn only_a_new_cluster_defaults_to_managed_tls() {
-        use Listen::{Both, Plain, Tls};
-        let unset = |formed, members: &[Listen]| Source::of(None, formed, members, &[]);
-        assert_eq!(unset(false, &[]), Source::Managed);
-        assert_eq!(unset(true, &[]), Source::None, "its members are lost, not new");
-        for formed in [false, true] {
-            assert_eq!(unset(formed, &[Plain, Plain]), Source::None);
-            assert_eq!(unset(formed, &[Plain, Both]), Source::Managed, "switching to TLS");
-            assert_eq!(unset(formed, &[Tls]), Source::Managed);
-            for requested in [Source::None, Source::Managed, Source::Given] {
-                assert_eq!(Source::of(Some(requested), formed, &[Plain, Tls], &[Plain]), requested);
-            }
-        }
-    }
-
-    #[test]
-    fn adopted_volumes_of_a_tls_cluster_keep_tls() {
-        use Listen::{Plain, Tls};
-        for (requested, first, then) in [
-            (None, Source::Managed, Source::Managed),
-            (Some(Source::None), Source::Managed, Source::None),
-            (Some(Source::Managed), Source::Managed, Source::Managed),
-            (Some(Source::Given), Source::Given, Source::Given),
-        ] {
-            assert_eq!(Source::of(requested, false, &[], &[Tls, Plain]), first, "{requested:?}");
-            assert_eq!(Source::of(requested, true, &[Tls], &[]), then, "{requested:?}");
-        }
-        assert_eq!(Source::of(None, false, &[], &[Plain]), Source::None, "as it was");
     }
 
     #[test]

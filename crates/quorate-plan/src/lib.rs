@@ -51,6 +51,7 @@ pub mod restore;
 pub mod retries;
 mod review;
 mod rules;
+pub mod security;
 pub mod seed;
 pub mod server_only;
 mod space;
@@ -92,8 +93,8 @@ pub use world::{
     Admission, Attempts, Blocker, CLOCKS_DIFFER, Change, ClusterState, Configuration, ConfigurationRecord,
     Contents, Data, Deferral, Desired, Draining, Drift, DriftCause, Eviction, FailedMember, Failure, InPlace,
     InPlaceChange, Incarnation, Listed, MemberConfig, MemberTemplate, Membership, OldMember, Peer,
-    PlatformKind, PodSettings, ProblemKind, Process, Record, Report, Resources, Shortage, Snapshot,
-    SnapshotState, Space, SpecProblem, Stall, Successor, Trial, TrialError, Trials, World, elapsed,
+    PlatformKind, PodSettings, ProblemKind, Process, Record, Report, Resources, SecurityRecord, Shortage,
+    Snapshot, SnapshotState, Space, SpecProblem, Stall, Successor, Trial, TrialError, Trials, World, elapsed,
 };
 
 /// Returns the next action for a cluster. At most one step of the decision takes a voter down, and only if

@@ -13,7 +13,8 @@
 
 use super::trust;
 use crate::{
-    certificates::Source,
+    name::MemberName,
+    security::desired_listeners,
     transport::{Channel, Listen, Scheme, Side, Transport},
     view::member_for,
     world::{Incarnation, Membership, World},
@@ -22,16 +23,19 @@ use crate::{
 /// Returns the final peer or client settings for all members, or `None` while a certificate problem blocks
 /// changes to them.
 fn goal(world: &World, side: Side) -> Option<Channel> {
-    let listen = match (world.desired.tls.get(side), side) {
-        (Source::None, _) => return Some(Channel::default()),
-        (_, Side::Client) if world.desired.client_plaintext => Listen::Both,
-        _ => Listen::Tls,
-    };
+    let listen = desired_listen(world, side);
+    if listen == Listen::Plain {
+        return Some(Channel::default());
+    }
     if trust::obstacle(world, side).is_some() {
         return None;
     }
 
     Some(Channel { listen, trust: world.certificates.get(side).trusted() })
+}
+
+fn desired_listen(world: &World, side: Side) -> Listen {
+    desired_listeners(&world.desired).get(side).listen
 }
 
 /// Returns the final scheme of the peer URLs, or `None` while a certificate problem blocks changes to them.
@@ -45,17 +49,35 @@ pub fn initial_transport(world: &World) -> Option<Transport> {
     Some(Transport { peer: goal(world, Side::Peer)?, client: goal(world, Side::Client)? })
 }
 
-/// Returns the transport of members on adopted volumes, whose stored member list may have URLs of either
-/// scheme.
-pub fn returning(world: &World) -> Transport {
-    let mut transport = initial_transport(world)
+/// Returns the transport of an initial member. During a certificate problem, it is that of an existing member. Without
+/// one, the member gets the listeners of the spec, and cannot start until it has certificates.
+pub fn founding(world: &World) -> Transport {
+    initial_transport(world)
         .or_else(|| world.incarnations.first().map(|member| member.transport.clone()))
-        .unwrap_or_default();
-    if transport.peer.listen == Listen::Tls {
-        transport.peer.listen = Listen::Both;
+        .unwrap_or_else(|| desired_listeners(&world.desired))
+}
+
+/// Returns the transport of the member on an adopted volume. The stored member list can have its `http` URL only if it
+/// has accepted peers in plaintext before.
+pub fn returning(world: &World, volume: &MemberName) -> Transport {
+    let mut transport = founding(world);
+    if transport.peer.listen == Listen::Plain {
+        return transport;
     }
 
+    let was_plaintext = world.plaintext_volumes.contains(volume);
+    transport.peer.listen = if was_plaintext { Listen::Both } else { Listen::Tls };
     transport
+}
+
+/// Returns the side on which a member accepts plaintext although an initial member would not.
+pub fn excess_plaintext(world: &World, member: &Incarnation) -> Option<Side> {
+    let initial = initial_transport(world)?;
+    let accepts_plaintext = |transport: &Transport, side| transport.get(side).listen.has(Scheme::Http);
+
+    Side::ALL
+        .into_iter()
+        .find(|side| accepts_plaintext(&member.transport, *side) && !accepts_plaintext(&initial, *side))
 }
 
 /// Returns a member's next transport on the way to the spec, or its current transport if it must wait.
@@ -119,7 +141,7 @@ fn joining_channel(world: &World, members: &[&Incarnation], side: Side) -> Chann
 
     let desired = goal.as_ref().map(|goal| goal.listen);
     let mut listeners = channels().map(|channel| channel.listen).chain(desired);
-    let first = listeners.next().unwrap_or_default();
+    let first = listeners.next().unwrap_or_else(|| desired_listen(world, side));
     let are_all_alike = listeners.all(|listen| listen == first);
     let listen = if are_all_alike { first } else { Listen::Both };
     if listen == Listen::Plain {

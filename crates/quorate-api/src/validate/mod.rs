@@ -15,6 +15,7 @@ use quorate_plan::{
     CLUSTER_NAME_LIMIT, ClusterSize, Desired, EtcdOptions, EtcdVersion, ProblemKind, Side, Sides,
     SpecProblem,
     certificates::Source,
+    security::{Listeners, tls_source},
     version::{self, DEFAULT_VERSION},
 };
 
@@ -100,7 +101,7 @@ pub fn check(name: &str, spec: &EtcdClusterSpec) -> Result<Desired, Vec<Problem>
             version,
             options,
             tls: Sides::each(|side| {
-                Source::of(Tls::requested_source(spec.tls.as_ref(), side), false, &[], &[])
+                tls_source(Tls::requested_source(spec.tls.as_ref(), side), &Listeners::default())
             }),
             awaited_credentials: None,
             ca_changes: Default::default(),

@@ -77,6 +77,7 @@ pub(super) fn observed(
         certificates,
         snapshots: Vec::new(),
         orphaned_volumes: Vec::new(),
+        plaintext_volumes: BTreeSet::new(),
         successor: None,
         backups: Some(backups(stored_state, reports)),
         restored: stored_state.cluster.restored.as_ref().map(|restored| restored.message.clone()),
@@ -201,7 +202,8 @@ fn user_cas(state: &StoredState, desired: &Desired) -> BTreeSet<AuthorityId> {
 /// Returns the desired state for the accepted spec.
 pub(super) fn desired(state: &StoredState, reports: &[ReportResult]) -> Result<Desired> {
     let transports: Vec<_> = state.members.iter().map(|member| member.recipe.transport.clone()).collect();
-    let mut desired = effective_spec(&state.cluster, &transports).map_err(HostsError::Failed)?;
+    let mut desired = effective_spec(&state.cluster, &transports, state.extras.configurations.security)
+        .map_err(HostsError::Failed)?;
 
     if state.has_manual_members() {
         // Manually started members cannot follow a change of TLS, so it waits until they have been replaced.

@@ -4,10 +4,10 @@ use std::fs;
 
 use jiff::Timestamp;
 use quorate_plan::{
-    Desired, MemberTemplate, Side, Transport, TrialError, World,
+    MemberTemplate, SecurityRecord, TrialError, World,
     configuration::{self, ConfigurationRecord, MemberConfig},
+    security::desired_listeners,
     seed::{self, Next, Seed},
-    transport::Listen,
 };
 use quorate_util::files;
 
@@ -23,7 +23,7 @@ pub(crate) async fn try_seed(
 ) -> Result<Seed, TrialError> {
     let mut trials = Vec::new();
     loop {
-        match seed::next(world, listeners(&world.desired), &trials, Timestamp::now()) {
+        match seed::next(world, desired_listeners(&world.desired), &trials, Timestamp::now()) {
             Next::Try(config) => trials.push(trial(&config).await),
             Next::Create(seed) => return Ok(seed),
             Next::Fail(error) => return Err(error),
@@ -33,23 +33,13 @@ pub(crate) async fn try_seed(
 
 /// Returns what the first member of restored data may get, in order of preference.
 pub(crate) fn configs(world: &World) -> Vec<MemberConfig> {
-    configuration::for_restore(world, listeners(&world.desired))
-}
-
-/// Returns the transport of a first member, without the CAs that it trusts.
-pub(crate) fn listeners(desired: &Desired) -> Transport {
-    let mut transport = Transport::default();
-    for side in Side::ALL.into_iter().filter(|side| desired.tls.get(*side).under_tls()) {
-        let accepts_plaintext = side == Side::Client && desired.client_plaintext;
-        transport.get_mut(side).listen = if accepts_plaintext { Listen::Both } else { Listen::Tls };
-    }
-    transport
+    configuration::for_restore(world, desired_listeners(&world.desired))
 }
 
 /// Returns the template to try for a cluster in which no member of Quorate has served yet.
 pub(crate) fn initial_template(record: &RecordFile) -> Result<MemberTemplate, TrialError> {
-    let desired = effective_spec(record, &[]).map_err(TrialError::Rejected)?;
-    Ok(configuration::assumed(&desired, &ConfigurationRecord::default(), listeners(&desired)))
+    let desired = effective_spec(record, &[], SecurityRecord::default()).map_err(TrialError::Rejected)?;
+    Ok(configuration::assumed(&desired, &ConfigurationRecord::default(), desired_listeners(&desired)))
 }
 
 /// Checks that etcd serves on this machine with the spec of a cluster that has no members yet.

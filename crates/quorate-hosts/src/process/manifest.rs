@@ -12,7 +12,11 @@ use quorate_api::{
 };
 use quorate_member as member;
 use quorate_pki::Password;
-use quorate_plan::{Desired, ProblemKind, Sides, Transport, certificates::Source};
+use quorate_plan::{
+    Desired, ProblemKind, SecurityRecord, Sides, Transport,
+    certificates::Source,
+    security::{Listeners, tls_source},
+};
 use quorate_util::files::{self, FileError};
 
 use super::{
@@ -139,13 +143,14 @@ pub(super) fn added_fields(dir: &ClusterDir) -> Result<added::Manifest, FileErro
 pub(super) fn desired(
     dir: &ClusterDir,
     record: &RecordFile,
+    security: SecurityRecord,
     binaries: &Binaries,
     problems: Vec<String>,
 ) -> Result<Desired, FileError> {
     let spec = &record.spec;
     let members: Vec<_> = readable_members(dir)?.into_iter().map(|(_, file)| file.transport).collect();
-    let mut desired =
-        effective_spec(record, &members).map_err(|error| FileError::Invalid(dir.record(), error))?;
+    let mut desired = effective_spec(record, &members, security)
+        .map_err(|error| FileError::Invalid(dir.record(), error))?;
     desired.report(ProblemKind::NotApplied, problems);
 
     match Logins::read(dir) {
@@ -170,17 +175,15 @@ pub(super) fn desired(
 }
 
 /// Converts the spec in a cluster record to the desired state, given the transports of the existing members.
-pub(crate) fn effective_spec(record: &RecordFile, members: &[Transport]) -> Result<Desired, String> {
+pub(crate) fn effective_spec(
+    record: &RecordFile,
+    members: &[Transport],
+    security: SecurityRecord,
+) -> Result<Desired, String> {
     let mut desired = validate::check(&record.name, &record.spec)
         .map_err(|problems| problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))?;
 
-    desired.tls = Sides::each(|side| {
-        let listen: Vec<_> = members.iter().map(|transport| transport.get(side).listen).collect();
-        // Only Kubernetes has Secrets to take certificates from.
-        let requested = Tls::requested_source(record.spec.tls.as_ref(), side)
-            .filter(|requested| *requested != Source::Given);
-        Source::of(requested, record.record.cluster_id.is_some(), &listen, &[])
-    });
+    desired.tls = tls_sources(record, members, security);
 
     // A restore creates the seed member before the first reconcile pass.
     desired.restores = false;
@@ -192,6 +195,27 @@ pub(crate) fn effective_spec(record: &RecordFile, members: &[Transport]) -> Resu
     }
     desired.report(ProblemKind::Unfit, member::incompatibilities(&desired.options, desired.version));
     Ok(desired)
+}
+
+/// Returns where the peer and client certificates come from.
+pub(super) fn tls_sources(
+    record: &RecordFile,
+    members: &[Transport],
+    security: SecurityRecord,
+) -> Sides<Source> {
+    Sides::each(|side| {
+        let listeners = Listeners {
+            is_formed: record.record.cluster_id.is_some(),
+            members: members.iter().map(|transport| transport.get(side).listen).collect(),
+            volumes: Vec::new(),
+            was_plaintext: *security.plaintext.get(side),
+        };
+
+        // Only Kubernetes has Secrets to take certificates from.
+        let requested = Tls::requested_source(record.spec.tls.as_ref(), side)
+            .filter(|requested| *requested != Source::Given);
+        tls_source(requested, &listeners)
+    })
 }
 
 fn check_manifest(

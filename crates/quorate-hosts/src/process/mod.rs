@@ -81,7 +81,7 @@ use quorate_plan::{
     configuration::{self, ConfigurationRecord, MemberConfig},
     join::Join,
     status::{OptionalPart, Status},
-    transport::{AuthorityId, Listen, Transport},
+    transport::{AuthorityId, Listen},
     version::Minor,
 };
 use quorate_util::files::{FileError, read_yaml, write_yaml};
@@ -174,7 +174,13 @@ impl ProcessPlatform {
             return Ok(());
         }
 
-        let desired = manifest::desired(&self.dir, record, &Binaries::default(), Vec::new())?;
+        let desired = manifest::desired(
+            &self.dir,
+            record,
+            record.configurations.security,
+            &Binaries::default(),
+            Vec::new(),
+        )?;
         if desired.needs_password() {
             tls::ensure_password(&self.dir)?;
         }
@@ -187,8 +193,18 @@ impl ProcessPlatform {
         let StoredRecord { file: record, configurations, .. } = record;
         self.stops_backups.store(stops_backups.is_some(), Ordering::Relaxed);
 
-        let desired = manifest::desired(&self.dir, &record, &self.members.binaries.lock(), problems)?;
-        let assumed = configuration::assumed(&desired, &configurations, Transport::default());
+        let desired = manifest::desired(
+            &self.dir,
+            &record,
+            configurations.security,
+            &self.members.binaries.lock(),
+            problems,
+        )?;
+        let assumed = configuration::assumed(
+            &desired,
+            &configurations,
+            observe::assumed_transport(&self.dir, &desired)?,
+        );
         let (incarnations, endpoints) = self.members.observe_members(&assumed, Timestamp::now())?;
         let certificates = self.members.observe_certificates()?;
 
@@ -211,6 +227,7 @@ impl ProcessPlatform {
             credentials: self.members.credentials()?,
             snapshots: self.members.snapshots.seen(),
             orphaned_volumes: Vec::new(),
+            plaintext_volumes: BTreeSet::new(),
             successor: None,
             backups: Some(backups),
             hosts: Vec::new(),

@@ -10,8 +10,8 @@ use jiff::Timestamp;
 use quorate_etcd::Endpoint;
 use quorate_member::data::{contents, database_revision, database_size};
 use quorate_plan::{
-    Blocker, Contents, Data, Draining, Incarnation, MemberName, MemberTemplate, Process, Resources, Side,
-    Stall,
+    Blocker, Contents, Data, Desired, Draining, Incarnation, MemberName, MemberTemplate, Process, Resources,
+    Side, Stall, Transport, security,
 };
 use quorate_util::{
     files::{self, FileError},
@@ -60,6 +60,14 @@ pub(super) fn readable_members(dir: &ClusterDir) -> Result<Vec<(MemberDir, Membe
         }
     }
     Ok(members)
+}
+
+/// Returns the transport to assume for a member whose `member.yaml` is unreadable.
+pub(super) fn assumed_transport(dir: &ClusterDir, desired: &Desired) -> Result<Transport, FileError> {
+    Ok(match readable_members(dir)?.pop() {
+        Some((_, file)) => file.transport,
+        None => security::desired_listeners(desired),
+    })
 }
 
 /// Fails if there are members but no `member.yaml` is readable. Only those files tell whether the cluster uses TLS.

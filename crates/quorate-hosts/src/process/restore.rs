@@ -16,7 +16,6 @@ use std::{
 };
 
 use jiff::Timestamp;
-use quorate_api::EtcdClusterSpec;
 use quorate_backup::{
     ClientAccess, ClusterCredentials, EtcdBinaries, OnProgress, Origin, RestoreError, Restored, raft_index,
     timeline::{Lineage, Provenance},
@@ -24,8 +23,8 @@ use quorate_backup::{
 use quorate_engine::{Clients, Engine, Platform, StepError, observe_world};
 use quorate_pki::Password;
 use quorate_plan::{
-    Admission, ClusterState, MemberName, Peer, Policy, Record, Side, Step, TrialError, World, seed::Seed,
-    server_only, transport::Listen,
+    Admission, ClusterState, ConfigurationRecord, MemberName, Peer, Policy, Record, Side, Step, TrialError,
+    World, seed::Seed, server_only,
 };
 use quorate_util::files::{self, FileError};
 
@@ -34,7 +33,7 @@ use super::{
     binaries::Binaries,
     cluster_dir::ClusterDir,
     first_member,
-    manifest::{Accepted, added_fields, desired},
+    manifest::{Accepted, added_fields, desired, tls_sources},
     observe::readable_members,
     ports,
     state::{MemberFile, RecordFile, Restore, StoredRecord},
@@ -156,7 +155,8 @@ pub(crate) async fn load_with(
 
 /// Describes how clients log in. A new cluster without an admin password gets one, if it needs one.
 fn client_access(dir: &ClusterDir, record: &RecordFile) -> Result<ClientAccess, ProcessError> {
-    let desired = desired(dir, record, &Binaries::default(), Vec::new())?;
+    let desired =
+        desired(dir, record, stored_configurations(dir)?.security, &Binaries::default(), Vec::new())?;
     let admin = if desired.needs_password() {
         Some(tls::ensure_password(dir)?)
     } else {
@@ -191,14 +191,18 @@ pub async fn observe(dir: &ClusterDir) -> Result<World, ProcessError> {
 
 /// Like [`observe`], with the spec in `record`. A cluster that is too damaged to observe has no members.
 pub(crate) async fn observe_with_spec(dir: &ClusterDir, record: &RecordFile) -> Result<World, ProcessError> {
-    let configurations = files::read_yaml::<StoredRecord>(&dir.record())?.map(|stored| stored.configurations);
-    let record = StoredRecord { configurations: configurations.unwrap_or_default(), ..record.clone().into() };
+    let record = StoredRecord { configurations: stored_configurations(dir)?, ..record.clone().into() };
 
     let observe_in = |dir| {
         ProcessPlatform::new(dir, Binaries::default(), 0).observe_with(record.clone(), Accepted::default())
     };
     let observed = observe_in(dir.clone()).or_else(|_| observe_in(ClusterDir::new(dir.trial_dir())))?;
     Ok(Box::pin(observe_world(observed, &mut Clients::new(Arc::default()), Policy::default(), None)).await)
+}
+
+fn stored_configurations(dir: &ClusterDir) -> Result<ConfigurationRecord, FileError> {
+    let stored = files::read_yaml::<StoredRecord>(&dir.record())?;
+    Ok(stored.map(|stored| stored.configurations).unwrap_or_default())
 }
 
 /// Returns the etcd binaries that the members run, or were last started with.
@@ -309,29 +313,26 @@ pub fn prepare(dir: &ClusterDir, record: &RecordFile) -> Result<(WorkDir, Cluste
 
     let mut seed_record = record.clone();
     seed_record.record.cluster_id = None;
-    keep_plaintext(dir, &mut seed_record.spec)?;
+    keep_plaintext(dir, &mut seed_record)?;
     let stored = StoredRecord { added: added_fields(dir)?, ..seed_record.into() };
     files::write_yaml(&fresh.record(), &stored)?;
 
     Ok((work, fresh))
 }
 
-/// Keeps TLS off where the members have none, unless the spec says otherwise. To its clients, the restored cluster
+/// Keeps TLS off where the cluster has none, unless the spec says otherwise. To its clients, the restored cluster
 /// is the same cluster.
-fn keep_plaintext(dir: &ClusterDir, spec: &mut EtcdClusterSpec) -> Result<(), FileError> {
-    let members = readable_members(dir)?;
-    if members.is_empty() {
-        return Ok(());
-    }
+fn keep_plaintext(dir: &ClusterDir, record: &mut RecordFile) -> Result<(), FileError> {
+    let members: Vec<_> = readable_members(dir)?.into_iter().map(|(_, file)| file.transport).collect();
+    let sources = tls_sources(record, &members, stored_configurations(dir)?.security);
 
-    let is_plain = |side| members.iter().all(|(_, file)| file.transport.get(side).listen == Listen::Plain);
     let disabled = || "Disabled".to_owned();
-    if is_plain(Side::Peer) {
-        let tls = spec.tls.get_or_insert_default();
+    if !sources.peer.under_tls() {
+        let tls = record.spec.tls.get_or_insert_default();
         tls.peer.get_or_insert_default().mode.get_or_insert_with(disabled);
     }
-    if is_plain(Side::Client) {
-        let tls = spec.tls.get_or_insert_default();
+    if !sources.client.under_tls() {
+        let tls = record.spec.tls.get_or_insert_default();
         tls.client.get_or_insert_default().mode.get_or_insert_with(disabled);
     }
     Ok(())

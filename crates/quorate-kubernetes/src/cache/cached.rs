@@ -8,7 +8,10 @@ use kube::{
     core::{PartialObjectMeta, error_boundary::InvalidObject},
 };
 use quorate_api::{EtcdBackup, EtcdCluster, EtcdMember, KIND};
-use quorate_plan::{ClusterState, Transport};
+use quorate_plan::{
+    ClusterState, Transport,
+    transport::{Channel, Listen},
+};
 use tracing::warn;
 
 use super::{
@@ -222,6 +225,19 @@ pub struct PvcView {
     pub fingerprint: Option<String>,
 }
 
+/// Parses the annotation [`labels::TRANSPORT`]. Only a member with TLS gets it, so a damaged one still means TLS.
+fn parse_transport(text: &str) -> Transport {
+    let tls_only = || Transport::each(|_| Channel { listen: Listen::Tls, ..Channel::default() });
+    serde_json::from_str(text).unwrap_or_else(|_| tls_only())
+}
+
+/// Returns the transport of a PVC's member, or `None` if the PVC has lost its annotations. Plaintext has no annotation
+/// of its own, so only the presence of another one proves it.
+pub(crate) fn recorded_transport(pvc: &PvcView) -> Option<&Transport> {
+    let is_known = !pvc.transport.is_default() || pvc.serial.is_some();
+    is_known.then_some(&pvc.transport)
+}
+
 impl PvcView {
     /// Returns whether the PVC was created for a different cluster. A PVC without a cluster UID has only lost
     /// its label, so it does not count.
@@ -245,7 +261,7 @@ impl PvcView {
             goes_with_cluster: pvc.owner_references().iter().any(|owner| owner.kind == KIND),
             serial: annotation(labels::SERIAL).and_then(|text| text.parse().ok()),
             transport: annotation(labels::TRANSPORT)
-                .and_then(|text| serde_json::from_str(&text).ok())
+                .map(|text| parse_transport(&text))
                 .unwrap_or_default(),
             version: annotation(labels::VERSION),
             fingerprint: annotation(labels::FINGERPRINT),

@@ -1,4 +1,4 @@
-//! Stores the credentials from a backup in the Secrets of a new cluster. No existing Secret is changed.
+//! Stores the credentials from a backup in the Secrets of a cluster without members. No existing Secret is changed.
 
 use kube::ResourceExt;
 use quorate_backup::{ClusterCredentials, pod::FROM_BACKUP};
@@ -12,15 +12,13 @@ fn is_managed(desired: &Desired, side: Side) -> bool {
 }
 
 impl ClusterCertificates<'_> {
-    /// Returns whether a Secret is missing that a backup could provide.
+    /// Returns whether the Secret of a managed CA is missing.
     ///
     /// # Errors
     /// Returns a message if that is not known yet. A CA Secret of another cluster may be about to be deleted.
-    pub(crate) async fn lacks_credentials(&self, desired: &Desired) -> Result<bool, String> {
-        let managed_sides: Vec<_> = Side::ALL.into_iter().filter(|side| is_managed(desired, *side)).collect();
-
+    pub(crate) async fn lacks_ca(&self, desired: &Desired) -> Result<bool, String> {
         let mut lacks_ca = false;
-        for &side in &managed_sides {
+        for side in Side::ALL.into_iter().filter(|side| is_managed(desired, *side)) {
             let name = labels::authority_secret(&self.cluster.name_any(), side);
             match self.secret(&name).await.map_err(|error| error.to_string())? {
                 Some(secret) if !is_owned(&secret, &self.uid()) && !is_owned(&secret, FROM_BACKUP) => {
@@ -31,8 +29,16 @@ impl ClusterCertificates<'_> {
             }
         }
 
+        Ok(lacks_ca)
+    }
+
+    /// Like [`Self::lacks_ca`], for any Secret that a backup could provide.
+    pub(crate) async fn lacks_credentials(&self, desired: &Desired) -> Result<bool, String> {
+        let lacks_ca = self.lacks_ca(desired).await?;
+
         // The password is stored before the CAs, so a cluster with its CAs does not have to look for one.
-        if !managed_sides.is_empty() && !desired.needs_password() {
+        let has_managed_ca = Side::ALL.into_iter().any(|side| is_managed(desired, side));
+        if has_managed_ca && !desired.needs_password() {
             return Ok(lacks_ca);
         }
 

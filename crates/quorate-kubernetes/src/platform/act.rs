@@ -121,7 +121,7 @@ impl Platform for KubernetesPlatform {
 
     async fn start(&self, name: &MemberName, _check: bool) -> Result<(), KubernetesError> {
         let Some(member) = self.objects.member(name) else {
-            let transport = self.objects.pvc(&name.0).map(|pvc| pvc.transport.clone()).unwrap_or_default();
+            let transport = self.transport_on_volume(name, &self.parsed()?.desired);
             return self.adopt(name, false, &self.released_adoption(&transport)?).await;
         };
 

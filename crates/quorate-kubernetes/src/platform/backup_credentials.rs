@@ -1,4 +1,4 @@
-//! Gives a new cluster the CAs and the admin password in its backup, before it generates any.
+//! Gives a cluster without members the CAs and the admin password in its backup, before it generates any.
 //!
 //! The progress is kept only in memory. A restarted operator reads the backup again if a Secret is still missing, and
 //! the backup controller deletes the Pod that was left behind.
@@ -19,7 +19,7 @@ use crate::{
         partial_types::Pod,
         pod_progress::{PodProgress, progress},
     },
-    render,
+    labels, render,
 };
 
 /// The back-off after a failed attempt.
@@ -31,9 +31,9 @@ impl KubernetesPlatform {
         self.backup_credentials.lock().as_ref()?.waiting.clone()
     }
 
-    /// Continues to read the credentials, if the cluster is about to start from a backup that may have any.
+    /// Continues to read the credentials, if the cluster is about to get its first members and its backup may have any.
     pub(super) async fn ensure_backup_credentials(&self, cluster: &EtcdCluster, desired: &Desired) {
-        let subject = self.fetch_subject(cluster, desired);
+        let subject = self.fetch_subject(cluster);
         let mut previous = self.backup_credentials.lock().take();
         if let Some(mut outdated) = previous.take_if(|fetch| Some(&fetch.subject) != subject.as_ref()) {
             self.delete_credentials_pod(&mut outdated).await;
@@ -52,9 +52,11 @@ impl KubernetesPlatform {
     }
 
     /// Returns the value of [`CredentialsFetch::subject`], or `None` if there are no credentials to read.
-    fn fetch_subject(&self, cluster: &EtcdCluster, desired: &Desired) -> Option<String> {
-        let is_new = formed(cluster).is_none() && !desired.adopt && self.objects.members().is_empty();
-        if !is_new {
+    fn fetch_subject(&self, cluster: &EtcdCluster) -> Option<String> {
+        // This includes an adoption: the CAs were deleted with the former cluster, and only the backup has them.
+        let is_starting =
+            formed(cluster).is_none() || cluster.annotations().contains_key(labels::REPLACE_DATA);
+        if !is_starting || !self.objects.members().is_empty() {
             return None;
         }
 
@@ -76,7 +78,12 @@ impl KubernetesPlatform {
         desired: &Desired,
     ) -> Result<(), String> {
         let certificates = self.shared.certificates(cluster);
-        if !certificates.lacks_credentials(desired).await? {
+        let is_anything_missing = match formed(cluster) {
+            // A restore in place gives the data the current password.
+            Some(_) => certificates.lacks_ca(desired).await?,
+            None => certificates.lacks_credentials(desired).await?,
+        };
+        if !is_anything_missing {
             self.delete_credentials_pod(fetch).await;
             return Ok(());
         }
@@ -149,6 +156,11 @@ impl KubernetesPlatform {
         let mut member = render::member_spec(cluster, &name, 0, &template, None);
         member.spec.restores = render::first_data(cluster);
         member.metadata.creation_timestamp = Some(Time(Timestamp::now()));
+        if let Some(replaced_id) = formed(cluster) {
+            member
+                .annotations_mut()
+                .insert(labels::REPLACES.to_owned(), replaced_id.to_string());
+        }
 
         let context = self.shared.render_context(&self.objects.namespace);
         let (pod, template) = render::credentials_pod(&member, fetch.receiver.next_part(), &context)?;

@@ -6,16 +6,20 @@ use jiff::Timestamp;
 use kube::ResourceExt;
 use quorate_api::{EtcdCluster, PinnedDefaults, Tls, validate};
 use quorate_member as member;
-use quorate_plan::{Admission, Desired, ProblemKind, Record, Side, Sides, certificates::Source};
+use quorate_plan::{
+    Admission, ConfigurationRecord, Desired, ProblemKind, Record, SecurityRecord, Side, Sides,
+    certificates::Source,
+    security::{Listeners, tls_source},
+};
 
 use super::{
     effective::{EffectiveCluster, check_added_fields},
-    formed::{formed, parse_own_annotation, record},
+    formed::{formed, parse_annotation, parse_own_annotation, record},
     parsed::ParsedCluster,
 };
 use crate::{
     api_server::cluster::ClusterObjects,
-    cache::cached::{MemberView, PvcView},
+    cache::cached::{MemberView, PvcView, recorded_transport},
     error::KubernetesError,
     labels,
     render::{self, RestoreRequest},
@@ -138,20 +142,31 @@ pub(crate) fn sources(objects: &ClusterObjects, cluster: &EtcdCluster) -> Sides<
     let members = objects.members();
     let pvcs = objects.pvcs();
 
-    Sides::each(|side| {
-        let member_listens: Vec<_> = members
-            .iter()
-            .map(|member| member.object.spec.transport.get(side).listen)
-            .collect();
-        let leftover_listens: Vec<_> = pvcs
-            .iter()
-            .filter(|pvc| is_leftover(pvc, &members))
-            .map(|pvc| pvc.transport.get(side).listen)
-            .collect();
+    let leftovers = pvcs.iter().filter(|pvc| is_leftover(pvc, &members));
+    let volumes: Vec<_> = leftovers.filter_map(|pvc| recorded_transport(pvc)).collect();
+    let record = security_record(cluster);
 
-        let requested = Tls::requested_source(cluster.spec.tls.as_ref(), side);
-        Source::of(requested, formed(cluster).is_some(), &member_listens, &leftover_listens)
+    Sides::each(|side| {
+        let listeners = Listeners {
+            is_formed: formed(cluster).is_some(),
+            members: members
+                .iter()
+                .map(|member| member.object.spec.transport.get(side).listen)
+                .collect(),
+            volumes: volumes.iter().map(|transport| transport.get(side).listen).collect(),
+            was_plaintext: *record.plaintext.get(side),
+        };
+        tls_source(Tls::requested_source(cluster.spec.tls.as_ref(), side), &listeners)
     })
+}
+
+/// Returns how the cluster was last seen to be secured. One that Velero has restored is the same cluster with another UID.
+pub(super) fn security_record(cluster: &EtcdCluster) -> SecurityRecord {
+    let record: Option<ConfigurationRecord> = match super::velero::evidence::former_cluster(cluster) {
+        Some(former) => parse_annotation(cluster, labels::CONFIGURATIONS, former.uid),
+        None => parse_own_annotation(cluster, labels::CONFIGURATIONS),
+    };
+    record.unwrap_or_default().security
 }
 
 /// Returns whether a PVC has no member, or a member that has adopted its data.

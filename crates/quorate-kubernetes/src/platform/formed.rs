@@ -29,8 +29,17 @@ pub(super) fn record(cluster: &EtcdCluster) -> Record {
 
 /// Parses an annotation of the form `<uid>/<json>`. Returns `None` unless the UID is this object's.
 pub(super) fn parse_own_annotation<T: DeserializeOwned>(cluster: &EtcdCluster, name: &str) -> Option<T> {
+    parse_annotation(cluster, name, &cluster.uid()?)
+}
+
+/// Like [`parse_own_annotation`], for the object with `uid`.
+pub(super) fn parse_annotation<T: DeserializeOwned>(
+    cluster: &EtcdCluster,
+    name: &str,
+    uid: &str,
+) -> Option<T> {
     let value = cluster.annotations().get(name)?;
-    serde_json::from_str(strip_uid(value, &cluster.uid()?)?).ok()
+    serde_json::from_str(strip_uid(value, uid)?).ok()
 }
 
 fn strip_uid<'a>(value: &'a str, uid: &str) -> Option<&'a str> {

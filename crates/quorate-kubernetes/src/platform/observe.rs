@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     cache::{
-        cached::{MemberView, PvcView},
+        cached::{MemberView, PvcView, recorded_transport},
         store::Key,
     },
     certificates::{ClusterCertificates, ObservedCertificates},
@@ -138,6 +138,11 @@ impl KubernetesPlatform {
             certificates: tls.certificates,
             credentials,
             snapshots,
+            plaintext_volumes: orphaned
+                .iter()
+                .filter(|name| self.had_plaintext_peers(name))
+                .cloned()
+                .collect(),
             orphaned_volumes: orphaned.into_iter().collect(),
             successor,
             backups,
@@ -226,6 +231,13 @@ impl KubernetesPlatform {
         }
 
         names
+    }
+
+    fn had_plaintext_peers(&self, volume: &MemberName) -> bool {
+        let Some(pvc) = self.objects.pvc(&volume.0) else {
+            return false;
+        };
+        recorded_transport(&pvc).is_some_and(|transport| transport.peer.listen.has(Scheme::Http))
     }
 
     fn backups(&self, record: &Record) -> Option<Backups> {

@@ -10,8 +10,9 @@ use quorate_member::guard::protocol::{
     ResourceReport,
 };
 use quorate_plan::{
-    Admission, ClusterState, Contents, Data, Drift, DriftCause, Incarnation, MemberName, MemberTemplate,
-    PeerDomain, Process, Scheme, Snapshot, configuration, elapsed, hosts::Host, transport::Listen,
+    Admission, ClusterState, Contents, Data, Desired, Drift, DriftCause, Incarnation, MemberName,
+    MemberTemplate, PeerDomain, Process, Scheme, Snapshot, Transport, configuration, elapsed, hosts::Host,
+    security, transport::Listen,
 };
 
 use super::{
@@ -25,7 +26,7 @@ use super::{
     volumes::{VolumeLocation, compare},
 };
 use crate::{
-    cache::cached::{MemberView, PodView, PvcView},
+    cache::cached::{MemberView, PodView, PvcView, recorded_transport},
     labels, render,
 };
 
@@ -349,12 +350,28 @@ impl KubernetesPlatform {
                 .all(|peer| self.objects.pod(&peer.name).is_some_and(|pod| pod.address.is_some()))
     }
 
+    /// Returns the transport of a member of which only the PVC remains. If the PVC does not record it, the member listens
+    /// like the others.
+    pub(super) fn transport_on_volume(&self, name: &MemberName, desired: &Desired) -> Transport {
+        if let Some(pvc) = self.objects.pvc(&name.0)
+            && let Some(transport) = recorded_transport(&pvc)
+        {
+            return transport.clone();
+        }
+
+        match self.objects.members().first() {
+            Some(member) => member.object.spec.transport.clone(),
+            None => security::desired_listeners(desired),
+        }
+    }
+
     /// Describes a member of a formed cluster whose EtcdMember was deleted externally, but whose PVC remains.
     pub(crate) fn orphan(&self, pvc: &PvcView, domain: &PeerDomain, parsed: &ParsedCluster) -> Incarnation {
         let name = MemberName(pvc.identity.name.clone());
-        let (peer_url, second_peer_url) = domain.peer_urls(&name, pvc.transport.peer.listen);
+        let transport = self.transport_on_volume(&name, &parsed.desired);
+        let (peer_url, second_peer_url) = domain.peer_urls(&name, transport.peer.listen);
 
-        let assumed = configuration::assumed(&parsed.desired, &parsed.configurations, pvc.transport.clone());
+        let assumed = configuration::assumed(&parsed.desired, &parsed.configurations, transport);
         let version = pvc
             .version
             .as_ref()

@@ -67,13 +67,8 @@ fn member_config(world: &World) -> Box<MemberConfig> {
     let mut chosen = configuration::choose(world, Subject::Founding).configuration;
     chosen.options = timing::joining(others, &chosen.options);
 
-    // If the certificates disappeared after the first member was reserved, copy that member's transport.
-    let transport = tls_migration::initial_transport(world)
-        .or_else(|| world.incarnations.first().map(|member| member.transport.clone()))
-        .unwrap_or_default();
-
     // `serverOnly` stays off, because authentication may be disabled in restored data.
-    Box::new(configuration::build(world, chosen, transport, false))
+    Box::new(configuration::build(world, chosen, tls_migration::founding(world), false))
 }
 
 /// Returns a cluster token that is unique to this bootstrap attempt. etcd derives IDs from the token, so a

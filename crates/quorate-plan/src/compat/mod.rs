@@ -7,6 +7,7 @@ mod decision;
 mod desired;
 mod incarnation;
 mod server_only;
+mod source;
 mod step;
 #[cfg(test)]
 mod tests;

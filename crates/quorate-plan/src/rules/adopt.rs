@@ -89,11 +89,14 @@ fn adopt(world: &World) -> Decision {
     let volumes = &world.orphaned_volumes;
     let is_sole_volume =
         volumes.len() == 1 && world.incarnations.iter().all(|member| volumes.contains(&member.name));
-    let transport = tls_migration::returning(world);
 
     let steps = volumes
         .iter()
-        .map(|name| Step::Adopt { name: name.clone(), alone: is_sole_volume, transport: transport.clone() })
+        .map(|name| Step::Adopt {
+            name: name.clone(),
+            alone: is_sole_volume,
+            transport: tls_migration::returning(world, name),
+        })
         .collect();
     let reason = format!("adopting {} volumes of the previous cluster", volumes.len());
     Decision::act(bootstrap(), steps, reason)

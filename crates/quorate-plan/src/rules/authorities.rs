@@ -31,7 +31,11 @@ pub fn first(world: &World, _: Timestamp) -> Option<Decision> {
         return None;
     }
 
-    let operation = Operation::on_cluster(OperationKind::Bootstrap);
+    for_initial_members(world, Operation::on_cluster(OperationKind::Bootstrap))
+}
+
+/// Like [`first`], as a part of `operation`.
+pub fn for_initial_members(world: &World, operation: Operation) -> Option<Decision> {
     if let Some(reason) = &world.desired.awaited_credentials {
         let reason = format!("waiting for the credentials in the backup: {reason}");
         return Some(Decision::wait(WaitingOn::Restore, operation, reason));

@@ -6,6 +6,7 @@
 
 use jiff::Timestamp;
 
+use super::authorities;
 use crate::{
     changes::{initial_members::reserve_all, start},
     configuration,
@@ -13,6 +14,7 @@ use crate::{
     restore::{self, Next, Withdrawal},
     retries,
     step::Step,
+    tls_migration,
     view::View,
     world::{Blocker, Failure, Incarnation, Membership, Successor, World},
 };
@@ -56,9 +58,21 @@ pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
     let next = restore::next(cluster_to_recover, report.is_some()).ok()?;
 
     let Some(member) = member else {
+        if world.incarnations.is_empty()
+            && let Some(decision) = authorities::for_initial_members(world, operation())
+        {
+            return Some(decision);
+        }
+
         let steps = reserve_all(world, world.domain.as_ref()?);
         return Some(act(steps, "creating a member for the restored data"));
     };
+
+    // The spec may have changed since the member was created.
+    if let Some(side) = tls_migration::excess_plaintext(world, member) {
+        let steps = vec![Step::Discard { name: member.name.clone() }];
+        return Some(act(steps, format!("recreating {}: the spec requires {side} TLS", member.name)));
+    }
 
     if report.is_none() && needs_other_configuration(world, member, now) {
         let steps = vec![Step::Discard { name: member.name.clone() }];

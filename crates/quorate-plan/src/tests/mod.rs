@@ -31,6 +31,7 @@ mod resources;
 mod retries;
 mod rolling;
 mod rotating;
+mod security;
 mod tls_migration;
 mod trust;
 mod volumes;

@@ -366,10 +366,11 @@ fn initial_members_are_created_with_tls() {
 }
 
 #[test]
-fn an_adopted_cluster_listens_on_both_peer_schemes() {
+fn an_adopted_plaintext_cluster_listens_on_both_peer_schemes() {
     let left = |adopt: bool| {
         none(3).managed().with(|world| {
             world.orphaned_volumes = (1..=3).map(name).collect();
+            world.plaintext_volumes = (1..=3).map(name).collect();
             world.desired.adopt = adopt;
             world.record.serial = 3;
         })

@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, ops::Deref, time::Duration};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use super::record::SecurityRecord;
 use crate::{name::MemberName, options::EtcdOptions, transport::Transport, version::EtcdVersion};
 
 /// Everything that a member is built from, except for its TLS settings and its storage.
@@ -83,6 +84,9 @@ pub struct ConfigurationRecord {
     /// The spec's configuration, if it differs and has been tried.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub candidate: Option<Box<Candidate>>,
+    /// How the cluster was last seen to be secured.
+    #[serde(skip_serializing_if = "SecurityRecord::is_default")]
+    pub security: SecurityRecord,
 }
 
 /// What is known about a configuration that has not replaced the known-good configuration yet.

@@ -35,7 +35,7 @@ pub use self::{
     desired::{Desired, ProblemKind, SpecProblem},
     facts::{Blocker, Deferral, Drift, DriftCause, InPlace, InPlaceChange, PlatformKind},
     incarnation::{Admission, ClusterState, Draining, Incarnation, Peer, Process},
-    record::Record,
+    record::{Record, SecurityRecord},
     report::{Listed, Membership, OldMember, Report},
     resources::{Eviction, Resources, Shortage, Space, Stall},
     time::{CLOCKS_DIFFER, elapsed},
@@ -84,6 +84,8 @@ pub struct World {
     /// The members of a previous cluster with this name whose volumes still exist. After the cluster has formed,
     /// these are the members that a restore replaced.
     pub orphaned_volumes: Vec<MemberName>,
+    /// The orphaned volumes whose members are known to have accepted peers in plaintext.
+    pub plaintext_volumes: BTreeSet<MemberName>,
     /// The cluster that will replace this cluster. `None` unless a restore or recovery was requested.
     pub successor: Option<Successor>,
     /// The state of the backups, or `None` if the platform does not know it yet.

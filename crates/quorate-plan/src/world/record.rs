@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{join::Join, name::ClusterId};
+use crate::{join::Join, name::ClusterId, transport::Sides};
 
 /// The facts that cannot be observed again. Each is persisted before anything relies on it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,5 +36,20 @@ impl Record {
     /// Returns the migration, if it is still in progress.
     pub fn open_join(&self) -> Option<&Join> {
         self.join().filter(|join| join.is_open())
+    }
+}
+
+/// How a cluster was last seen to be secured, for when no member is left to show it. [`crate::security`] has the rules.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct SecurityRecord {
+    /// Whether all members listened only in plaintext.
+    #[serde(skip_serializing_if = "Sides::is_default")]
+    pub plaintext: Sides<bool>,
+}
+
+impl SecurityRecord {
+    pub(super) fn is_default(&self) -> bool {
+        *self == Self::default()
     }
 }

@@ -1,6 +1,8 @@
 //! Models the deletion of a cluster on Kubernetes, and the adoption of its volumes by a new cluster of the same name.
 
-use quorate_plan::{Admission, MemberName, Record, Sides, Step, Transport, World, configuration};
+use std::collections::BTreeSet;
+
+use quorate_plan::{Admission, MemberName, Record, Scheme, Sides, Step, Transport, World, configuration};
 
 use crate::{effects::StepResult, invariants::Violation, model::Model};
 
@@ -24,6 +26,14 @@ impl Model {
 
         self.desired.adopt = true;
         self.trace_event(|| "edit: the cluster is deleted, and created again to adopt its volumes".into());
+    }
+
+    pub fn plaintext_volumes(&self) -> BTreeSet<MemberName> {
+        let plaintext = self
+            .volumes
+            .iter()
+            .filter(|volume| volume.transport.peer.listen.has(Scheme::Http));
+        plaintext.map(|volume| volume.name.clone()).collect()
     }
 
     /// Executes a step. An adoption needs the observation, from which the reconciler completes the member.

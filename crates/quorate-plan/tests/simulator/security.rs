@@ -1,6 +1,11 @@
 //! Models a spec that leaves TLS unset, and checks that only the spec changes whether a cluster accepts plain text.
 
-use quorate_plan::{Side, Sides, Transport, certificates::Source, transport::Listen};
+use quorate_plan::{
+    Side, Sides, Transport,
+    certificates::Source,
+    security::{Listeners, tls_source},
+    transport::Listen,
+};
 
 use crate::{
     invariants::{Violation, require},
@@ -32,9 +37,13 @@ impl Model {
     }
 
     fn default_source(&self, side: Side) -> Source {
-        let members: Vec<_> = self.transports().map(|transport| transport.get(side).listen).collect();
-        let left: Vec<_> = self.volumes.iter().map(|volume| volume.transport.get(side).listen).collect();
-        Source::of(None, self.record.cluster_id.is_some(), &members, &left)
+        let listeners = Listeners {
+            is_formed: self.record.cluster_id.is_some(),
+            members: self.transports().map(|transport| transport.get(side).listen).collect(),
+            volumes: self.volumes.iter().map(|volume| volume.transport.get(side).listen).collect(),
+            was_plaintext: *self.configurations.record.security.plaintext.get(side),
+        };
+        tls_source(None, &listeners)
     }
 
     fn transports(&self) -> impl Iterator<Item = &Transport> {

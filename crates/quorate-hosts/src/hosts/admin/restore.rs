@@ -17,6 +17,7 @@ use quorate_plan::{
     Admission, ClusterState, DriftCause, Incarnation, MemberConfig, MemberName, Peer, Side, Transport, World,
     quorum,
     restore::{self, Losses, Refusal},
+    security,
     seed::Seed,
     server_only,
 };
@@ -31,7 +32,7 @@ use crate::{
         protocol::{BODY_LIMIT, Request, SeedOrder},
         stored_state::{HostEntry, MemberEntry, Replica, Stamp, StoredState, Uncommitted},
     },
-    process::{first_member::listeners, restore::import_password, state::Restore, tls::ensure_password},
+    process::{restore::import_password, state::Restore, tls::ensure_password},
 };
 
 /// How many member serials a restore skips. The old cluster may allocate more names until it learns of the
@@ -323,7 +324,7 @@ fn record_seed(state: &mut StoredState, order: SeedOrder, restored: &Restored) -
 /// Returns the transport of the seed member. The cluster keeps its CAs, so client certificates stay valid.
 fn first_transport(replica: &mut Replica) -> Result<Transport> {
     let desired = desired(&replica.register, &[])?;
-    let mut transport = listeners(&desired);
+    let mut transport = security::desired_listeners(&desired);
 
     for side in Side::ALL.into_iter().filter(|side| desired.tls.get(*side).under_tls()) {
         if replica.register.authorities.get(side).is_empty() {

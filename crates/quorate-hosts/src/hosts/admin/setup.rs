@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_api::manifest::hosts::{HostSettings, HostSpec};
-use quorate_plan::EtcdVersion;
+use quorate_plan::{EtcdVersion, SecurityRecord};
 
 use super::Installation;
 use crate::{
@@ -78,7 +78,8 @@ impl Install<'_> {
     }
 
     fn versions(&self) -> Result<BTreeSet<EtcdVersion>> {
-        let desired = effective_spec(self.cluster, &[]).map_err(HostsError::Refused)?;
+        let desired =
+            effective_spec(self.cluster, &[], SecurityRecord::default()).map_err(HostsError::Refused)?;
 
         let mut versions = BTreeSet::from([desired.version]);
         if let Some(state) = self.state {

@@ -1,0 +1,79 @@
+//! TLS and authentication become weaker only because the spec says so.
+//!
+//! A cluster keeps the setting that its spec omits. The members show that setting, but a restore or a disaster can
+//! remove all of them, so it is also [recorded](SecurityRecord). An absence is never evidence for plaintext.
+
+use crate::{
+    certificates::Source,
+    transport::{Channel, Listen, Side, Sides, Transport},
+    world::{Desired, Incarnation, SecurityRecord, World},
+};
+
+/// What is known about how a cluster listens for peers, or for clients.
+#[derive(Debug, Clone, Default)]
+pub struct Listeners {
+    /// Whether the cluster has formed.
+    pub is_formed: bool,
+    /// The listeners of the members.
+    pub members: Vec<Listen>,
+    /// The listeners that are recorded on volumes which have no member, or were adopted.
+    pub volumes: Vec<Listen>,
+    /// See [`SecurityRecord::plaintext`].
+    pub was_plaintext: bool,
+}
+
+/// Returns the source of the peer or client certificates. The spec (`requested`) decides. If it names no source, only
+/// a cluster that is known to run in plaintext does without TLS.
+pub fn tls_source(requested: Option<Source>, listeners: &Listeners) -> Source {
+    // The member list on such volumes has `https` URLs, and the members must listen there before the URLs can be changed.
+    let adopts_tls = !listeners.is_formed && uses_tls(&listeners.volumes);
+
+    match requested {
+        Some(Source::None) if adopts_tls => Source::Managed,
+        Some(requested) => requested,
+        None if runs_in_plaintext(listeners) => Source::None,
+        None => Source::Managed,
+    }
+}
+
+fn runs_in_plaintext(Listeners { members, volumes, was_plaintext, .. }: &Listeners) -> bool {
+    if members.is_empty() && volumes.is_empty() {
+        return *was_plaintext;
+    }
+
+    !uses_tls(members) && !uses_tls(volumes)
+}
+
+fn uses_tls(listeners: &[Listen]) -> bool {
+    listeners.iter().any(|listen| *listen != Listen::Plain)
+}
+
+/// Returns the listeners that the spec asks for, without the CAs to trust.
+pub fn desired_listeners(desired: &Desired) -> Transport {
+    Transport::each(|side| {
+        let listen = match (desired.tls.get(side), side) {
+            (Source::None, _) => Listen::Plain,
+            (_, Side::Client) if desired.client_plaintext => Listen::Both,
+            _ => Listen::Tls,
+        };
+        Channel { listen, ..Channel::default() }
+    })
+}
+
+/// Returns the record that matches the observation. What cannot be observed keeps its recorded value.
+pub(crate) fn next_record(world: &World) -> SecurityRecord {
+    let mut record = world.configurations.security;
+    if world.record.cluster_id.is_none() {
+        return record;
+    }
+
+    let successor = world.successor.as_ref().and_then(|successor| successor.member.as_ref());
+    let members: Vec<&Incarnation> = world.incarnations.iter().chain(successor).collect();
+    if !members.is_empty() {
+        record.plaintext = Sides::each(|side| {
+            members.iter().all(|member| member.transport.get(side).listen == Listen::Plain)
+        });
+    }
+
+    record
+}

@@ -1,0 +1,160 @@
+//! TLS and authentication become weaker only because the spec says so.
+
+use super::{builder::*, replacing::with_data_request, trust::listens};
+use crate::{
+    Admission, ClusterState, Incarnation, Review, Sides, Step, Transport, World,
+    certificates::Source,
+    review,
+    security::{Listeners, tls_source},
+    transport::Listen::{self, Both, Plain, Tls},
+};
+
+#[test]
+fn an_unset_mode_means_plaintext_only_on_proof() {
+    let table: [(&str, &[Listen], &[Listen], bool, Source); 10] = [
+        ("no member is left of a cluster with TLS", &[], &[], false, Source::Managed),
+        ("no member is left of a cluster without TLS", &[], &[], true, Source::None),
+        ("members of an earlier release, which has no record", &[Plain, Plain], &[], false, Source::None),
+        ("a switch to TLS has begun", &[Plain, Both], &[], true, Source::Managed),
+        ("the record is outdated", &[Tls], &[], true, Source::Managed),
+        ("only volumes without TLS", &[], &[Plain], false, Source::None),
+        ("only volumes with TLS", &[], &[Tls], false, Source::Managed),
+        ("one volume with TLS", &[], &[Plain, Both], true, Source::Managed),
+        ("a member with TLS beside a volume without", &[Tls], &[Plain], true, Source::Managed),
+        ("a volume with TLS beside a member without", &[Plain], &[Tls], true, Source::Managed),
+    ];
+
+    for (case, members, volumes, was_plaintext, expected) in table {
+        for is_formed in [false, true] {
+            let listeners =
+                Listeners { is_formed, members: members.to_vec(), volumes: volumes.to_vec(), was_plaintext };
+            assert_eq!(tls_source(None, &listeners), expected, "{case}");
+
+            for requested in [Source::Managed, Source::Given] {
+                assert_eq!(tls_source(Some(requested), &listeners), requested, "{case}");
+            }
+        }
+    }
+}
+
+#[test]
+fn tls_is_disabled_on_adopted_volumes_only_after_the_cluster_has_formed() {
+    for (is_formed, volume, expected) in
+        [(false, Tls, Source::Managed), (true, Tls, Source::None), (false, Plain, Source::None)]
+    {
+        let listeners = Listeners { is_formed, volumes: vec![Plain, volume], ..Listeners::default() };
+        assert_eq!(tls_source(Some(Source::None), &listeners), expected, "{listeners:?}");
+    }
+}
+
+fn reviewed(mut world: World) -> World {
+    while let Review::Record(record) = review(&world, ago(0)) {
+        world.configurations = record;
+    }
+    world
+}
+
+fn without_members(world: World) -> World {
+    world.no_quorum().with(|world| world.incarnations.clear())
+}
+
+#[test]
+fn the_record_of_plaintext_outlives_the_members() {
+    let plain = || reviewed(cluster(3, 3));
+    let secured = || reviewed(cluster(3, 3).secured());
+    let successor =
+        Incarnation { transport: secured().incarnations[0].transport.clone(), ..reserved_member(4) };
+
+    for (case, world, expected) in [
+        ("plaintext", cluster(3, 3), true),
+        ("plaintext without a quorum", cluster(3, 3).no_quorum(), true),
+        ("plaintext without members", without_members(plain()), true),
+        ("TLS is only requested", plain().managed(), true),
+        ("TLS was enabled", plain().secured(), false),
+        ("a restore enables TLS", with_data_request(without_members(plain()), Some(successor)), false),
+        ("TLS without members", without_members(secured()), false),
+        ("plaintext is only requested", without_members(secured()).disabled(), false),
+        ("nothing is known", without_members(cluster(3, 3)), false),
+    ] {
+        assert_eq!(reviewed(world).configurations.security.plaintext, Sides::each(|_| expected), "{case}");
+    }
+}
+
+fn listeners(transport: &Transport) -> (Listen, Listen) {
+    (transport.peer.listen, transport.client.listen)
+}
+
+#[test]
+fn the_first_member_of_a_restore_waits_for_its_certificates() {
+    let restoring = || with_data_request(without_members(cluster(3, 3).secured()), None);
+    assert_eq!(listeners(&restoring().template().transport), (Tls, Tls));
+
+    let unreadable = restoring().with(|world| world.certificates.client.problem = Some("forbidden".into()));
+    unreadable.waits_for("client certificates: forbidden");
+
+    let lost = restoring().with(|world| world.certificates = Sides::default());
+    assert_eq!(lost.decision_summary(), "AddAuthority, AddAuthority");
+
+    let in_backup = lost.with(|world| world.desired.awaited_credentials = Some("no private key".into()));
+    in_backup.waits_for("credentials in the backup: no private key");
+}
+
+#[test]
+fn a_restore_starts_over_if_its_member_accepts_plaintext_against_the_spec() {
+    let restoring = |world: World, listen| {
+        let mut member =
+            Incarnation { admission: Some(admission(ClusterState::New, [4])), ..reserved_member(4) };
+        member.transport.peer.listen = listen;
+        member.transport.client.listen = listen;
+        with_data_request(world, Some(member))
+    };
+
+    for (case, world, is_discarded) in [
+        ("TLS was disabled for a moment", restoring(cluster(3, 3).secured(), Plain), true),
+        ("no previous member is left", restoring(without_members(cluster(3, 3).secured()), Plain), true),
+        ("TLS", restoring(cluster(3, 3).secured(), Tls), false),
+        ("plaintext", restoring(cluster(3, 3), Plain), false),
+        ("TLS is disabled after the restore", restoring(cluster(3, 3), Tls), false),
+    ] {
+        assert_eq!(world.decide().steps() == [Step::Discard { name: name(4) }], is_discarded, "{case}");
+    }
+}
+
+#[test]
+fn an_adopted_member_accepts_plaintext_peers_only_if_it_did_before() {
+    let left = |plaintext: &[u64]| {
+        none(3).with(|world| {
+            world.orphaned_volumes = (1..=3).map(name).collect();
+            world.plaintext_volumes = plaintext.iter().copied().map(name).collect();
+            world.desired.adopt = true;
+            world.record.serial = 3;
+        })
+    };
+    let interrupted = left(&[1]).managed().with(|world| {
+        let mut adopted = Incarnation { admission: Some(Admission::over_data()), ..member(1, 1) };
+        listens(&mut adopted, Both, &["1a2b"]);
+        world.incarnations = vec![adopted];
+        world.certificates.peer.problem = Some("forbidden".into());
+    });
+
+    for (case, world, expected) in [
+        ("TLS", left(&[]).managed(), [Tls, Tls, Tls]),
+        ("the end of a switch to TLS", left(&[2]).managed(), [Tls, Both, Tls]),
+        ("TLS is new in the spec", left(&[1, 2, 3]).managed(), [Both, Both, Both]),
+        ("plaintext", left(&[1, 2, 3]), [Plain, Plain, Plain]),
+        ("the CA became unreadable halfway", interrupted, [Both, Tls, Tls]),
+    ] {
+        let decision = world.decide();
+        let peers = decision.steps().iter().map(|step| match step {
+            Step::Adopt { transport, .. } => transport.peer.listen,
+            other => panic!("{case}: {other:?}"),
+        });
+        assert_eq!(Vec::from_iter(peers), expected, "{case}");
+    }
+}
+
+#[test]
+fn a_certificate_problem_never_gives_a_joining_member_plaintext() {
+    let world = without_members(cluster(3, 3).secured()).with(|world| world.certificates = Sides::default());
+    assert_eq!(listeners(&crate::tls_migration::joining(&world)), (Tls, Tls));
+}
