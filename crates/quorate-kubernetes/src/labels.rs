@@ -53,6 +53,8 @@ pub const DECISION: &str = "quorate.dev/decision";
 pub const OUTDATED: &str = "quorate.dev/outdated";
 /// Annotation on an EtcdMember that restores in place: the ID of the etcd cluster whose data it replaces.
 pub const REPLACES: &str = "quorate.dev/replaces";
+/// Annotation on an EtcdMember that restores: the restored data must have authentication enabled.
+pub(crate) const REQUIRES_AUTH: &str = "quorate.dev/requires-auth";
 /// Annotation on an EtcdCluster that was restored: the etcd cluster ID, a slash, and the message of the `Restored`
 /// condition. It is written together with [`FORMED`].
 pub const RESTORED: &str = "quorate.dev/restored";

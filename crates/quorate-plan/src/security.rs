@@ -60,6 +60,11 @@ pub fn desired_listeners(desired: &Desired) -> Transport {
     })
 }
 
+/// Returns whether restored data must have authentication enabled before it serves, whatever the backup says.
+pub fn requires_auth(desired: &Desired, record: SecurityRecord) -> bool {
+    desired.auth.unwrap_or(record.is_auth_enabled)
+}
+
 /// Returns the record that matches the observation. What cannot be observed keeps its recorded value.
 pub(crate) fn next_record(world: &World) -> SecurityRecord {
     let mut record = world.configurations.security;
@@ -73,6 +78,10 @@ pub(crate) fn next_record(world: &World) -> SecurityRecord {
         record.plaintext = Sides::each(|side| {
             members.iter().all(|member| member.transport.get(side).listen == Listen::Plain)
         });
+    }
+
+    if let Some(store) = &world.auth {
+        record.is_auth_enabled = store.enabled;
     }
 
     record

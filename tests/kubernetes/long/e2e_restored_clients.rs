@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_plan::transport::Listen;
 use quorate_test::{
     gateway::Gateway,
     kubernetes::namespace::{TestNamespace, secret},
@@ -52,6 +53,13 @@ impl Site {
     fn apply(&self) {
         self.home.kubectl.must(&APPLY, &app("app", "secret: {}"));
         self.home.apply_spec("demo", &self.spec);
+    }
+
+    /// Applies the manifest with `bootstrap.adopt` beside `bootstrap.from`.
+    fn apply_with_adopt(&self) {
+        self.home.kubectl.must(&APPLY, &app("app", "secret: {}"));
+        self.home
+            .apply_spec("demo", &self.spec.replace("bootstrap: {", "bootstrap: {adopt: true, "));
     }
 
     fn store_key(&self) {
@@ -107,7 +115,7 @@ fn one_manifest_brings_back_the_data_the_cas_and_the_passwords() {
     let (before, token) = (secrets(), gateway.log_in(&site.leader(), ("app", &password)).unwrap());
     let saved = home.kubectl.must(&["get", "secret", "demo-peer-ca", "--output=yaml"], "");
     site.lose();
-    site.apply();
+    site.apply_with_adopt();
     home.wait_up_to("demo", "the missing key is reported", LIMIT, |status| {
         status
             .operation
@@ -120,6 +128,21 @@ fn one_manifest_brings_back_the_data_the_cas_and_the_passwords() {
     assert!(secrets() == before && site.password("app-etcd") == password);
     site.assert_clients_work(&gateway, &token, &password);
     assert!(!home.kubectl.must(&["get", "pods", "--output=name"], "").contains("credentials"));
+
+    // The CAs are deleted with the cluster, and its PVCs are adopted.
+    let names = home.names();
+    home.kubectl.must(&["delete", "etcd", "demo", "--cascade=foreground"], "");
+    until("the CAs were deleted", || secret(home, "demo-client-ca").is_none(), |is_deleted| *is_deleted);
+    site.apply_with_adopt();
+    home.wait_up_to("demo", "the PVCs are adopted", LIMIT, |status| {
+        for member in home.members() {
+            assert_eq!(member.spec.transport.peer.listen, Listen::Tls, "no plaintext port may be opened");
+        }
+        status.is("Ready") && status.is("SpecApplied")
+    });
+    site.wait_ready();
+    assert_eq!(home.names(), names);
+    assert!(secrets() == before && gateway.can_put(&site.leader(), ("app", &password), "/app/a"));
 
     // Secrets that the user has put in place are kept. The saved CA is prepared as the manual says.
     site.lose();

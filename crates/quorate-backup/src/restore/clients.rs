@@ -3,6 +3,9 @@
 //! The data has the passwords of its time. The admin user gets the current password here, and the reconciler then
 //! logs in and updates the other managed users.
 //!
+//! The data may also predate authentication. If the cluster requires it, it is enabled here, so that no member ever
+//! serves the data without it.
+//!
 //! A simple token contains the raft index of its login. etcd blocks a request until it has reached that index, and
 //! only then rejects an unknown token. A restored cluster starts at index 1, so its log is advanced with requests that
 //! change nothing. Signed tokens have no index, but are not turned on for the user: they expire while they are in use,
@@ -14,7 +17,7 @@ use futures::future::try_join_all;
 use quorate_etcd::{ADVANCED_ENTRIES, Failure};
 use quorate_pki::Password;
 use quorate_plan::{
-    Desired, EtcdOptions, Report,
+    Desired, EtcdOptions, OPERATOR, Report,
     auth::{ADMIN, AuthChange, CLIENT, ROOT, role_of},
 };
 use serde::{Deserialize, Serialize};
@@ -44,6 +47,9 @@ pub struct ClientAccess {
     /// of the certificates, which may have changed since the backup.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub administrators: Vec<String>,
+    /// Set if the data must have authentication enabled. The names are like [`Self::administrators`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub required_auth: Option<Vec<String>>,
     /// Whether clients log in with passwords, even if they did not at the time of the backup.
     pub uses_passwords: bool,
     /// Whether the members issue signed tokens.
@@ -71,6 +77,21 @@ impl ClientAccess {
         Self { signs_tokens, ..Self::default() }
     }
 
+    /// Requires authentication. An imported CA, or one of the user, may issue the name of the shared client certificate to
+    /// anyone.
+    #[must_use]
+    pub fn requiring_auth(self, trusts_foreign_ca: bool) -> Self {
+        let mut names = self.administrators.clone();
+        if names.is_empty() {
+            names.push(OPERATOR.into());
+            if !trusts_foreign_ca {
+                names.push(CLIENT.into());
+            }
+        }
+
+        Self { required_auth: Some(names), ..self }
+    }
+
     /// Adds what the members of the former cluster report.
     #[must_use]
     pub fn with_reports<'r>(mut self, reports: impl IntoIterator<Item = &'r Report>) -> Self {
@@ -95,12 +116,13 @@ impl ClientAccess {
         etcd: &TemporaryEtcd,
         has_passwords: bool,
     ) -> Result<Vec<(&'static str, String)>, ToolError> {
-        let (is_enabled, _) = retry_on_timeout(|| etcd.client().auth_status()).await?;
+        let (was_enabled, _) = retry_on_timeout(|| etcd.client().auth_status()).await?;
+        let is_enabled = was_enabled || self.enable_auth(etcd).await?;
         let is_reset = self.set_admin_password(binaries, etcd, is_enabled).await?;
 
         let mut notes = Vec::new();
-        if is_enabled {
-            self.replace_administrators(etcd).await?;
+        if was_enabled {
+            replace_administrators(etcd, &self.administrators).await?;
             let users = if is_reset {
                 "and the backup had another admin password; managed users get the passwords that the cluster \
                  publishes now, and other users keep those from the backup"
@@ -108,6 +130,11 @@ impl ClientAccess {
                 "with the users and passwords from the backup"
             };
             notes.push(("users", format!("authentication is enabled, {users}")));
+        } else if is_enabled {
+            notes.push((
+                "users",
+                "authentication is enabled, although it was disabled in the backup".to_owned(),
+            ));
         }
 
         let has_password_clients = self.uses_passwords || (is_enabled && has_passwords);
@@ -118,41 +145,31 @@ impl ClientAccess {
         Ok(notes)
     }
 
-    /// Adapts data that does not know the operator to the current certificates. No existing user gains a role.
-    async fn replace_administrators(&self, etcd: &TemporaryEtcd) -> Result<(), Failure> {
-        let Some(operator) = self.administrators.first() else {
-            return Ok(());
+    /// Enables authentication if the cluster requires it, and returns whether it did.
+    async fn enable_auth(&self, etcd: &TemporaryEtcd) -> Result<bool, Failure> {
+        let Some(administrators) = &self.required_auth else {
+            return Ok(false);
         };
 
+        // Nobody could administer the cluster, or disable authentication again. The reconciler reports the password.
+        let has_password = self.admin.as_ref().is_some_and(|password| !password.is_too_long());
+        if self.needs_admin && !has_password {
+            return Ok(false);
+        }
+
+        replace_administrators(etcd, administrators).await?;
+
         let client = etcd.client();
-        let (users, roles) = retry_on_timeout(|| client.user_and_role_names()).await?;
-        if users.contains(operator) {
-            return Ok(());
+        if !retry_on_timeout(|| client.has_user(ROOT)).await? {
+            client.change_auth(AuthChange::UserAdd(ROOT.into()), None).await?;
+        }
+        for user in administrators.first().map(String::as_str).into_iter().chain([ROOT]) {
+            retry_on_timeout(|| client.change_auth(AuthChange::UserGrant(user.into(), ROOT.into()), None))
+                .await?;
         }
 
-        let marker_role = role_of(CLIENT);
-        let has_marker_role = roles.contains(&marker_role);
-        let mut changes = Vec::new();
-        for user in self.administrators.iter().filter(|user| !users.contains(user)) {
-            if user == CLIENT && !has_marker_role {
-                changes.push(AuthChange::RoleAdd(marker_role.clone()));
-            }
-            changes.push(AuthChange::UserAdd(user.clone()));
-            changes.push(AuthChange::UserGrant(user.clone(), ROOT.into()));
-        }
-
-        // Quorate created this administrator for a managed CA, and the user's CA may issue the name to anyone.
-        let has_client = |names: &[String]| names.iter().any(|name| name == CLIENT);
-        if has_marker_role && has_client(&users) && !has_client(&self.administrators) {
-            changes.push(AuthChange::UserDelete(CLIENT.into()));
-            changes.push(AuthChange::RoleDelete(marker_role));
-        }
-
-        for change in changes {
-            client.change_auth(change, None).await?;
-        }
-
-        Ok(())
+        retry_on_timeout(|| client.change_auth(AuthChange::Switch(true), None)).await?;
+        Ok(true)
     }
 
     /// Makes the admin's login work, and returns whether that needed a change.
@@ -211,6 +228,43 @@ impl ClientAccess {
              the former cluster's history is known"
         }
     }
+}
+
+/// Adapts data that does not know the operator to the current certificates. No existing user gains a role.
+async fn replace_administrators(etcd: &TemporaryEtcd, administrators: &[String]) -> Result<(), Failure> {
+    let Some(operator) = administrators.first() else {
+        return Ok(());
+    };
+
+    let client = etcd.client();
+    let (users, roles) = retry_on_timeout(|| client.user_and_role_names()).await?;
+    if users.contains(operator) {
+        return Ok(());
+    }
+
+    let marker_role = role_of(CLIENT);
+    let has_marker_role = roles.contains(&marker_role);
+    let mut changes = Vec::new();
+    for user in administrators.iter().filter(|user| !users.contains(user)) {
+        if user == CLIENT && !has_marker_role {
+            changes.push(AuthChange::RoleAdd(marker_role.clone()));
+        }
+        changes.push(AuthChange::UserAdd(user.clone()));
+        changes.push(AuthChange::UserGrant(user.clone(), ROOT.into()));
+    }
+
+    // Quorate created this administrator for a managed CA, and the user's CA may issue the name to anyone.
+    let has_client = |names: &[String]| names.iter().any(|name| name == CLIENT);
+    if has_marker_role && has_client(&users) && !has_client(administrators) {
+        changes.push(AuthChange::UserDelete(CLIENT.into()));
+        changes.push(AuthChange::RoleDelete(marker_role));
+    }
+
+    for change in changes {
+        client.change_auth(change, None).await?;
+    }
+
+    Ok(())
 }
 
 fn with_margin(index: u64) -> u64 {

@@ -24,7 +24,7 @@ use quorate_engine::{Clients, Engine, Platform, StepError, observe_world};
 use quorate_pki::Password;
 use quorate_plan::{
     Admission, ClusterState, ConfigurationRecord, MemberName, Peer, Policy, Record, Side, Step, TrialError,
-    World, seed::Seed, server_only,
+    World, security, seed::Seed, server_only,
 };
 use quorate_util::files::{self, FileError};
 
@@ -155,14 +155,21 @@ pub(crate) async fn load_with(
 
 /// Describes how clients log in. A new cluster without an admin password gets one, if it needs one.
 fn client_access(dir: &ClusterDir, record: &RecordFile) -> Result<ClientAccess, ProcessError> {
-    let desired =
-        desired(dir, record, stored_configurations(dir)?.security, &Binaries::default(), Vec::new())?;
+    let recorded = stored_configurations(dir)?.security;
+    let desired = desired(dir, record, recorded, &Binaries::default(), Vec::new())?;
     let admin = if desired.needs_password() {
         Some(tls::ensure_password(dir)?)
     } else {
         tls::read_password(dir)?
     };
-    Ok(ClientAccess::new(&desired, admin))
+
+    let access = ClientAccess::new(&desired, admin);
+    if !security::requires_auth(&desired, recorded) {
+        return Ok(access);
+    }
+
+    let was_migrated = record.record.join.is_some();
+    Ok(access.requiring_auth(was_migrated))
 }
 
 /// Adds the raft indexes of the members that are being replaced, as far as they can be read.

@@ -16,6 +16,7 @@ use quorate_plan::{
     backlog::Backlog,
     join::Join,
     restore::Withdrawal,
+    security,
     status::{AddedStatus, Status},
     transport::AuthorityId,
     version::Minor,
@@ -25,7 +26,9 @@ use tracing::warn;
 
 use super::{
     cluster::KubernetesPlatform,
-    compat, formed,
+    compat,
+    desired::security_record,
+    formed,
     idle::Facts,
     parsed::ParsedCluster,
     prepare::{Coverage, classify},
@@ -461,6 +464,14 @@ impl KubernetesPlatform {
                 .annotations_mut()
                 .insert(labels::REPLACES.to_owned(), replaced_id.to_string());
         }
+        if member.spec.restores.is_some()
+            && security::requires_auth(&parsed.desired, security_record(cluster))
+        {
+            member
+                .annotations_mut()
+                .insert(labels::REQUIRES_AUTH.to_owned(), "true".to_owned());
+        }
+
         let annotations = member.annotations_mut();
         if let Some(predecessor) = predecessor {
             annotations.insert(labels::SUCCEEDS.to_owned(), predecessor.to_string());

@@ -1,6 +1,6 @@
 //! The volume names, environment variables and ports that the operator reserves in a member's Pod.
 
-use quorate_backup::pod::SELECTION;
+use quorate_backup::pod::{REQUIRES_AUTH, SELECTION};
 use quorate_member::guard::protocol::{
     ASSIGNMENT, CLIENT_PORT, CLIENT_TLS_PORT, GUARD_PORT, METRICS_PORT, PEER_PORT, PEER_TLS_PORT,
 };
@@ -38,5 +38,5 @@ pub(super) const PEER_TLS: &str = "peer-tls";
 
 /// Returns whether the operator sets this environment variable itself.
 pub(super) fn is_reserved_variable(name: &str) -> bool {
-    [ASSIGNMENT, POD_IP, SELECTION].contains(&name)
+    [ASSIGNMENT, POD_IP, REQUIRES_AUTH, SELECTION].contains(&name)
 }

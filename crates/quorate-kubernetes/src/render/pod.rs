@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::{EnvVar, Pod};
 use kube::ResourceExt;
 use quorate_api::EtcdMember;
-use quorate_backup::{pod::SELECTION, timeline::Selection};
+use quorate_backup::{
+    pod::{REQUIRES_AUTH, SELECTION},
+    timeline::Selection,
+};
 use quorate_member::guard::protocol::{
     ASSIGNMENT, Assignment, CERTIFICATES, CLIENT_PORT, CLIENT_TLS_PORT, GO_MEMORY_PERCENT, PEER_TLS_PORT,
     POD_DIR, REQUIRE_INITIAL_CHECK, VOLUME, authorities_file, certificate_file, key_file,
@@ -328,6 +331,9 @@ fn variables(
     ];
     if let Some(selection) = selection {
         env.push(json!({"name": SELECTION, "value": serde_json::to_string(&selection)?}));
+        if member.annotations().contains_key(labels::REQUIRES_AUTH) {
+            env.push(json!({"name": REQUIRES_AUTH, "value": "true"}));
+        }
     }
 
     let mut defaults = etcdctl_variables(member);

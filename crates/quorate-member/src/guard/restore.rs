@@ -132,13 +132,20 @@ fn client_access(assignment: &Assignment) -> Result<ClientAccess, Box<dyn Error>
         None => Vec::new(),
     };
 
-    Ok(ClientAccess {
+    let access = ClientAccess {
         administrators,
         needs_admin: assignment.transport.client.listen != Listen::Tls,
         uses_passwords: admin.is_some(),
         admin,
         ..ClientAccess::from_options(&assignment.options)
-    })
+    };
+    if env::var_os(pod::REQUIRES_AUTH).is_none() {
+        return Ok(access);
+    }
+
+    // With TLS, the operator has listed the names that its certificates have.
+    let has_client_ca = assignment.transport.client.listen != Listen::Plain;
+    Ok(access.requiring_auth(has_client_ca))
 }
 
 /// Returns the reports of the running members that this member is going to replace.

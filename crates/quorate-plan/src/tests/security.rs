@@ -1,11 +1,14 @@
 //! TLS and authentication become weaker only because the spec says so.
 
+use std::sync::Arc;
+
 use super::{builder::*, replacing::with_data_request, trust::listens};
 use crate::{
     Admission, ClusterState, Incarnation, Review, Sides, Step, Transport, World,
+    auth::AuthStore,
     certificates::Source,
     review,
-    security::{Listeners, tls_source},
+    security::{Listeners, requires_auth, tls_source},
     transport::Listen::{self, Both, Plain, Tls},
 };
 
@@ -77,6 +80,29 @@ fn the_record_of_plaintext_outlives_the_members() {
         ("nothing is known", without_members(cluster(3, 3)), false),
     ] {
         assert_eq!(reviewed(world).configurations.security.plaintext, Sides::each(|_| expected), "{case}");
+    }
+}
+
+#[test]
+fn restored_data_keeps_authentication_unless_the_spec_disables_it() {
+    let seen = |world: World, enabled| {
+        reviewed(
+            world.with(|world| world.auth = Some(Arc::new(AuthStore { enabled, ..AuthStore::default() }))),
+        )
+    };
+    let enabled = || seen(cluster(3, 3), true);
+    let lost = || without_members(enabled()).with(|world| world.auth = None);
+
+    for (case, world, mode, expected) in [
+        ("enabled manually", enabled(), None, true),
+        ("enabled before all members were lost", lost(), None, true),
+        ("the spec disables it", lost(), Some(false), false),
+        ("disabled manually", seen(enabled(), false), None, false),
+        ("never enabled", cluster(3, 3), None, false),
+        ("a new cluster", none(3), Some(true), true),
+    ] {
+        let world = reviewed(world.with(|world| world.desired.auth = mode));
+        assert_eq!(requires_auth(&world.desired, world.configurations.security), expected, "{case}");
     }
 }
 

@@ -46,6 +46,9 @@ pub struct SecurityRecord {
     /// Whether all members listened only in plaintext.
     #[serde(skip_serializing_if = "Sides::is_default")]
     pub plaintext: Sides<bool>,
+    /// Whether etcd authentication was enabled.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_auth_enabled: bool,
 }
 
 impl SecurityRecord {

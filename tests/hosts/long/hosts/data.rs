@@ -11,16 +11,20 @@ use crate::RATE;
 #[test]
 fn a_backup_is_restored_on_empty_disks_and_into_a_new_cluster_that_hibernates() {
     let hosts = Hosts::prepare(3);
-    hosts.up(
-        "size: 3, backup: {store: {url: 'file:///var/share/store'}, schedule: 0 0 29 2 *, continuous: true}",
-        3,
-    );
+    let spec =
+        "size: 3, backup: {store: {url: 'file:///var/share/store'}, schedule: 0 0 29 2 *, continuous: true}";
+    hosts.up(spec, 3);
     hosts.wait("the leading agent records changes", |status| status.is("Recording") && status.is("BackedUp"));
     let store = hosts.temp_dir.path().join("store").display().to_string();
     let value = || hosts.etcdctl(&["get", "key", "--print-value-only"]);
     hosts.etcdctl(&["put", "key", "kept"]);
     assert!(hosts.succeed(&["backup", "--to", &store]).contains("verified  yes"));
     hosts.etcdctl(&["put", "key", "spoilt"]);
+
+    // Authentication is newer than the backup, and no longer in the spec.
+    hosts.up(&format!("{spec}, auth: {{mode: Enabled}}"), 3);
+    hosts.wait("authentication is enabled", |status| status.is("AuthReady"));
+    hosts.up(spec, 3);
 
     assert_refused(&hosts.command(&["restore", "--from", &store]), 3, "again with --yes");
     (1..=3).for_each(|host| {
@@ -29,6 +33,7 @@ fn a_backup_is_restored_on_empty_disks_and_into_a_new_cluster_that_hibernates() 
     hosts.succeed(&["restore", "--from", &store, "--yes"]);
     hosts.wait_healthy();
     assert_eq!(value(), "kept\n", "the restore works on empty disks");
+    assert!(hosts.etcdctl(&["auth", "status"]).contains("Authentication Status: true"));
 
     hosts.succeed(&["down", "--wipe", "--yes"]);
     assert_eq!(hosts.sh(2, &format!("find {MEMBERS} -name db")), "");

@@ -12,5 +12,6 @@ mod recover;
 mod replay;
 mod restorable;
 mod restore;
+mod security;
 mod succession;
 mod timelines;

@@ -209,7 +209,15 @@ impl Admin {
             None => ensure_password(&self.folder)?,
         };
 
-        Ok(ClientAccess::new(&world.desired, Some(admin_password)).with_reports(reports))
+        let access = ClientAccess::new(&world.desired, Some(admin_password)).with_reports(reports);
+        if !security::requires_auth(&world.desired, world.configurations.security) {
+            return Ok(access);
+        }
+
+        let trusts_foreign_ca = world.record.join.is_some() || replica.register.trusts_own_ca(Side::Client);
+        // Members that ask for no certificate identify the agents only by the password.
+        let needs_admin = access.needs_admin || replica.register.has_optional_client_certificates();
+        Ok(ClientAccess { needs_admin, ..access }.requiring_auth(trusts_foreign_ca))
     }
 
     /// Tells a host to create a seed member from its snapshot, and returns the cluster state to pass to

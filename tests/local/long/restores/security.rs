@@ -1,0 +1,98 @@
+//! Lost members and old backups weaken neither TLS nor authentication.
+
+use std::fs;
+
+use quorate_plan::version::Minor;
+use quorate_test::{
+    SECONDS,
+    etcd::binary,
+    output::{assert_contains_all, succeeds},
+    up::Up,
+};
+
+use crate::backup::restore;
+
+const PLAINTEXT: &str = ", tls: {peer: {mode: Disabled}, client: {mode: Disabled}}";
+
+/// Replaces the optional fields of the spec, and waits until they are applied.
+fn apply(up: &Up, fields: &str) {
+    let generation = up.status().observed_generation;
+    up.write_spec(&format!("{{size: 3, version: {}{fields}}}", up.binary.version));
+    up.wait("the edit is applied", SECONDS(120), |status| {
+        status.observed_generation > generation && status.is("SpecApplied") && status.is("Ready")
+    });
+}
+
+/// Starts a cluster with `tls`, takes a backup, and returns the URL of the store.
+fn start(tls: &str) -> (Up, String) {
+    let mut up = Up::prepare(&binary(Minor::V3_6), 3);
+    up.write_spec(&format!("{{size: 3, version: {}{tls}}}", up.binary.version));
+    up.run();
+    up.wait_ready(3);
+
+    let store = up.dir().join("store").display().to_string();
+    up.succeed(&["backup", "--to", &store]);
+    (up, store)
+}
+
+#[test]
+fn an_unset_tls_mode_is_kept_when_all_members_are_lost() {
+    for (tls, scheme) in [(PLAINTEXT, "http://"), (", tls: {peer: {mode: Managed}}", "https://")] {
+        let (mut up, store) = start(tls);
+        apply(&up, "");
+        let lost = up.names();
+        assert_eq!(up.interrupt(), Some(0));
+        lost.iter().for_each(|name| fs::remove_dir_all(up.member_dir(name)).unwrap());
+
+        succeeds(&restore(&up, &store, &["--yes"]));
+        up.run();
+        up.wait_ready(3);
+
+        for member in up.status().members {
+            assert!(!lost.contains(&member.name));
+            assert!(
+                member.peer_url.starts_with(scheme) && member.client_url.starts_with(scheme),
+                "{member:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn the_replacement_of_an_unreadable_member_opens_no_plaintext_port() {
+    let (up, _) = start("");
+    let damaged = up.follower();
+    fs::write(up.member_dir(&damaged).join("member.yaml"), "ports: nonsense").unwrap();
+    up.wait("the damage is reported", SECONDS(120), |status| status.is("Degraded"));
+
+    up.succeed(&["replace", &damaged]);
+    up.wait("the member is replaced", SECONDS(120), |status| {
+        for member in &status.members {
+            let file =
+                fs::read_to_string(up.member_dir(&member.name).join("member.yaml")).unwrap_or_default();
+            assert!(!file.contains("listen: both") && !file.contains("listen: plain"), "{file}");
+        }
+        status.is("Ready") && status.members.iter().all(|member| member.name != damaged)
+    });
+}
+
+#[test]
+fn a_backup_from_before_authentication_does_not_turn_it_off() {
+    for tls in ["", PLAINTEXT] {
+        let (mut up, store) = start(tls);
+        apply(&up, &format!("{tls}, auth: {{mode: Enabled}}"));
+        up.wait("authentication is enabled", SECONDS(120), |status| status.is("AuthReady"));
+        apply(&up, "");
+        assert_eq!(up.interrupt(), Some(0));
+
+        let summary = succeeds(&restore(&up, &store, &["--yes"]));
+        assert_contains_all(&summary, &["authentication is enabled, although"]);
+
+        // With the mode unset, the reconciler only reports what it reads from etcd, as an administrator.
+        up.run();
+        up.wait("authentication is still enabled", SECONDS(120), |status| {
+            let applied = status.condition("SpecApplied");
+            status.is("Ready") && applied.is_some_and(|applied| applied.message.contains("stays enabled"))
+        });
+    }
+}
