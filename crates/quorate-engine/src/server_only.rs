@@ -1,6 +1,6 @@
 //! Decides when `spec.tls.client.serverOnly` takes effect.
 
-use quorate_plan::{ClusterId, ProblemKind, World, auth::ADMIN, passwords, server_only};
+use quorate_plan::{ClusterId, ProblemKind, World, auth::ADMIN, passwords, security, server_only};
 
 use super::{
     observe::{Clients, preferred_client},
@@ -25,7 +25,7 @@ impl ServerOnlyGate {
         }
 
         self.restrict_by_version(world, platform);
-        if !world.desired.server_only || passwords::has_server_only_member(world) {
+        if !world.desired.server_only || security::has_begun_server_only(world) {
             return;
         }
 

@@ -65,6 +65,13 @@ pub fn requires_auth(desired: &Desired, record: SecurityRecord) -> bool {
     desired.auth.unwrap_or(record.is_auth_enabled)
 }
 
+/// Returns whether a member is known to accept TLS clients without a certificate, which proves that `serverOnly` was found
+/// to be safe. A member with an unknown template is only assumed to follow the spec.
+pub fn has_begun_server_only(world: &World) -> bool {
+    let mut known = world.incarnations.iter().filter(|member| !member.has_unknown_template);
+    known.any(|member| member.server_only && !member.data.is_absent())
+}
+
 /// Returns the record that matches the observation. What cannot be observed keeps its recorded value.
 pub(crate) fn next_record(world: &World) -> SecurityRecord {
     let mut record = world.configurations.security;

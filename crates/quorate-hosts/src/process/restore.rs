@@ -23,8 +23,12 @@ use quorate_backup::{
 use quorate_engine::{Clients, Engine, Platform, StepError, observe_world};
 use quorate_pki::Password;
 use quorate_plan::{
-    Admission, ClusterState, ConfigurationRecord, MemberName, Peer, Policy, Record, Side, Step, TrialError,
-    World, security, seed::Seed, server_only,
+    Admission, ClusterState, ConfigurationRecord, MemberName, Peer, Policy, Record, Side, Sides, Step,
+    TrialError, World,
+    certificates::{Certificates, Source},
+    security,
+    seed::Seed,
+    server_only,
 };
 use quorate_util::files::{self, FileError};
 
@@ -120,12 +124,7 @@ pub(crate) async fn load_with(
 ) -> Result<(WorkDir, Restored), LoadError> {
     let (work, fresh) = prepare(dir, record)?;
 
-    let is_new = record.record.cluster_id.is_none();
-    let credentials = if is_new {
-        origin.credentials(&record.name).await.map_err(RestoreError::from)?
-    } else {
-        None
-    };
+    let credentials = Box::pin(credentials_to_import(dir, record, origin)).await?;
     if let Some(credentials) = &credentials {
         import(dir, credentials).map_err(ProcessError::from)?;
     }
@@ -227,7 +226,56 @@ pub(crate) fn binaries_of_members(dir: &ClusterDir) -> Binaries {
     binaries
 }
 
-/// Gives a cluster that has never formed the CAs and the admin password from its backup.
+/// Returns the credentials in the backup: all of them for a cluster that has never formed, and otherwise those that the
+/// cluster has lost together with a CA.
+async fn credentials_to_import(
+    dir: &ClusterDir,
+    record: &RecordFile,
+    origin: &Origin,
+) -> Result<Option<ClusterCredentials>, LoadError> {
+    let read = async || origin.credentials(&record.name).await.map_err(RestoreError::from);
+    if record.record.cluster_id.is_none() {
+        return Ok(read().await?);
+    }
+
+    let lost_sides = sides_without_ca(dir, record).map_err(ProcessError::from)?;
+    if lost_sides.is_empty() {
+        return Ok(None);
+    }
+    let Some(mut credentials) = read().await? else {
+        return Ok(None);
+    };
+
+    for side in Side::ALL.into_iter().filter(|side| !lost_sides.contains(side)) {
+        credentials.authorities.get_mut(side).clear();
+    }
+    if tls::read_password(dir).map_err(ProcessError::from)?.is_some() {
+        credentials.password = None;
+    }
+
+    let has_any = credentials != ClusterCredentials::default();
+    Ok(has_any.then_some(credentials))
+}
+
+/// Returns the sides that use TLS and have no CA.
+fn sides_without_ca(dir: &ClusterDir, record: &RecordFile) -> Result<Vec<Side>, FileError> {
+    let sources = current_sources(dir, record)?;
+
+    let mut sides = Vec::new();
+    for side in Side::ALL.into_iter().filter(|side| sources.get(*side).under_tls()) {
+        if tls::read_authorities(dir, side)?.observed() == Certificates::default() {
+            sides.push(side);
+        }
+    }
+    Ok(sides)
+}
+
+fn current_sources(dir: &ClusterDir, record: &RecordFile) -> Result<Sides<Source>, FileError> {
+    let members: Vec<_> = readable_members(dir)?.into_iter().map(|(_, file)| file.transport).collect();
+    Ok(tls_sources(record, &members, stored_configurations(dir)?.security))
+}
+
+/// Stores the CAs and the admin password from a backup.
 fn import(dir: &ClusterDir, credentials: &ClusterCredentials) -> Result<(), FileError> {
     for (side, entries) in credentials.sides() {
         tls::mirror_authorities(dir, side, entries)?;
@@ -330,8 +378,7 @@ pub fn prepare(dir: &ClusterDir, record: &RecordFile) -> Result<(WorkDir, Cluste
 /// Keeps TLS off where the cluster has none, unless the spec says otherwise. To its clients, the restored cluster
 /// is the same cluster.
 fn keep_plaintext(dir: &ClusterDir, record: &mut RecordFile) -> Result<(), FileError> {
-    let members: Vec<_> = readable_members(dir)?.into_iter().map(|(_, file)| file.transport).collect();
-    let sources = tls_sources(record, &members, stored_configurations(dir)?.security);
+    let sources = current_sources(dir, record)?;
 
     let disabled = || "Disabled".to_owned();
     if !sources.peer.under_tls() {

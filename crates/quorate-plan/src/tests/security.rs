@@ -8,7 +8,7 @@ use crate::{
     auth::AuthStore,
     certificates::Source,
     review,
-    security::{Listeners, requires_auth, tls_source},
+    security::{Listeners, has_begun_server_only, requires_auth, tls_source},
     transport::Listen::{self, Both, Plain, Tls},
 };
 
@@ -103,6 +103,17 @@ fn restored_data_keeps_authentication_unless_the_spec_disables_it() {
     ] {
         let world = reviewed(world.with(|world| world.desired.auth = mode));
         assert_eq!(requires_auth(&world.desired, world.configurations.security), expected, "{case}");
+    }
+}
+
+#[test]
+fn an_assumed_template_does_not_prove_that_server_only_is_safe() {
+    for is_assumed in [false, true] {
+        let world = cluster(3, 3).secured().change(1, |member| {
+            member.server_only = true;
+            member.has_unknown_template = is_assumed;
+        });
+        assert_eq!(has_begun_server_only(&world), !is_assumed);
     }
 }
 

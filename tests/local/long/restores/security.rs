@@ -5,6 +5,7 @@ use std::fs;
 use quorate_plan::version::Minor;
 use quorate_test::{
     SECONDS,
+    age::Key,
     etcd::binary,
     output::{assert_contains_all, succeeds},
     up::Up,
@@ -74,6 +75,31 @@ fn the_replacement_of_an_unreadable_member_opens_no_plaintext_port() {
         }
         status.is("Ready") && status.members.iter().all(|member| member.name != damaged)
     });
+}
+
+#[test]
+fn a_restore_in_place_takes_lost_cas_from_the_backup() {
+    let dir = tempfile::tempdir().unwrap();
+    let key = Key::generate(&dir.path().join("key"), &[]);
+    let store = dir.path().join("store").display().to_string();
+    fs::create_dir(&store).unwrap();
+
+    let mut up = Up::prepare(&binary(Minor::V3_6), 3);
+    let encryption = format!("encryption: {{recipients: [{}], includeCredentials: true}}", key.recipient);
+    up.apply(&format!("backup: {{store: {{url: '{store}'}}, schedule: 0 0 29 2 *, {encryption}}}"), "");
+    up.run();
+    up.wait("a backup exists", SECONDS(120), |status| status.is("Ready") && status.is("BackedUp"));
+    assert_eq!(up.interrupt(), Some(0));
+
+    let bundle = up.dir().join("tls/ca.crt");
+    let trusted = fs::read_to_string(&bundle).unwrap();
+    fs::remove_dir_all(up.dir().join("tls")).unwrap();
+
+    let summary = succeeds(&restore(&up, &store, &["--yes", "--identity", &key.file]));
+    assert_contains_all(&summary, &["taken from the backup: peer CA, client CA"]);
+    up.run();
+    up.wait_ready(3);
+    assert_eq!(fs::read_to_string(&bundle).unwrap(), trusted);
 }
 
 #[test]
