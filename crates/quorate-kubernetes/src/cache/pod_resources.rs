@@ -26,6 +26,8 @@ pub(crate) struct PodResources {
     pub unapplied: Option<String>,
     /// Since when something other than the operator's readiness gate has kept the Pod unready.
     pub obstructed_since: Option<Timestamp>,
+    /// When the Pod was bound to a node.
+    pub scheduled: Option<Timestamp>,
 }
 
 /// The value of the annotation [`labels::RESIZED`]. Earlier releases wrote `true`, which is read as the default.
@@ -55,6 +57,12 @@ impl PodResources {
             resize: resize.map(|text| serde_json::from_str(text).unwrap_or_default()),
             unapplied: unapplied(pod),
             obstructed_since: obstructed_since(pod),
+            scheduled: pod
+                .status
+                .conditions
+                .iter()
+                .find(|condition| condition.kind == "PodScheduled" && condition.status == "True")
+                .and_then(|condition| condition.last_transition_time),
         }
     }
 }

@@ -115,7 +115,7 @@ fn state(facts: &Facts<'_>) -> (Process, Option<Blocker>) {
     }
 
     let blocker = pod.unschedulable.is_some().then_some(Blocker::Unschedulable);
-    (from_pod_status(pod), blocker)
+    (from_pod_status(facts, pod), blocker)
 }
 
 /// Describes a Pod that has the member's name, but does not belong to the member.
@@ -181,7 +181,7 @@ fn waiting(facts: &Facts<'_>, pod: &PodView) -> Option<(Process, Option<Blocker>
         _ => return None,
     };
 
-    Some((Process::Blocked { why, at: pod.created.unwrap_or(Timestamp::UNIX_EPOCH) }, blocker))
+    Some((Process::Blocked { why, at: stage_began(facts, pod).unwrap_or(Timestamp::UNIX_EPOCH) }, blocker))
 }
 
 /// Returns whether the kubelet has had the new Pod of a member with data for some time, without starting it.
@@ -228,8 +228,8 @@ fn from_guard(facts: &Facts<'_>, guard: &GuardState) -> Process {
 }
 
 /// Returns the process state according to the Pod status, for a guard that does not respond.
-fn from_pod_status(pod: &PodView) -> Process {
-    let at = pod.created.unwrap_or(Timestamp::UNIX_EPOCH);
+fn from_pod_status(facts: &Facts<'_>, pod: &PodView) -> Process {
+    let at = stage_began(facts, pod).unwrap_or(Timestamp::UNIX_EPOCH);
     let blocked = |reason: String| Process::Blocked { why: reason, at };
     let ContainerView { running, waiting, ended: termination, restarts } = &pod.container;
 
@@ -306,12 +306,19 @@ fn on_node(pod: &PodView) -> String {
     pod.node.as_ref().map(|node| format!(" (on node {node})")).unwrap_or_default()
 }
 
-/// Returns since when a member has been blocked: the creation time of its Pod, or of the EtcdMember if there
+/// Returns since when a member has been blocked: the stage of its Pod, or the creation of the EtcdMember if there
 /// is no Pod. The result is never before the start of a drain, because a new Pod follows the drain.
 fn blocked_since(facts: &Facts<'_>) -> Timestamp {
     let created = facts.member.object.metadata.creation_timestamp.as_ref().map(|time| time.0);
     let drained = facts.member.object.spec.draining.as_deref().and_then(|text| text.parse().ok());
-    let pod_created = facts.pod.and_then(|pod| pod.created);
+    let of_pod = facts.pod.and_then(|pod| stage_began(facts, pod));
 
-    pod_created.or(created).max(drained).unwrap_or(facts.now)
+    of_pod.or(created).max(drained).unwrap_or(facts.now)
+}
+
+/// Returns when a Pod was created, was bound to a node or started its container, whichever came last. The wait for a
+/// node does not count against the start that follows.
+fn stage_began(facts: &Facts<'_>, pod: &PodView) -> Option<Timestamp> {
+    let started = pod.container.running.map(|since| to_operator_clock(facts, since));
+    pod.created.max(facts.scheduled).max(started)
 }

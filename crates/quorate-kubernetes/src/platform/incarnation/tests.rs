@@ -30,6 +30,7 @@ struct Fixture {
     pod_wait: Option<PodWait>,
     seen: Option<Timestamp>,
     obstructed_since: Option<Timestamp>,
+    scheduled: Option<Timestamp>,
 }
 
 fn fixture() -> Fixture {
@@ -69,6 +70,7 @@ fn fixture() -> Fixture {
         pod_wait: None,
         seen: None,
         obstructed_since: None,
+        scheduled: None,
     }
 }
 
@@ -84,6 +86,7 @@ fn observed(change: impl FnOnce(&mut Fixture)) -> Incarnation {
         clock_offset: None,
         readiness_observed_at: fixture.seen,
         obstructed_since: fixture.obstructed_since,
+        scheduled: fixture.scheduled,
         formed: true,
         peers_placed: true,
         volume_gone: fixture.volume_gone.as_deref(),
@@ -268,6 +271,33 @@ fn drain_and_return_times_follow_pod_readiness() {
     assert_eq!(returned(ready(false, "2026-01-01T00:00:10Z")), at(NOW));
     assert_eq!(returned(ready(true, "2026-01-01T00:00:55Z")), at("2026-01-01T00:00:55.400Z"));
     assert_eq!(returned(ready(true, "2026-01-01T00:00:57Z")), at("2026-01-01T00:00:58Z"));
+}
+
+#[test]
+fn a_start_counts_from_the_arrival_on_a_node_or_from_the_restart_of_the_container() {
+    let long_ago = at("2025-12-31T23:00:00Z");
+    let just_now = at("2026-01-01T00:00:55Z");
+    let placed = observed(|fixture| {
+        fixture.scheduled = Some(just_now);
+        fixture.guard = None;
+        let pod = fixture.pod.as_mut().unwrap();
+        pod.created = Some(long_ago);
+        pod.container.running = None;
+    });
+    let restarted = observed(|fixture| {
+        fixture.guard.as_mut().unwrap().phase = Phase::Resolving;
+        let pod = fixture.pod.as_mut().unwrap();
+        pod.created = Some(long_ago);
+        pod.container.running = Some(just_now);
+    });
+
+    for member in [placed, restarted] {
+        assert!(
+            matches!(member.process, Process::Blocked { at, .. } if at == just_now),
+            "{:?}",
+            member.process
+        );
+    }
 }
 
 #[test]
