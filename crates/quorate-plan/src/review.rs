@@ -76,7 +76,9 @@ pub fn review(world: &World, now: Timestamp) -> Review {
             find_failure(world, now).or_else(|| Some(accept(world)))
         }
         Edit::Unproven | Edit::Proven => find_failure(world, now),
-        Edit::Rejected(failure) => needed::review(world, now).or_else(|| reconsider(world, failure, now)),
+        Edit::Rejected(failure) => {
+            needed::review(world, failure, now).or_else(|| reconsider(world, failure, now))
+        }
     };
     next.unwrap_or(Review::Done)
 }
@@ -135,7 +137,9 @@ fn member_failure(world: &World, member: &Incarnation, now: Timestamp) -> Option
     if !has_candidate(world, member) {
         return None;
     }
-    if let Some(message) = learner_failure(world, member, now) {
+    if edit(world).is_undecided()
+        && let Some(message) = learner_failure(world, member, now)
+    {
         return Some((FailureKind::Member, message));
     }
     if !has_failed(world, member, now) || has_other_cause(world, member) {
@@ -154,7 +158,7 @@ fn member_failure(world: &World, member: &Incarnation, now: Timestamp) -> Option
 /// A failed learner is replaced, and its successor would fail with the same configuration.
 fn learner_failure(world: &World, member: &Incarnation, now: Timestamp) -> Option<String> {
     let view = confirmed_view(world, now)?;
-    if !edit(world).is_undecided() || !view.learners.iter().any(|entry| entry.is(&member.name)) {
+    if !view.learners.iter().any(|entry| entry.is(&member.name)) {
         return None;
     }
 

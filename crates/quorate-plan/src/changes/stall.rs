@@ -53,6 +53,9 @@ fn has_failed_to_return(view: &View<'_>, member: &Incarnation) -> bool {
     match &member.process {
         Process::Exited { failures, .. } => *failures > 0,
         Process::Blocked { .. } if member.blocker == Some(Blocker::Infrastructure) => false,
+        Process::Blocked { .. } if member.blocker == Some(Blocker::Unschedulable) => {
+            configuration::has_failed(view.world, member, view.now)
+        }
         Process::Blocked { at, .. } => !member.supervised || elapsed(*at, view.now) >= limit,
         Process::Running { since } => elapsed(*since, view.now) >= limit,
         Process::NotStarted => false,
@@ -66,8 +69,6 @@ fn remedy(world: &World, member: &Incarnation) -> String {
 
     if space::is_full(member) {
         space::remedy(world, member).to_owned()
-    } else if member.blocker == Some(Blocker::Unschedulable) && !configuration::is_rejected(world) {
-        "the update continues when a node fits; if none will, fix or revert the spec".to_owned()
     } else if start::stall(member).is_some() {
         "if the change caused that, revert the spec".to_owned()
     } else if lacks_leader {

@@ -164,22 +164,19 @@ pub fn is_retry_on_new_volume(world: &World) -> bool {
         && world.incarnations.iter().any(|member| member.replace_requested)
 }
 
-/// Restored data may need the spec's version or its memory limit, so the candidate comes first unless it has failed.
+/// Restored data may need the spec's version or its memory limit, so the candidate comes first unless it is rejected.
 fn for_founding(world: &World) -> Choice {
     let spec = Choice::spec(world, world.desired.version);
     let Some(known_good) = known_good(world) else {
         return spec;
     };
 
-    if edit(world) == Edit::Unfit {
-        return Choice::other(known_good);
+    let is_spec_needed = is_needed_by_new_member(world) || may_be_upgraded(world, &known_good);
+    match edit(world) {
+        Edit::Unfit => Choice::other(known_good),
+        Edit::Rejected(_) if !is_spec_needed => Choice::other(known_good),
+        _ => spec,
     }
-    if last_failure(world).is_none() || is_needed_by_new_member(world) || may_be_upgraded(world, &known_good)
-    {
-        return spec;
-    }
-
-    Choice::other(known_good)
 }
 
 /// Returns whether an upgrade has reached every member, and none reports whether etcd has raised the cluster version.

@@ -3,28 +3,31 @@
 //! The known-good configuration can stop working, for example when its node pool is removed. A member that fails with both
 //! configurations gets them in turn, until one of them works.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use jiff::Timestamp;
 
-use super::{Review, all_members, record, with_candidate};
+use super::{Review, all_members, learner_failure, record, with_candidate};
 use crate::{
     changes::obstacles,
     configuration::{admitted, has_candidate, has_failed, is_open, recorded_candidate},
     evidence,
     name::MemberName,
     space,
-    world::{Blocker, Candidate, Incarnation, Process, TrialError, World},
+    world::{Blocker, Candidate, CandidateFailure, Incarnation, Process, TrialError, World, waited},
 };
 
 /// After this many exits in a row, a member leaves a configuration that has served for one that has been rejected. With
 /// the kubelet's delays and with Quorate's, that takes about half a minute.
 const SUPERVISED_EXITS: u32 = 3;
 const EXITS: u32 = 6;
+/// How long a member whose start fails at once keeps another configuration after the candidate's last failure.
+const BLOCKED_PAUSE: Duration = Duration::from_secs(20);
 
 /// Returns the next step toward a list that matches the observation of a rejected candidate.
-pub(super) fn review(world: &World, now: Timestamp) -> Option<Review> {
+pub(super) fn review(world: &World, failure: &CandidateFailure, now: Timestamp) -> Option<Review> {
     let recorded = recorded_candidate(world)?;
+    let mut failure = failure.clone();
     let is_gone = |name: &MemberName| all_members(world).all(|member| member.name != *name);
     let mut discarded: BTreeSet<_> =
         recorded.needed_by.iter().filter(|name| is_gone(name)).cloned().collect();
@@ -36,13 +39,25 @@ pub(super) fn review(world: &World, now: Timestamp) -> Option<Review> {
         if has_candidate(world, member) {
             let is_in_place_of_discarded =
                 !was_listed && !is_admitted(world, member) && discarded.pop_first().is_some();
-            if (was_listed || is_in_place_of_discarded) && !has_failed(world, member, now) {
+            if !was_listed && !is_in_place_of_discarded {
+                continue;
+            }
+
+            // etcd leaves an empty directory if its first start fails, and the member is then given up.
+            let is_given_up =
+                member.data_loss_evidence().is_some() || learner_failure(world, member, now).is_some();
+            if is_given_up || has_failed(world, member, now) {
+                failure.at = now;
+            } else {
                 needed_by.insert(member.name.clone());
             }
             continue;
         }
 
         if !may_need_candidate(world, member, now) {
+            continue;
+        }
+        if !was_listed && fails_at_once(member) && waited(failure.at, now) < BLOCKED_PAUSE {
             continue;
         }
         if !was_listed && is_admitted(world, member) {
@@ -63,7 +78,16 @@ pub(super) fn review(world: &World, now: Timestamp) -> Option<Review> {
         needed_by.append(&mut discarded);
     }
 
-    (needed_by != recorded.needed_by).then(|| record(world, Candidate { needed_by, ..recorded.clone() }))
+    if needed_by == recorded.needed_by {
+        return None;
+    }
+
+    Some(record(world, Candidate { needed_by, failure: Some(failure), ..recorded.clone() }))
+}
+
+/// Outside Kubernetes, a start that is blocked fails without any wait.
+fn fails_at_once(member: &Incarnation) -> bool {
+    !member.supervised && matches!(member.process, Process::Blocked { .. })
 }
 
 fn is_admitted(world: &World, member: &Incarnation) -> bool {
@@ -72,6 +96,9 @@ fn is_admitted(world: &World, member: &Incarnation) -> bool {
 
 /// Returns whether a member has failed without the candidate, and its configuration may be the cause.
 fn may_need_candidate(world: &World, member: &Incarnation, now: Timestamp) -> bool {
+    if learner_failure(world, member, now).is_some() {
+        return true;
+    }
     if member.has_unknown_template || has_own_fault(member) {
         return false;
     }

@@ -102,6 +102,18 @@ fn a_member_gets_both_configurations_in_turn_and_the_backoff_stays() {
 }
 
 #[test]
+fn a_start_that_fails_at_once_does_not_switch_in_every_pass() {
+    let blocked = || {
+        rejected().dead(1).change(1, |member| {
+            member.process = Process::Blocked { why: "the port is taken".into(), at: ago(10) }
+        })
+    };
+
+    assert_eq!(reviewed_after(19, blocked(), PASSES).decision_summary(), "Start 1");
+    assert_eq!(reviewed_after(20, blocked(), PASSES).decision_summary(), "Renew 1");
+}
+
+#[test]
 fn members_that_serve_stay_protected_after_the_edit_has_repaired_another_member() {
     let World { configurations, .. } = reviewed(rejected().exited(1, 6, 100, ""), PASSES);
 
