@@ -66,7 +66,7 @@ impl Environment {
     }
 
     /// Returns whether there is a node for a member's Pod, and asks the autoscaler for one otherwise.
-    fn find_node(&mut self, template: u64, uid: u32, now: i64) -> bool {
+    pub fn find_node(&mut self, template: u64, uid: u32, now: i64) -> bool {
         match self.pods.get(&template) {
             Some(PodDefect::NoNodes) => false,
             Some(PodDefect::SlowNodes(delay)) => {
@@ -101,6 +101,7 @@ impl Model {
             let pod = &mut member.pod;
             if pod.is_pending && self.environment.find_node(pod.template, member.uid, now) {
                 pod.is_pending = false;
+                pod.stage_began = now;
                 pod.ready_at = now + POD_START;
             }
 
@@ -121,7 +122,7 @@ impl Model {
     /// Adds what the platform reports about a Pod that waits for a node.
     pub fn through_environment(&self, truth: &SimMember, mut member: Incarnation) -> Incarnation {
         if truth.pod.is_pending {
-            member.process = unschedulable(truth.pod.created_at);
+            member.process = unschedulable(truth.pod.stage_began);
             member.blocker = Some(Blocker::Unschedulable);
             member.supervisor_responded = false;
             member.node.clear();
@@ -169,7 +170,7 @@ impl Model {
     }
 }
 
-/// Returns the process of a Pod that has waited for a node since `created_at`.
-pub fn unschedulable(created_at: i64) -> Process {
-    Process::Blocked { why: "its Pod cannot be scheduled".into(), at: at(created_at) }
+/// Returns the process of a Pod that waits for a node.
+pub fn unschedulable(since: i64) -> Process {
+    Process::Blocked { why: "its Pod cannot be scheduled".into(), at: at(since) }
 }

@@ -79,7 +79,7 @@ mutations! {
     /// `Recreate` is dropped.
     RenewSwallowed: "converges when faults stop", 1;
     /// A restarted member gets the current spec.
-    StartedOnTheNewSpec: "a bad spec reaches one member", 1391;
+    StartedOnTheNewSpec: "a bad spec reaches one member", 1543;
     /// A rolling update applies the desired election timeout and heartbeat interval directly.
     TimesAtOnce: "times go together", 5;
     /// A new member gets the desired election timeout and heartbeat interval directly.
@@ -137,13 +137,13 @@ mutations! {
     /// The platform does not report silent machines.
     SilenceUnseen: "the status is never falsely green", 0;
     /// The message about a silent machine names no command.
-    SilenceUnnamed: "every wait ends or names its end", 3;
+    SilenceUnnamed: "every wait ends or names its end", 8;
     /// A member that does not respond makes the cluster look like a plaintext cluster.
     TlsFromResponses: "security weakens only if the spec says so", 1;
     /// No member is recreated while there is no quorum.
     OutageWaitedOut: "a correct spec ends an outage within two minutes", 2;
     /// Every Pod looks ready.
-    UnreadyPodsUnseen: "Available means that a client can be served", 0;
+    UnreadyPodsUnseen: "Available means that a client can be served", 3;
 }
 
 impl Mutation {

@@ -247,6 +247,32 @@ impl<'m> Run<'m> {
         }
     }
 
+    /// Makes a change, and lets a random time pass.
+    fn change_and_wait(&mut self) -> Result<(), Violation> {
+        self.change();
+
+        let longest = [1_000, 20_000, 3 * MINUTE, 12 * MINUTE][self.model.rng.below(4)];
+        let duration = self.model.rng.between(0, longest);
+        self.wait(duration)
+    }
+
+    /// Makes the cluster need a new member, or one fewer.
+    fn change_membership(&mut self) {
+        let index = self.model.rng.below(self.model.members.len());
+        if self.model.rng.per_mille(700) {
+            self.model.may_lose_majority = false;
+            self.model.empty(index);
+            return;
+        }
+
+        let size = if self.model.desired.size.get() == 3 { 5 } else { 3 };
+        self.model.desired.size = ClusterSize::new(size).unwrap();
+        self.model.trace_event(|| format!("edit: size {size}"));
+        if self.model.supervised {
+            (0..2).for_each(|_| self.model.machines.add());
+        }
+    }
+
     /// Makes the spec's configuration work, and leaves every other configuration as it is.
     fn repair_spec(&mut self) {
         if self.model.desired.options == bad_options() {
@@ -287,10 +313,10 @@ pub fn with_lasting_changes(model: &mut Model, mutation: Option<Mutation>) -> Re
     run.mutation = mutation;
 
     for _ in 0..run.model.rng.between(2, 8) {
-        run.change();
-        let duration = [1_000, 20_000, 3 * MINUTE, 12 * MINUTE][run.model.rng.below(4)];
-        let duration = run.model.rng.between(0, duration);
-        run.wait(duration)?;
+        if run.model.rng.per_mille(150) {
+            run.change_membership();
+        }
+        run.change_and_wait()?;
     }
 
     if !run.model.can_serve_a_client() {
@@ -302,8 +328,31 @@ pub fn with_lasting_changes(model: &mut Model, mutation: Option<Mutation>) -> Re
 
 #[test]
 fn a_correct_spec_ends_every_outage() {
-    let cover = seeds("a_correct_spec", |model| with_lasting_changes(model, None));
+    let cover = seeds("a_correct_spec_ends", |model| with_lasting_changes(model, None));
     assert_covered(&cover, &["end: an outage is ended"]);
+}
+
+#[test]
+fn a_correct_spec_completes_every_restore_and_recovery() {
+    seeds("a_correct_spec_completes", |model| {
+        let mut run = Run::on_kubernetes(model)?;
+        for _ in 0..run.model.rng.between(1, 4) {
+            run.change_and_wait()?;
+        }
+
+        run.lose_majority();
+        let is_recovery = run.model.rng.per_mille(600);
+        let delay = run.minutes(0, 4);
+        restore::replace_data(run.model, is_recovery, delay, |model| {
+            let mut run = Run { model, mutation: None };
+            if run.model.rng.per_mille(500) {
+                let template = TEMPLATES[run.model.rng.below(3)];
+                run.edit_template(template);
+            }
+            run.repair_spec();
+        })?;
+        run.converge()
+    });
 }
 
 #[test]

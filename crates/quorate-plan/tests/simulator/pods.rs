@@ -16,7 +16,8 @@ const READY_GRACE_PERIOD: i64 = 10_000;
 pub struct Pod {
     /// The generation of the `podTemplate` that the Pod was created from.
     pub template: u64,
-    pub created_at: i64,
+    /// When the Pod was created or, if it had to wait for a node, scheduled.
+    pub stage_began: i64,
     pub ready_at: i64,
     /// Whether the Pod waits for a node of the pool that its template selects.
     pub is_pending: bool,
@@ -71,14 +72,14 @@ impl Model {
         let (low, high) = if slow { (22_000, 30_000) } else { (100, 1500) };
         let ready_at = self.now + self.rng.between(low, high);
         let is_pending = self.environment.lacks_nodes(template);
-        Pod { template, created_at: self.now, ready_at, is_pending, ..Pod::default() }
+        Pod { template, stage_began: self.now, ready_at, is_pending, ..Pod::default() }
     }
 
     /// Returns since when a member's Pod has been unable to start its process, or `None` if it can.
     pub fn unready(&self, member: &SimMember) -> Option<i64> {
         let is_placed = self.missing_class != Some(member.storage) && !self.is_unscheduled(member);
         let is_ready = is_placed && member.pod.ready(self.now) && self.start_error(member).is_none();
-        (self.supervised && !member.running() && !is_ready).then_some(member.pod.created_at)
+        (self.supervised && !member.running() && !is_ready).then_some(member.pod.stage_began)
     }
 
     /// Adds the readiness of a member's Pod, which on Kubernetes covers etcd, the sidecars and the readiness gate.
@@ -93,7 +94,7 @@ impl Model {
             return member;
         }
 
-        let unready_since = pod.served_at.max(pod.created_at);
+        let unready_since = pod.served_at.max(pod.stage_began);
         let with_open_gate = pod.opened.map(|opened| opened.max(unready_since));
         let closed_at = with_open_gate.into_iter().chain(pod.crash_loops_since).min();
         let is_closed = closed_at.is_some_and(|since| self.now - since >= READY_GRACE_PERIOD);

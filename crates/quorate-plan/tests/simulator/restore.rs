@@ -78,6 +78,7 @@ struct NewMember {
     name: MemberName,
     config: MemberConfig,
     created: i64,
+    is_pending: bool,
     admission: Option<Admission>,
     started: bool,
     loaded: bool,
@@ -172,7 +173,7 @@ impl<'m> Run<'m> {
         let (template, _) = parse_pod(new.config.pod());
         let blocked = |why: &str| Process::Blocked { why: why.into(), at: at(new.created) };
 
-        if !new.started && environment.lacks_nodes(template) {
+        if new.is_pending {
             return Some((unschedulable(new.created), Some(Blocker::Unschedulable)));
         }
         if pods::is_bad(template) {
@@ -340,6 +341,11 @@ impl<'m> Run<'m> {
     }
 
     fn load(&mut self) {
+        if let Some(new) = self.request.new.as_mut().filter(|new| new.is_pending) {
+            let (template, _) = parse_pod(new.config.pod());
+            new.is_pending = !self.model.environment.find_node(template, self.model.next_uid, self.model.now);
+        }
+
         let finishes = self.can_load() && !self.is_obstructed() && self.model.rng.per_mille(400);
         if let Some(new) = &mut self.request.new {
             new.loaded |= new.started && finishes;
@@ -378,6 +384,7 @@ impl<'m> Run<'m> {
                         name: name.clone(),
                         config: MemberConfig::clone(recipe),
                         created: self.model.now,
+                        is_pending: self.model.environment.lacks_nodes(parse_pod(recipe.pod()).0),
                         admission: admission.clone(),
                         started: false,
                         loaded: false,
@@ -416,11 +423,17 @@ impl<'m> Run<'m> {
         Ok(None)
     }
 
-    /// Reconciles for up to `duration` milliseconds, and returns whether the new member has taken over.
+    /// Reconciles for up to `duration` milliseconds, not counting the wait for a node that is on its way. Returns whether
+    /// the new member has taken over.
     fn reconcile_for(&mut self, duration: i64) -> Result<bool, Violation> {
-        let end = self.model.now + duration;
-        while self.model.now < end {
+        let mut left = duration;
+        while left > 0 {
+            let before = self.model.now;
             Self::inject_fault(self.model)?;
+            if !self.model.environment.is_adding_node(self.model.template, self.model.now) {
+                left -= self.model.now - before;
+            }
+
             self.load();
             if let Some(result) = self.reconcile()? {
                 return require(result.ends_with("done"), COMPLETES, || result.into()).map(|()| true);
@@ -532,6 +545,7 @@ fn take_over(model: &mut Model, config: MemberConfig) -> Result<(), Violation> {
     let recipe = Box::new(config);
     let reserve = Step::Reserve { name: name.clone(), serial, recipe, admission: None, predecessor: None };
     model.execute(&reserve)?.unwrap();
+    model.members[0].pod.is_pending = false;
 
     let peer = Peer { name: name.0.clone(), url: model.members[0].urls().0 };
     let admission =
