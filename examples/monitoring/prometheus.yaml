@@ -12,8 +12,9 @@ scrape_configs:
       - { role: pod, namespaces: { names: [quorate-system] } }
     relabel_configs:
       - { source_labels: [__meta_kubernetes_pod_label_app_kubernetes_io_name], regex: quorate, action: keep }
-      # Create one target for each Pod, regardless of the ports that it declares.
-      - { source_labels: [__meta_kubernetes_pod_ip], regex: "(.+)", target_label: __address__, replacement: "$1:9180" }
+      # Create one target for each Pod, regardless of the ports that it declares. An IPv6 address needs brackets.
+      - { source_labels: [__meta_kubernetes_pod_ip], regex: "([^:]+)", target_label: __address__, replacement: "$1:9180" }
+      - { source_labels: [__meta_kubernetes_pod_ip], regex: "(.*:.*)", target_label: __address__, replacement: "[$1]:9180" }
       - { source_labels: [__meta_kubernetes_namespace], target_label: namespace }
       - { source_labels: [__meta_kubernetes_pod_name], target_label: pod }
 

@@ -3,12 +3,13 @@
 use quorate_plan::version::Minor;
 use quorate_test::{
     etcd::{binary, freeze, wait_until},
-    prometheus::{Prometheus, rules_without_operator, static_job},
+    prometheus::{Prometheus, job, rules_without_operator, static_job},
     scenario::isolation::local::{metrics_address, start},
     terminal::Terminal,
     up::Up,
 };
 use rustix::process::Signal;
+use serde_json::json;
 
 const ASSESS: &str = "troubleshooting/disaster-recovery#on-hosts-and-in-local-mode";
 const MAJORITY_LOST: &str = "troubleshooting/disaster-recovery#a-majority-of-the-local-members-is-lost";
@@ -60,4 +61,27 @@ fn an_outage_fires_an_alert_whose_runbook_ends_it() {
     terminal.sh(&format!("{} --port {}", terminal.code(ALL_LOST, "quorate restore").trim(), up.port));
     start(&mut up);
     assert_serves(&up);
+}
+
+/// promtool only relabels the targets, and scrapes none of them.
+#[test]
+fn the_example_configuration_gives_ipv4_and_ipv6_pods_a_valid_address() {
+    let pods = ["127.0.0.1", "::1"].map(|address| {
+        json!({"targets": ["pod"], "labels": {
+            "__meta_kubernetes_pod_ip": address,
+            "__meta_kubernetes_pod_label_app_kubernetes_io_name": "quorate",
+        }})
+    });
+    let mut operator = job("quorate");
+    operator.as_object_mut().unwrap().remove("kubernetes_sd_configs");
+    operator["static_configs"] = json!(pods);
+
+    let terminal = Terminal::open(&[]);
+    let configuration = json!({"scrape_configs": [operator]});
+    std::fs::write(terminal.path("prometheus.yaml"), configuration.to_string()).unwrap();
+
+    let targets = terminal.sh("promtool check service-discovery prometheus.yaml quorate");
+    for address in ["127.0.0.1:9180", "[::1]:9180"] {
+        assert!(targets.contains(&format!(r#""__address__": "{address}""#)), "{targets}");
+    }
 }
