@@ -12,6 +12,9 @@ use quorate_test::{
 /// The namespace in the guide. The test substitutes a unique one.
 const NAMESPACE: &str = "etcd-demo";
 
+/// The guide shows what this command prints on a terminal.
+const STATUS: &str = "quorate status demo --namespace etcd-demo";
+
 /// Deletes the guide's namespace when dropped, even if a command failed.
 struct NamespaceCleanup(String);
 
@@ -29,10 +32,11 @@ fn the_getting_started_guide_runs() {
     let dir = tempfile::tempdir().unwrap();
     let kubectl = kubectl_path().parent().unwrap().to_owned();
     let quorate = Path::new(env!("CARGO_BIN_EXE_quorate")).parent().unwrap().to_owned();
+    let on_a_terminal = format!("NO_COLOR=1 script -qec '{STATUS}' /dev/null");
     Shell {
         dir: dir.path().to_owned(),
         path_dirs: vec![quorate, kubectl],
-        replacements: vec![(NAMESPACE.to_owned(), name)],
+        replacements: vec![(STATUS.to_owned(), on_a_terminal), (NAMESPACE.to_owned(), name)],
         limit: SECONDS(540),
         variables: vec![],
     }

@@ -34,10 +34,35 @@ fn shell(dir: &Path, ports: &[&str]) -> Shell {
     }
 }
 
+/// The commands of the tutorial for local mode, each with what the page asks the reader to do around it.
+const READER: [(&str, &str); 5] = [
+    (
+        "quorate up -f demo.yaml",
+        "quorate up -f demo.yaml >first-terminal.log 2>&1 &
+         until quorate status 2>/dev/null | grep '^Ready .*True' >/dev/null; do sleep 1; done
+         grep 'the cluster is ready' first-terminal.log",
+    ),
+    ("quorate status\n", "NO_COLOR=1 script -qec 'quorate status' /dev/null\n"),
+    (
+        "etcdctl put greeting hello",
+        r#"eval "$(grep -m1 -o 'export ETCDCTL_.*' first-terminal.log)"; etcdctl put greeting hello"#,
+    ),
+    (
+        "rm -rf quorate/members/MEMBER/data",
+        r#"member=$(quorate member list | awk -F', ' 'NR == 1 { print $3 }')
+           test -d "quorate/members/$member/data"
+           rm -rf "quorate/members/$member/data"
+           until [[ $(quorate status) != *"$member"* && $(quorate status) = *AllMembersReady* ]]; do sleep 1; done"#,
+    ),
+    ("quorate down", "quorate down; wait $!"),
+];
+
 #[test]
 fn the_local_mode_tutorial_runs() {
     let dir = tempfile::tempdir().unwrap();
-    shell(dir.path(), &[]).run(&Page::read("docs/getting-started/local.md"));
+    let mut shell = shell(dir.path(), &[]);
+    shell.replacements = Vec::from(READER.map(|(shown, typed)| (shown.to_owned(), typed.to_owned())));
+    shell.run(&Page::read("docs/getting-started/local.md"));
 }
 
 #[test]

@@ -61,7 +61,9 @@ fn repair_a_member(site: &Site) {
         .unwrap()
         .name;
     let terminal = site.terminal.set("MEMBER", &member);
-    terminal.run(DOWN);
+    assert!(terminal.run("troubleshooting/README#read-the-status").contains("Degraded"));
+    let cause = terminal.run(DOWN);
+    assert!(cause.contains("last log line: flag provided but not defined: -max-txn-opps"), "{cause}");
     // This diagnosis also prints the spec, so the flag's name alone would prove nothing.
     terminal.diagnose("EtcdMemberDown", "not defined: -max-txn-opps");
     for alert in ["EtcdMembersMissing", "EtcdDegraded", "EtcdSpecNotApplied"] {

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::site::Site;
 
+const ASSESS: &str = "troubleshooting/disaster-recovery#assess-the-situation";
 const KEY: &str = "troubleshooting/disaster-recovery#provide-the-private-key";
 const IN_PLACE: &str = "troubleshooting/disaster-recovery#restore-in-place";
 const TOTAL_LOSS: &str = "troubleshooting/disaster-recovery#recover-from-total-loss";
@@ -39,6 +40,7 @@ fn a_cluster_survives_the_loss_of_its_quorum_a_bad_write_and_the_loss_of_all_mem
     let terminal = &site.terminal;
     site.put_and_record("first");
     stop_majority(&site);
+    assert!(terminal.run(ASSESS).contains("MajorityDown"));
     terminal.diagnose("EtcdQuorumLost", "MajorityDown");
     terminal.diagnose("EtcdNoLeader", "elect");
     terminal.sh("kubectl delete -n prod quota stop");

@@ -99,7 +99,7 @@ fn the_cluster_of_the_tutorial_gets_a_client_and_a_rehearsal_of_an_encrypted_res
 
     fs::write(terminal.path("copy.yaml"), terminal.code(COPY, "spec:").replace("# identity", "identity"))
         .unwrap();
-    terminal.step(COPY, "kubectl create secret");
+    terminal.run("guides/restore#restore-an-encrypted-backup");
     terminal.sh("quorate restore demo -n prod --identity-secret backup-identity --dry-run");
     reader.sees(COPY, "condition met");
 
