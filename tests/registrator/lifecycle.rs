@@ -4,7 +4,8 @@ use std::{sync::atomic::Ordering, time::Duration};
 
 use quorate_plan::version::Minor;
 use quorate_registrator::{
-    rules::Host,
+    container::Health,
+    rules::{Host, Rules},
     tracked_containers::{Frame, TrackedContainers},
 };
 use quorate_test::{
@@ -232,6 +233,33 @@ fn the_key_of_a_failed_container_is_removed_at_its_deadline() {
     for (now, keys) in [(5_999, 1), (6_000, 0)] {
         known.expire(now);
         assert_eq!(known.desired_keys().entries.len(), keys, "at {now} ms");
+    }
+}
+
+#[test]
+fn a_health_result_counts_until_the_next_result_or_the_next_run() {
+    let outputs = settings(&["etcd://h/registrator"]).outputs_of("host1");
+    let host = Host { name: "host1".into(), ip4: Some("10.9.17.201".into()), ip6: None };
+    let rules = Rules { healthy_only: true, ..Rules::default() };
+    let mut known = TrackedContainers::new(Frame { rules, host, outputs, corpses: None });
+
+    let history = [
+        ("first run", Health::Starting, 0),
+        ("first run", Health::Healthy, 1),
+        ("first run", Health::Starting, 1),
+        ("first run", Health::Starting, 1),
+        ("first run", Health::Unhealthy, 0),
+        ("first run", Health::Starting, 0),
+        ("first run", Health::Healthy, 1),
+        ("second run", Health::Starting, 0),
+    ];
+    for (step, (started_at, health, keys)) in history.into_iter().enumerate() {
+        let mut web = container(&[("0.0.0.0", "8080")]);
+        web.state.started_at = started_at.into();
+        web.state.health = Some(health);
+
+        known.put(web, 0);
+        assert_eq!(known.desired_keys().entries.len(), keys, "step {step}");
     }
 }
 

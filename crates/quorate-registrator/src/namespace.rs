@@ -1,6 +1,7 @@
-//! Detects where this process runs: in which container, and whether in the network of a rootless engine.
+//! Detects where this process runs: in which container and user namespace, and whether in the network of a
+//! rootless engine.
 
-use std::fs;
+use std::{fs, os::unix::fs::MetadataExt, path::Path};
 
 use crate::layout::key::digest;
 
@@ -56,7 +57,20 @@ fn has_default_route_over_tap(routes: &str) -> bool {
     })
 }
 
+/// Returns whether a file's group is known to have no ID in this process's user namespace, so that the process
+/// cannot join it.
+pub(super) fn has_unmapped_group(path: &Path) -> bool {
+    let Ok(metadata) = fs::metadata(path) else {
+        return false;
+    };
+
+    // The kernel shows the overflow ID in place of every unmapped ID.
+    let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
+    let overflow_id = read("/proc/sys/kernel/overflowgid").trim().parse();
+    is_remapped(&read("/proc/self/gid_map")) && overflow_id == Ok(metadata.gid())
+}
+
 /// The initial user namespace maps all IDs to themselves. A kernel without user namespaces has no map.
-fn is_remapped(uid_map: &str) -> bool {
-    !uid_map.is_empty() && !uid_map.split_whitespace().eq(["0", "0", "4294967295"])
+fn is_remapped(id_map: &str) -> bool {
+    !id_map.is_empty() && !id_map.split_whitespace().eq(["0", "0", "4294967295"])
 }

@@ -12,7 +12,7 @@ use std::{
 
 use super::{
     cli::Options,
-    container::{Container, Owner, printable},
+    container::{Container, Health, Owner, printable},
     diff::{DesiredKey, Entries},
     family::is_loopback,
     ignored::Ignored,
@@ -96,16 +96,36 @@ impl TrackedContainers {
     }
 
     /// Records the current state of a container.
-    pub fn put(&mut self, container: Container, now: u64) -> ContainerUpdate {
+    pub fn put(&mut self, mut container: Container, now: u64) -> ContainerUpdate {
         let id = container.id.clone();
         if !container.state.running {
             let changed = self.exited(&id, container.state.exit_code, now);
             return ContainerUpdate { changed, ..ContainerUpdate::default() };
         }
 
+        container.state.health = self.last_known_health(&container);
+
         let mut update = self.track(container);
         update.changed |= self.track_dependents(&id);
         update
+    }
+
+    /// Returns the last result of the health check in a container's current run.
+    ///
+    /// When Docker 26 or newer restarts with `live-restore`, it reports every container as starting until the
+    /// next check, although the container has kept running.
+    fn last_known_health(&self, container: &Container) -> Option<Health> {
+        let state = &container.state;
+        let Some(previous) = self.container(&container.id) else {
+            return state.health;
+        };
+
+        let is_same_run = previous.state.started_at == state.started_at;
+        if is_same_run && state.health == Some(Health::Starting) {
+            return previous.state.health.or(state.health);
+        }
+
+        state.health
     }
 
     /// Records that a container has exited. Returns whether keys may have changed.

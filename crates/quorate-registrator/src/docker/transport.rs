@@ -15,6 +15,7 @@ use serde_json::Value;
 use tower::ServiceExt;
 
 use super::socket::Connection;
+use crate::namespace;
 
 /// bollard's timeout covers only the response headers, so callers set their own deadline for the whole call.
 const NO_TIMEOUT: u64 = u64::MAX;
@@ -65,6 +66,10 @@ fn describe(error: &legacy::Error, socket: Option<&Path>) -> String {
         }
         (_, Some(io::ErrorKind::NotFound)) => {
             "check that Docker is running, and that -v mounts its socket at this path"
+        }
+        (Some(path), Some(io::ErrorKind::PermissionDenied)) if namespace::has_unmapped_group(path) => {
+            "the socket's group does not exist in this user namespace; if Docker runs with userns-remap, add \
+             --userns=host"
         }
         (_, Some(io::ErrorKind::PermissionDenied)) => {
             "run the registrator in the socket's group, as with --group-add $(stat -c %g /var/run/docker.sock)"

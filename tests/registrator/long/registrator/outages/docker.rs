@@ -1,4 +1,4 @@
-//! A container engine that belongs to one test. `QUORATE_TEST_ENGINE=podman` selects Podman.
+//! A container engine that belongs to one test. `QUORATE_TEST_ENGINE` selects one of [`Engine`].
 
 use std::{
     collections::BTreeMap,
@@ -17,10 +17,57 @@ use tempfile::TempDir;
 pub const ADDRESS: &str = "10.9.17.201";
 pub const IMAGE: &str = "localhost/web";
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Engine {
+    /// The Docker that is installed on this machine.
+    Installed,
+    Docker26,
+    Podman,
+}
+
+impl Engine {
+    fn from_environment() -> Self {
+        match env::var("QUORATE_TEST_ENGINE").unwrap_or_default().as_str() {
+            "" | "docker" => Self::Installed,
+            "docker-26" => Self::Docker26,
+            "podman" => Self::Podman,
+            other => panic!("QUORATE_TEST_ENGINE must be docker, docker-26 or podman, not {other}"),
+        }
+    }
+
+    fn daemon(self) -> Command {
+        let docker_flags = ["--containerd=/run/containerd/containerd.sock", "--log-level=error"];
+        match self {
+            Self::Installed => {
+                let mut command = Command::new("dockerd");
+                command.args(docker_flags);
+                command
+            }
+            Self::Docker26 => {
+                let dockerd = tree::tool("docker-26");
+                let mut command = Command::new(&dockerd);
+                command.args(docker_flags);
+                command.arg("--userland-proxy-path").arg(dockerd.with_file_name("docker-proxy"));
+                command
+            }
+            Self::Podman => {
+                let mut command = Command::new("podman");
+                command.args(["system", "service", "--time=0", "unix:///run/docker.sock"]);
+                command
+            }
+        }
+    }
+}
+
 /// Runs the current test again inside `scripts/testbed/run-on-private-host`, and calls `test` there.
 pub fn on_private_host(test: impl FnOnce(Docker)) {
+    on_private_host_with(Engine::from_environment(), test);
+}
+
+/// Like [`on_private_host`], for a test that needs one particular engine.
+pub fn on_private_host_with(engine: Engine, test: impl FnOnce(Docker)) {
     if env::var_os("QUORATE_PRIVATE_HOST").is_some() {
-        return test(Docker::new());
+        return test(Docker::new(engine));
     }
 
     let mut command = Command::new(tree::path("scripts/testbed/run-on-private-host"));
@@ -87,6 +134,7 @@ pub fn keys_of(host: &str, all: &[Web]) -> BTreeMap<String, String> {
 }
 
 pub struct Docker {
+    engine: Engine,
     pub is_podman: bool,
     daemon: Option<Process>,
     _containerd: Option<Process>,
@@ -95,8 +143,8 @@ pub struct Docker {
 
 impl Docker {
     /// Starts the engine, and imports an image with BusyBox and the libraries that the registrator needs.
-    fn new() -> Self {
-        let is_podman = env::var("QUORATE_TEST_ENGINE").is_ok_and(|name| name == "podman");
+    fn new(engine: Engine) -> Self {
+        let is_podman = engine == Engine::Podman;
         let dir = tempfile::tempdir().unwrap();
 
         let mut containerd = Command::new("containerd");
@@ -105,7 +153,7 @@ impl Docker {
         containerd.args(["--config=/run/containerd.toml", "--log-level=error"]);
         let _containerd = (!is_podman).then(|| Process::start(&mut containerd, "/dev/null".into()));
 
-        let mut docker = Self { is_podman, daemon: None, _containerd, dir };
+        let mut docker = Self { engine, is_podman, daemon: None, _containerd, dir };
         docker.start();
         eprintln!("engine version {}", docker.run("version --format {{.Server.Version}}"));
 
@@ -117,15 +165,8 @@ impl Docker {
     }
 
     pub fn start(&mut self) {
-        let mut command = Command::new(if self.is_podman { "podman" } else { "dockerd" });
-        if self.is_podman {
-            command.args(["system", "service", "--time=0", "unix:///run/docker.sock"]);
-        } else {
-            command.args(["--containerd=/run/containerd/containerd.sock", "--log-level=error"]);
-        }
-
         let _ = fs::remove_file("/run/docker.sock");
-        self.daemon = Some(Process::start(&mut command, self.dir.path().join("engine.log")));
+        self.daemon = Some(Process::start(&mut self.engine.daemon(), self.dir.path().join("engine.log")));
         until_ok(|| self.try_run("ps"));
     }
 

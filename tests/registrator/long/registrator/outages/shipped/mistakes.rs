@@ -1,4 +1,4 @@
-//! The README's command works, and each single mistake in it gets one message with its remedy.
+//! The tutorial's command works, and each single mistake in it gets one message with its remedy.
 
 use std::{fs, path::Path};
 
@@ -131,8 +131,8 @@ fn start_host(docker: Docker) -> (Stage, Shell) {
     (stage, shell)
 }
 
-fn short_command(path: &str) -> String {
-    docker_run(&page(path).block(super::DOCKER_RUN))
+fn short_command() -> String {
+    docker_run(&page("docs/getting-started/registrator.md").block(super::DOCKER_RUN))
 }
 
 fn with_tls(command: &str) -> String {
@@ -164,7 +164,7 @@ fn has_only(log: &str, remedy: &str) -> bool {
 fn a_fatal_mistake_gets_one_message_with_its_remedy() {
     on_private_host(|docker| {
         let (_stage, shell) = start_host(docker);
-        let plain = edit(&short_command("README.md"), "--name=registrator", "");
+        let plain = edit(&short_command(), "--name=registrator", "");
         let tls = with_tls(&plain);
         let bridged = edit(&plain, "--net=host", "");
         let in_bridge: &[Mistake] =
@@ -209,8 +209,7 @@ fn a_fatal_mistake_gets_one_message_with_its_remedy() {
 fn the_short_command_is_quiet_unless_a_setting_is_suspicious() {
     on_private_host(|docker| {
         let (stage, shell) = start_host(docker);
-        let command = short_command("README.md");
-        assert_eq!(short_command("docs/getting-started/registrator.md"), command);
+        let command = short_command();
 
         for command in
             [command.clone(), with_tls(&command), edit(&command, ":2379", ""), edit(&command, ":ro", "")]
@@ -239,7 +238,7 @@ fn the_short_command_is_quiet_unless_a_setting_is_suspicious() {
 fn the_short_command_survives_a_restart_together_with_etcd() {
     on_private_host(|docker| {
         let (mut stage, shell) = start_host(docker);
-        shell.run(&short_command("README.md"));
+        shell.run(&short_command());
         stage.converge();
 
         stage.etcd.kill();

@@ -1,6 +1,7 @@
 //! With each shipped file and the manual's production command, an upgrade of the registrator and a rolling deployment
 //! fail no request.
 
+mod daemon_settings;
 mod mistakes;
 mod shell;
 mod traffic;
@@ -43,6 +44,13 @@ fn docker_run(block: &str) -> String {
     let joined = block.replace("\\\n", "");
     let line = joined.lines().find(|line| line.contains(DOCKER_RUN)).unwrap();
     Vec::from_iter(line.split_whitespace()).join(" ")
+}
+
+/// Returns the production command, changed for an etcd without TLS as the guide describes.
+fn production_without_tls() -> String {
+    let production = page("docs/guides/registrator.md").block(DOCKER_RUN);
+    let lines = Vec::from_iter(production.lines().filter(|line| !line.contains("/users")));
+    lines.join("\n").replace("etcds://", "etcd://")
 }
 
 /// Checks the command of a code block that starts the registrator.
@@ -96,9 +104,7 @@ fn the_guide_the_unit_and_the_compose_file_fail_no_request() {
         let preview = shell.run(&page("docs/guides/registrator.md").block("-dry-run"));
         assert!(preview.contains("/registrator/web/host1:"), "{preview}");
 
-        let production = page("docs/guides/registrator.md").block(DOCKER_RUN);
-        let without_tls = Vec::from_iter(production.lines().filter(|line| !line.contains("/users")));
-        check_docker_run(&shell, &without_tls.join("\n").replace("etcds://", "etcd://"));
+        check_docker_run(&shell, &production_without_tls());
 
         // The shell expands the unit's variables as systemd does.
         let unit = tree::read("deploy/registrator/registrator.service");
@@ -225,10 +231,9 @@ fn the_commands_for_tls_fail_no_request() {
 #[test]
 fn each_of_two_sidecars_registers_only_its_own_project() {
     on_private_host(|docker| {
-        let (mut shell, guide) = (Shell::new(&docker), page("docs/guides/registrator-sidecar.md"));
-        let users = guide.users()
-            + &guide.users().replace("shop", "blog")
-            + &Guide::read("service-discovery").users();
+        let (mut shell, guide) = (Shell::new(&docker), page("docs/guides/registrator.md"));
+        let shop = format!("---\n{}", guide.block("metadata: {name: shop}"));
+        let users = shop.replace("shop", "blog") + &shop + &Guide::read("service-discovery").users();
         let mut up = default_cluster(&users, &["shop", "blog"]);
         // On hosts, the agent publishes the files for a group.
         let published = shell.dir.join("users").display().to_string();
