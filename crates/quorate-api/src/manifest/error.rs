@@ -2,10 +2,12 @@
 
 use std::fmt;
 
+use jiff::SignedDuration;
+use quorate_plan::version::DEFAULT_VERSION;
 use quorate_util::yaml::{self, ErrorKind, ParseError, Position, Shape};
 
 use super::{API_VERSION, KIND, MAX_REPORTED, node_at};
-use crate::{rules, user_rules};
+use crate::{Quantity, rules, user_rules, validate::missing_patch};
 
 /// The reason why a text is not a valid cluster manifest.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -117,12 +119,13 @@ pub(super) fn from_yaml(ParseError { error, kind }: ParseError, document: &str) 
         && let Shape::Plain(text) | Shape::Text(text) = &node.shape
     {
         let is_empty = node.bytes.as_ref().is_some_and(std::ops::Range::is_empty);
+        let advice = without_unit(&field, text).unwrap_or_else(|| hint(&field).to_owned());
         let text = if is_empty {
             "an empty value".to_owned()
         } else {
             format!("{text:?}")
         };
-        let message = format!("{text} is not {expected}{}", hint(&field));
+        let message = format!("{text} is not {expected}{advice}");
 
         // The parser may have reported the position of the key. Use the position of the value.
         return ManifestError::Invalid { at: Some(node.at), field, message };
@@ -144,9 +147,33 @@ fn hint(field: &str) -> &'static str {
     if field == "spec.size" { "; use 3, 5, 7 or 9" } else { "" }
 }
 
+/// Advises the number for a value that has a unit, in an integer field that counts bytes or milliseconds.
+fn without_unit(field: &str, text: &str) -> Option<String> {
+    match field {
+        "spec.etcd.quotaBackendBytes" | "spec.etcd.maxRequestBytes" => {
+            if !text.ends_with(char::is_alphabetic) {
+                return None;
+            }
+
+            let bytes = Quantity(text.trim_end_matches('B').replace(' ', "")).whole()?;
+            Some(format!("; write the number of bytes, {bytes}"))
+        }
+        "spec.etcd.heartbeatInterval" | "spec.etcd.electionTimeout" => {
+            let duration: SignedDuration = text.parse().ok()?;
+            Some(format!("; write the number of milliseconds, {}", duration.as_millis()))
+        }
+        _ => None,
+    }
+}
+
 /// Describes a number or a boolean in a string field, for the fields where advice to quote it is not enough.
 fn not_a_string(field: &str, text: &str) -> Option<String> {
     let words: &[&str] = match field {
+        "spec.version" => {
+            let unknown =
+                || format!("{text} is not a supported etcd version: use a version like {DEFAULT_VERSION}");
+            return Some(missing_patch(text).unwrap_or_else(unknown));
+        }
         "spec.backup.keep" => return Some(format!("{text} has no unit: {}", rules::RETENTION_FORMAT)),
         "spec.backup.schedule" => {
             return Some(format!("{text} is not a schedule: {}", rules::SCHEDULE_FORMAT));

@@ -90,7 +90,18 @@ fn errors_name_the_field_and_its_position() {
         (spec("{size: }"), "spec.size: an empty value is not an integer; use 3, 5, 7 or 9"),
         (spec("{size: [3]}"), "spec.size"),
         (spec("{size: 3, size: 5}"), "line 4, column 17: spec.size: duplicate key size; remove one of them"),
-        (spec("{size: 3, version: 3.6}"), "spec.version: expected a string: write it in quotes, \"3.6\""),
+        (
+            spec("{size: 3, version: 3.6}"),
+            "spec.version: 3.6 has no patch number: use a full version such as 3.6.",
+        ),
+        (spec("{size: 3, version: 3.5}"), "use a full version such as 3.5."),
+        (
+            spec("{size: 3, version: 3}"),
+            "spec.version: 3 is not a supported etcd version: use a version like 3.6.",
+        ),
+        (spec("{size: 3, etcd: {quotaBackendBytes: 8Gi}}"), "write the number of bytes, 8589934592"),
+        (spec("{size: 3, etcd: {maxRequestBytes: 1.5MiB}}"), "write the number of bytes, 1572864"),
+        (spec("{size: 3, etcd: {electionTimeout: 2s}}"), "write the number of milliseconds, 2000"),
         (spec("{size: 3, paused: maybe}"), "spec.paused: \"maybe\" is not true or false"),
         (
             spec("{size: 3, etcd: {extraArgs: {max-txn-ops: 5}}}"),

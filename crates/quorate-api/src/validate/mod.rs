@@ -14,6 +14,7 @@ pub use self::backup::{check_backup, check_source, sample_key_warning};
 use quorate_plan::{
     CLUSTER_NAME_LIMIT, ClusterSize, Desired, EtcdOptions, EtcdVersion, ProblemKind, Side, Sides,
     SpecProblem,
+    advisories::ADVISORIES,
     certificates::Source,
     security::{Listeners, tls_source},
     version::{self, DEFAULT_VERSION},
@@ -300,7 +301,19 @@ fn check_version(version: &str, problems: &mut Problems) -> Option<EtcdVersion> 
         return None;
     }
 
+    if let Some(message) = missing_patch(version) {
+        problems.add("spec.version", message);
+        return None;
+    }
+
     problems.take("spec.version", version.parse())
+}
+
+/// Describes a supported minor version such as `3.6`, and advises its first release without a known vulnerability.
+pub(crate) fn missing_patch(text: &str) -> Option<String> {
+    let fixes = ADVISORIES.iter().flat_map(|advisory| advisory.fixed);
+    let release = fixes.filter(|release| release.minor().to_string() == text).max()?;
+    Some(format!("{text} has no patch number: use a full version such as {release}, without a leading v"))
 }
 
 fn check_token(token: &str, problems: &mut Problems) {
