@@ -25,6 +25,7 @@ use super::{
     ExplainOutput,
     client::direct::Direct,
     exit::{self, CommandError},
+    layout::Layout,
 };
 
 pub(super) async fn run(cluster: &impl Direct, output: ExplainOutput) -> Result<(), CommandError> {
@@ -179,7 +180,10 @@ impl Explanation {
     pub(super) fn print(&self, output: ExplainOutput) -> Result<(), CommandError> {
         if output == ExplainOutput::Text && stdout().is_terminal() {
             let hint = "To see each member's etcd flags, add `| less` or `-o json`.";
-            return exit::print(&format!("{}\n{hint}\n", self.decision_text()));
+            let layout = Layout::for_stdout();
+            let decision =
+                String::from_iter(self.decision_text(false).lines().map(|line| layout.paragraph("", line)));
+            return exit::print(&format!("{decision}\n{hint}\n"));
         }
 
         exit::print(&self.text(output))
@@ -216,7 +220,8 @@ impl Explanation {
         format!("{value:#}\n")
     }
 
-    fn decision_text(&self) -> String {
+    /// Formats the decision. What is not applied is often also its reason, and is repeated only with `repeats`.
+    fn decision_text(&self, repeats: bool) -> String {
         let mut text = format!("cluster {}: {}\n", self.cluster, self.reason);
         if let Some(as_of) = &self.as_of {
             text.push_str(&format!("{as_of}\n"));
@@ -228,13 +233,15 @@ impl Explanation {
             text.push_str(&format!("  {}. {step} {member}\n", n + 1));
         }
         for reason in &self.not_applied {
-            text.push_str(&format!("not applied: {reason}\n"));
+            if repeats || !self.reason.contains(reason) {
+                text.push_str(&format!("not applied: {reason}\n"));
+            }
         }
         text
     }
 
     fn as_text(&self) -> String {
-        let mut text = self.decision_text();
+        let mut text = self.decision_text(true);
         for Member { name, version, flags } in &self.members {
             let flags = match flags {
                 Some(flags) => format!("\n  etcd {}", flags.join(" \\\n    ")),

@@ -12,6 +12,7 @@ use serde::Serialize;
 
 use super::{
     exit::{self, CommandError, ExitCode},
+    layout::Layout,
     output::{Format, print_json},
     table,
 };
@@ -107,7 +108,7 @@ pub(super) async fn run(args: &InspectArgs) -> Result<(), CommandError> {
     let description = Description::gather(&source).await?;
     match args.output {
         Format::Json => print_json(&description)?,
-        Format::Table => exit::print(&description.text())?,
+        Format::Table | Format::Wide => exit::print(&description.text(args.output.layout()))?,
     }
 
     if !description.obstacles.is_empty() {
@@ -129,7 +130,8 @@ pub(super) async fn run(args: &InspectArgs) -> Result<(), CommandError> {
          The source members must also reach the new members on port 2380 (2383 for Pods with TLS).\n\
          A new member is not promoted to a voter until they do.\n"
     };
-    exit::print(conclusion)
+    let layout = args.output.layout();
+    exit::print(&String::from_iter(conclusion.lines().map(|line| layout.paragraph("", line))))
 }
 
 fn full_url(endpoint: &str, scheme: &str) -> String {
@@ -271,7 +273,7 @@ impl Description {
         })
     }
 
-    fn text(&self) -> String {
+    fn text(&self, layout: Layout) -> String {
         let header = [
             "NAME",
             "ID",
@@ -284,11 +286,12 @@ impl Description {
             "CLIENT URL",
             "PEER URLS",
         ];
-        let members = table::columns(&header, &Vec::from_iter(self.members.iter().map(Member::row)));
+        let rows = Vec::from_iter(self.members.iter().map(Member::row));
+        let members = layout.table(&header, &rows, &["CLIENT URL", "ID", "IN USE", "PEER URLS"]);
         let facts: String = self
             .facts()
             .iter()
-            .map(|(name, value)| format!("{name:<12}{value}\n"))
+            .map(|(name, value)| layout.paragraph(&format!("{name:<12}"), value))
             .collect();
         format!("{members}\n{facts}\n")
     }

@@ -5,11 +5,11 @@ use std::{collections::BTreeMap, io::stderr, time::Duration};
 use indicatif::{HumanBytes, MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use quorate_plan::status::{ClusterStatus, ConditionType, MemberStatus};
 
-use super::table;
+use super::{layout::Layout, table};
 
 /// The line templates while an operation is in progress, and while the cluster is idle.
-const BUSY_TEMPLATE: &str = "{spinner} {wide_msg}";
-const IDLE_TEMPLATE: &str = "{wide_msg}";
+const BUSY_TEMPLATE: &str = "{spinner}{msg}";
+const IDLE_TEMPLATE: &str = "{msg}";
 /// The header starts with a blank line. When the terminal echoes `^C`, the view shifts by one line and its
 /// first line stays on the screen.
 const HEADER_TEMPLATE: &str = " \n{wide_msg}";
@@ -60,12 +60,13 @@ impl LiveView {
             stays
         });
 
+        let name_width = status.members.iter().map(|member| member.name.len()).max().unwrap_or_default();
         for member in &status.members {
             let bar = self
                 .members
                 .entry(member.name.clone())
                 .or_insert_with(|| self.lines.insert_before(&self.work, line("  {wide_msg}")));
-            bar.set_message(describe(member));
+            bar.set_message(describe(member, name_width));
         }
     }
 
@@ -80,7 +81,8 @@ impl LiveView {
                 let message = status
                     .get(ConditionType::Progressing)
                     .map_or("", |condition| condition.message.as_str());
-                self.work.set_message(message.to_owned());
+                self.work
+                    .set_message(Layout::for_stderr().paragraph("", message).trim_end().to_owned());
             }
         }
     }
@@ -89,7 +91,10 @@ impl LiveView {
     pub(super) fn in_progress(&self, description: String) {
         set_template(&self.work, BUSY_TEMPLATE);
         self.work.enable_steady_tick(Duration::from_millis(120));
-        self.work.set_message(description);
+
+        // The spinner takes the place of the first space.
+        let text = Layout::for_stderr().paragraph("  ", &description);
+        self.work.set_message(text.replacen(' ', "", 1).trim_end().to_owned());
     }
 }
 
@@ -114,7 +119,7 @@ fn set_template(bar: &ProgressBar, template: &str) {
     }
 }
 
-fn describe(member: &MemberStatus) -> String {
+fn describe(member: &MemberStatus, name_width: usize) -> String {
     let mark = if member.ready { "●" } else { "○" };
     let detail = match member.db_size.and_then(|size| u64::try_from(size).ok()) {
         // Hide the address of a member that is not ready, so that users do not connect to it.
@@ -122,7 +127,7 @@ fn describe(member: &MemberStatus) -> String {
         Some(size) => format!("{}  {}", member.client_url, HumanBytes(size)),
         None => member.client_url.clone(),
     };
-    let text = format!("{mark} {:<24} {:<10} {detail}", member.name, member.role);
+    let text = format!("{mark} {:<name_width$}  {:<9}  {detail}", member.name, member.role);
     if !table::use_colors(&stderr()) {
         return text;
     }

@@ -20,11 +20,13 @@ mod inspect;
 mod join;
 mod keys;
 mod kubernetes;
+mod layout;
 mod linux;
 mod live;
 mod manifest;
 mod manual;
 mod metrics_server;
+mod mistakes;
 mod operator;
 mod output;
 mod progress;
@@ -97,7 +99,7 @@ pub struct Dir {
 pub struct ClusterArgs {
     #[command(flatten)]
     target: Target,
-    /// The name of the EtcdCluster (Kubernetes only). Optional if the namespace has only one.
+    /// The name of the EtcdCluster, with -n, --context or --kubeconfig. Optional if the namespace has only one.
     // Negative numbers are allowed so that `quorate scale -3` reaches the size validation.
     #[arg(value_name = "CLUSTER", allow_negative_numbers = true)]
     cluster: Option<String>,
@@ -121,8 +123,9 @@ pub(crate) enum Command {
     Host(HostCommand),
     /// Show the status of a cluster.
     ///
-    /// Prints the members, certificates, conditions and the operation in progress. The json and yaml formats
-    /// have the same fields as the status of the EtcdCluster resource.
+    /// Prints the members, certificates, conditions and the operation in progress. A terminal gets the columns that
+    /// fit and the conditions that need attention, and -o wide has the rest. The json and yaml formats have the
+    /// same fields as the status of the EtcdCluster resource.
     #[command(after_help = examples::STATUS)]
     Status {
         /// The cluster to show.

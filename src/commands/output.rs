@@ -3,15 +3,30 @@
 use clap::ValueEnum;
 use serde::Serialize;
 
-use super::exit::{self, CommandError};
+use super::{
+    exit::{self, CommandError},
+    layout::Layout,
+};
 
 /// The output format of a command that prints a table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Format {
-    /// A human-readable table.
+    /// A human-readable table. A terminal gets the columns that fit.
     Table,
+    /// A table with all columns.
+    Wide,
     /// Machine-readable JSON.
     Json,
+}
+
+impl Format {
+    /// Returns the layout of tables on standard output.
+    pub(super) fn layout(self) -> Layout {
+        match self {
+            Self::Table => Layout::for_stdout(),
+            Self::Wide | Self::Json => Layout::Full,
+        }
+    }
 }
 
 /// The output format of a command that prints lines of text.
@@ -31,9 +46,9 @@ pub(super) fn print_json(value: &impl Serialize) -> Result<(), CommandError> {
 /// The output format of `quorate status`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Output {
-    /// Human-readable tables.
+    /// Human-readable tables. A terminal gets the columns that fit.
     Table,
-    /// Tables with additional columns.
+    /// Tables with all columns and conditions.
     Wide,
     /// The resource status as YAML.
     Yaml,
@@ -62,9 +77,10 @@ pub enum VersionOutput {
 /// The output format of `quorate member list`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum ListOutput {
-    /// One line of comma-separated fields for each member.
+    /// One line of comma-separated fields for each member. A narrow terminal gets the columns that fit.
     Simple,
-    /// A table with borders.
+    /// A table with borders and all columns.
+    #[value(alias = "wide")]
     Table,
     /// Machine-readable JSON.
     Json,

@@ -1,5 +1,7 @@
 //! `quorate status` and `quorate member list`: the output formats, and the status file of local mode.
 
+mod summary;
+
 use std::io::stdout;
 
 use indicatif::HumanBytes;
@@ -8,8 +10,8 @@ use quorate_hosts::process::{cluster_dir::ClusterDir, heartbeat, lock::Lock};
 use quorate_plan::{
     backups::Restorable,
     status::{
-        ClusterStatus, Condition, ConditionType, MAX_AGE, MemberStatus, Reason, Role, SideStatus, unobserved,
-        with_age,
+        ClusterStatus, Condition, ConditionType, MAX_AGE, MemberStatus, OperationStatus, Reason, Role,
+        SideStatus, unobserved, with_age,
     },
 };
 use quorate_util::{files, yaml};
@@ -18,15 +20,22 @@ use serde::Serialize;
 use super::{
     ListOutput, Output,
     exit::{CommandError, ExitCode},
+    layout::Layout,
     table,
 };
+
+const LIST_HEADER: [&str; 6] = ["ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEARNER"];
+const CONDITION_HEADER: [&str; 4] = ["CONDITION", "STATUS", "REASON", "MESSAGE"];
 
 /// Formats a status for output.
 pub(super) fn status_text(status: &ClusterStatus, output: Output) -> Result<String, CommandError> {
     Ok(match output {
         Output::Json => serde_json::to_string_pretty(status)? + "\n",
         Output::Yaml => yaml::to_string(status)?,
-        Output::Table => status_table(status, false),
+        Output::Table => match Layout::for_stdout() {
+            Layout::Full => status_table(status, false),
+            Layout::Fitted(width) => summary::text(status, width),
+        },
         Output::Wide => status_table(status, true),
     })
 }
@@ -40,15 +49,22 @@ pub(super) fn list_text(status: &ClusterStatus, output: ListOutput) -> Result<St
 
     let rows: Vec<Vec<String>> = members.iter().map(|member| etcdctl_row(member)).collect();
     Ok(match output {
-        ListOutput::Simple => rows.iter().map(|row| row.join(", ") + "\n").collect(),
-        ListOutput::Table => {
-            table::framed(&["ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEARNER"], &rows)
-        }
+        ListOutput::Simple => simple_list(&rows, Layout::for_stdout()),
+        ListOutput::Table => table::framed(&LIST_HEADER, &rows),
         ListOutput::Json => {
             let list = etcdctl_list(status, &members);
             serde_json::to_string(&list)? + "\n"
         }
     })
+}
+
+/// Formats the lines of etcdctl, or a table if a terminal would wrap them.
+fn simple_list(rows: &[Vec<String>], layout: Layout) -> String {
+    let lines: String = rows.iter().map(|row| row.join(", ") + "\n").collect();
+    if layout.has_room_for(&lines) {
+        return lines;
+    }
+    layout.table(&LIST_HEADER, rows, &["CLIENT ADDRS", "IS LEARNER", "ID", "STATUS", "PEER ADDRS"])
 }
 
 /// Like [`read`], but shows the status as unobserved if a running `quorate up` has stopped confirming it.
@@ -177,8 +193,8 @@ pub(super) fn ready_members(status: &ClusterStatus) -> String {
 
 fn status_table(status: &ClusterStatus, wide: bool) -> String {
     let mut sections = vec![headline(status), members_table(&status.members, wide)];
-    sections.extend(certificates_table(status));
-    sections.extend(restorable_table(status));
+    sections.extend(certificates_table(status, Layout::Full));
+    sections.extend(restorable_table(status, Layout::Full));
     sections.push(conditions_table(&status.conditions));
     sections.extend(operation_line(status));
     sections.join("\n")
@@ -217,7 +233,7 @@ fn members_table(members: &[MemberStatus], wide: bool) -> String {
     table::columns(&header, &rows)
 }
 
-fn certificates_table(status: &ClusterStatus) -> Option<String> {
+fn certificates_table(status: &ClusterStatus, layout: Layout) -> Option<String> {
     let certificates = status.certificates.as_ref()?;
 
     let mut rows = Vec::new();
@@ -229,38 +245,43 @@ fn certificates_table(status: &ClusterStatus) -> Option<String> {
     }
 
     let header = ["CERTIFICATES", "SOURCE", "EXPIRES", "CA", "CA EXPIRES", "ROTATION"];
-    Some(table::columns(&header, &rows))
+    Some(layout.table(&header, &rows, &["CA EXPIRES", "CA"]))
 }
 
-fn restorable_table(status: &ClusterStatus) -> Option<String> {
+fn restorable_table(status: &ClusterStatus, layout: Layout) -> Option<String> {
     let range = status.backup.as_ref()?.restorable.as_deref()?;
     let Restorable { timeline, from, until, from_revision, until_revision, checked, .. } = range.clone();
 
     let header = ["TIMELINE", "RESTORABLE FROM", "UNTIL", "REVISIONS", "CHECKED"];
     let row = vec![timeline, from, until, format!("{from_revision}-{until_revision}"), checked];
-    Some(table::columns(&header, &[row]))
+    Some(layout.table(&header, &[row], &["REVISIONS", "TIMELINE", "CHECKED"]))
 }
 
 fn conditions_table(conditions: &[Condition]) -> String {
     let rows: Vec<_> = conditions
         .iter()
-        .map(|condition| {
-            let Condition { status, reason, message, .. } = condition;
-            vec![colored(condition), status.clone(), reason.clone(), message.clone()]
-        })
+        .map(|condition| condition_row(condition, condition.message.clone()))
         .collect();
-    table::columns(&["CONDITION", "STATUS", "REASON", "MESSAGE"], &rows)
+    table::columns(&CONDITION_HEADER, &rows)
+}
+
+fn condition_row(condition: &Condition, message: String) -> Vec<String> {
+    vec![colored(condition), condition.status.clone(), condition.reason.clone(), message]
 }
 
 fn operation_line(status: &ClusterStatus) -> Option<String> {
     let operation = status.operation.as_ref()?;
+    Some(format!("{}: {}\n", operation_title(operation), operation.reason))
+}
+
+fn operation_title(operation: &OperationStatus) -> String {
     let member = operation.member.as_deref().unwrap_or("-");
     let since = operation
         .since
         .as_deref()
         .map(|since| format!(" since {since}"))
         .unwrap_or_default();
-    Some(format!("operation {} of {member}{since}: {}\n", operation.kind, operation.reason))
+    format!("operation {} of {member}{since}", operation.kind)
 }
 
 fn certificates_row(name: &str, side: &SideStatus) -> Vec<String> {
@@ -276,10 +297,6 @@ fn certificates_row(name: &str, side: &SideStatus) -> Vec<String> {
 
 fn member_row(member: &MemberStatus, wide: bool) -> Vec<String> {
     let dash = || "-".to_owned();
-    let bytes = |size: Option<i64>| {
-        size.and_then(|size| u64::try_from(size).ok())
-            .map_or_else(dash, |size| HumanBytes(size).to_string())
-    };
 
     let mut cells = vec![
         member.name.clone(),
@@ -310,6 +327,10 @@ fn member_row(member: &MemberStatus, wide: bool) -> Vec<String> {
     cells
 }
 
+fn bytes(size: Option<i64>) -> String {
+    table::or_dash(size.and_then(|size| u64::try_from(size).ok()).map(HumanBytes))
+}
+
 /// Colors a condition type: red if it indicates a problem, otherwise green.
 fn colored(condition: &Condition) -> String {
     let kind = &condition.kind;
@@ -317,14 +338,22 @@ fn colored(condition: &Condition) -> String {
         return kind.to_owned();
     }
 
-    let is_healthy = match condition.kind() {
-        Some(ConditionType::Progressing | ConditionType::Paused) => true,
-        Some(ConditionType::Degraded | ConditionType::QuorumLost) => condition.is_false(),
-        _ => condition.is_true(),
-    };
-    if is_healthy {
+    if is_healthy(condition) {
         table::green(kind)
     } else {
         table::red(kind)
+    }
+}
+
+fn is_healthy(condition: &Condition) -> bool {
+    use ConditionType::{
+        AtRisk, CpuPressure, Degraded, Evicted, MemoryPressure, Paused, Progressing, QuorumLost,
+    };
+
+    match condition.kind() {
+        Some(Progressing) => condition.reason() != Some(Reason::RolloutStopped),
+        Some(Paused) => true,
+        Some(Degraded | QuorumLost | AtRisk | MemoryPressure | CpuPressure | Evicted) => condition.is_false(),
+        _ => condition.is_true(),
     }
 }

@@ -65,7 +65,8 @@ fn widths(header: &[String], rows: &[Vec<String>]) -> Vec<usize> {
         .collect()
 }
 
-fn visible_width(cell: &str) -> usize {
+/// Returns the width of a text without its colors.
+pub(super) fn visible_width(cell: &str) -> usize {
     cell.replace(GREEN, "").replace(RED, "").replace(RESET, "").chars().count()
 }
 

@@ -15,7 +15,9 @@ use quorate_hosts::{
 };
 use quorate_kubernetes::admin::{Connection, Server};
 
-use super::{Cli, Command, CommandError, DEFAULT_DIR, Dir, JoinArgs, JoinCommand, MemberCommand, examples};
+use super::{
+    Cli, Command, CommandError, DEFAULT_DIR, Dir, JoinArgs, JoinCommand, MemberCommand, examples, mistakes,
+};
 
 /// The heading of the Kubernetes flags in `--help`.
 pub(super) const HEADING: &str = "Kubernetes options";
@@ -29,7 +31,8 @@ const PLUGIN: &str = "kubectl-quorate";
 pub struct Target {
     #[command(flatten)]
     pub(super) dir: Dir,
-    /// The namespace of the cluster. Defaults to the namespace of the kubeconfig context.
+    /// The namespace of the cluster. With --context, --kubeconfig or `kubectl quorate`, it defaults to the namespace of
+    /// the context.
     #[arg(short, long, help_heading = HEADING, value_parser = NonEmptyStringValueParser::new())]
     pub(super) namespace: Option<String>,
     /// The kubeconfig context to use. Defaults to the current context.
@@ -117,15 +120,19 @@ impl Cli {
                 Err(retry_error) if retry_error.kind() == ErrorKind::ValueValidation => {
                     return Err(retry_error);
                 }
-                Err(_) => return Err(error),
+                Err(_) if !error.use_stderr() => return Err(error),
+                Err(_) => return Err(mistakes::unknown_command(&words).map_or(error, usage_error)),
             },
         };
 
         let mut cli = Self::from_arg_matches(&matches).map_err(|error| error.format(&mut command))?;
-        select_platform(&mut cli.command, is_plugin, &matches)
-            .map_err(|error| command.error(ErrorKind::ArgumentConflict, error))?;
+        select_platform(&mut cli.command, is_plugin, &matches, &words).map_err(usage_error)?;
         Ok(cli)
     }
+}
+
+fn usage_error(message: String) -> clap::Error {
+    clap::Error::raw(ErrorKind::ArgumentConflict, message + "\n")
 }
 
 fn definition(is_plugin: bool) -> clap::Command {
@@ -191,17 +198,22 @@ fn hide_local_flags(command: clap::Command) -> clap::Command {
 }
 
 /// Decides whether the command acts on Kubernetes, and rejects arguments that contradict that.
-fn select_platform(command: &mut Command, is_plugin: bool, matches: &ArgMatches) -> Result<(), &'static str> {
+fn select_platform(
+    command: &mut Command,
+    is_plugin: bool,
+    matches: &ArgMatches,
+    words: &[OsString],
+) -> Result<(), String> {
     let mut innermost = matches;
     while let Some((_, inner)) = innermost.subcommand() {
         innermost = inner;
     }
 
     let has_file = matches!(command, Command::Restore(args) if args.file.is_some());
-    let (target, has_name) = match command {
+    let (target, name) = match command {
         Command::Status { which: cluster_args, all_namespaces, .. } => {
             cluster_args.target.on_kubernetes = *all_namespaces;
-            (&mut cluster_args.target, cluster_args.cluster.is_some())
+            (&mut cluster_args.target, cluster_args.cluster.as_deref())
         }
         Command::Scale { which: cluster_args, .. }
         | Command::Export { which: cluster_args, .. }
@@ -212,22 +224,23 @@ fn select_platform(command: &mut Command, is_plugin: bool, matches: &ArgMatches)
         | Command::Explain { which: cluster_args, .. }
         | Command::Member(MemberCommand::List { which: cluster_args, .. })
         | Command::RotateCertificates { which: cluster_args, .. } => {
-            (&mut cluster_args.target, cluster_args.cluster.is_some())
+            (&mut cluster_args.target, cluster_args.cluster.as_deref())
         }
         Command::Backup(args) => match args.cluster() {
-            Some(which) => (&mut which.target, which.cluster.is_some()),
+            Some(which) => (&mut which.target, which.cluster.as_deref()),
             None => return Ok(()),
         },
         Command::Restore(args) => {
             args.prefix.names_history = innermost.contains_id("of") || innermost.contains_id("timeline");
-            (&mut args.which.target, args.which.cluster.is_some())
+            (&mut args.which.target, args.which.cluster.as_deref())
         }
-        Command::Usage(args) => (&mut args.which.target, args.which.cluster.is_some()),
-        Command::Diff(args) => (&mut args.which.target, args.which.cluster.is_some()),
-        Command::Report(args) => (&mut args.which.target, args.which.cluster.is_some()),
-        Command::Recover(args) => (&mut args.which.target, args.which.cluster.is_some()),
-        Command::Replace(args) => (&mut args.target, false),
-        Command::Restart(args) => (&mut args.target, args.all && args.name.is_some()),
+        Command::Usage(args) => (&mut args.which.target, args.which.cluster.as_deref()),
+        Command::Diff(args) => (&mut args.which.target, args.which.cluster.as_deref()),
+        Command::Report(args) => (&mut args.which.target, args.which.cluster.as_deref()),
+        Command::Recover(args) => (&mut args.which.target, args.which.cluster.as_deref()),
+        Command::Replace(args) => (&mut args.target, None),
+        Command::Restart(args) if args.all => (&mut args.target, args.name.as_deref()),
+        Command::Restart(args) => (&mut args.target, None),
         // No wildcard, so that adding a command forces a decision here.
         Command::Up(_)
         | Command::Host(_)
@@ -249,20 +262,21 @@ fn select_platform(command: &mut Command, is_plugin: bool, matches: &ArgMatches)
     // QUORATE_DIR may be set for other commands in the same shell, so only an explicit --dir is a conflict.
     let has_dir = innermost.value_source("dir") == Some(ValueSource::CommandLine);
     if target.on_kubernetes && has_file {
-        return Err("-f cannot be used on Kubernetes: set spec.bootstrap.from in the manifest, and apply it");
+        return Err(
+            "-f cannot be used on Kubernetes: set spec.bootstrap.from in the manifest, and apply it".into()
+        );
     }
     if target.on_kubernetes && has_dir {
         return Err(
-            "--dir cannot be used for a cluster on Kubernetes: remove either --dir or the Kubernetes options",
+            "--dir cannot be used for a cluster on Kubernetes: remove either --dir or the Kubernetes options"
+                .into(),
         );
     }
-    if !target.on_kubernetes && has_name {
-        return Err(
-            "a cluster name is only valid on Kubernetes: add -n NAMESPACE, or omit the name and select the cluster \
-             with --dir",
-        );
+
+    match name.and_then(|name| mistakes::misplaced_name(words, name, target.on_kubernetes)) {
+        Some(message) => Err(message),
+        None => Ok(()),
     }
-    Ok(())
 }
 
 #[cfg(test)]
@@ -320,10 +334,10 @@ mod tests {
     #[test]
     fn conflicting_arguments_are_rejected() {
         for (line, words) in [
-            ("quorate status demo", "add -n NAMESPACE"),
-            ("quorate explain demo", "add -n NAMESPACE"),
-            ("quorate rotate-certificates demo", "add -n NAMESPACE"),
-            ("quorate scale demo 5", "add -n NAMESPACE"),
+            ("quorate status demo", "quorate status demo -n NAMESPACE"),
+            ("quorate explain demo", "quorate explain demo -n NAMESPACE"),
+            ("quorate rotate-certificates demo", "demo -n NAMESPACE"),
+            ("quorate scale demo 5", "quorate scale demo 5 -n NAMESPACE"),
             ("quorate status --dir x -n a", "--dir cannot be used for a cluster on Kubernetes"),
             ("kubectl-quorate status --dir x", "--dir cannot be used for a cluster on Kubernetes"),
             ("quorate restore -n a -f x", "-f cannot be used on Kubernetes"),

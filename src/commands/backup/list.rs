@@ -13,16 +13,33 @@ use quorate_backup::{
 };
 use quorate_hosts::hosts::{access::ClusterAccess, backups::reachable_url};
 use quorate_plan::status::amount;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::{restore::select_error, store::StoreArgs};
 use crate::commands::{
     ClusterArgs,
     exit::{self, CommandError, ExitCode},
+    layout::{Layout, Table},
     output::{Format, print_json},
     table,
 };
+
+const BACKUP_HEADER: [&str; 12] = [
+    "CLUSTER",
+    "TIME",
+    "REVISION",
+    "SIZE",
+    "ETCD",
+    "VERIFIED",
+    "TIMELINE",
+    "ENCODING",
+    "KEYS",
+    "CONFIRMED",
+    "RETENTION",
+    "LOCATION",
+];
+const RANGE_HEADER: [&str; 7] = ["CLUSTER", "TIMELINE", "ORIGIN", "STATE", "REVISIONS", "FROM", "UNTIL"];
 
 /// The arguments of `quorate backup list`.
 #[derive(Debug, Args)]
@@ -84,9 +101,10 @@ pub async fn for_store(url: &str, owner: Option<&str>, output: Format) -> Result
         }
     }
 
+    let listing = Listing { backups, ranges };
     match output {
-        Format::Json => print_json(&json!({"backups": backups, "ranges": ranges})),
-        Format::Table => print_tables(backups, ranges),
+        Format::Json => print_json(&json!(listing)),
+        Format::Table | Format::Wide => exit::print(&listing.tables(output.layout())),
     }
 }
 
@@ -100,27 +118,53 @@ fn note_damaged_backups(timeline: &StoredTimeline) {
     }
 }
 
-fn print_tables(backups: Vec<ListedBackup>, ranges: Vec<ListedRange>) -> Result<(), CommandError> {
-    let header = [
-        "CLUSTER",
-        "TIME",
-        "REVISION",
-        "SIZE",
-        "ETCD",
-        "VERIFIED",
-        "TIMELINE",
-        "ENCODING",
-        "KEYS",
-        "CONFIRMED",
-        "RETENTION",
-        "LOCATION",
-    ];
-    let backups = table::columns(&header, &Vec::from_iter(backups.into_iter().map(ListedBackup::row)));
+/// The contents of a store. On Kubernetes, a Pod prints them as JSON.
+#[derive(Serialize, Deserialize)]
+pub(in crate::commands) struct Listing {
+    backups: Vec<ListedBackup>,
+    ranges: Vec<ListedRange>,
+}
 
-    let header = ["CLUSTER", "TIMELINE", "ORIGIN", "STATE", "REVISIONS", "FROM", "UNTIL"];
-    let ranges = table::columns(&header, &Vec::from_iter(ranges.into_iter().map(ListedRange::row)));
+impl Listing {
+    /// Formats the backups and the ranges. A terminal gets one section for each timeline.
+    pub fn tables(&self, layout: Layout) -> String {
+        let Layout::Fitted(width) = layout else {
+            let backups = Vec::from_iter(self.backups.iter().map(ListedBackup::row));
+            let ranges = Vec::from_iter(self.ranges.iter().map(ListedRange::row));
+            return [table::columns(&BACKUP_HEADER, &backups), table::columns(&RANGE_HEADER, &ranges)]
+                .join("\n");
+        };
 
-    exit::print(&format!("{backups}\n{ranges}"))
+        let timelines = self
+            .ranges
+            .chunk_by(|left, right| left.cluster == right.cluster && left.timeline == right.timeline);
+        let sections = Vec::from_iter(timelines.filter_map(|ranges| self.section(ranges, width)));
+        sections.join("\n")
+    }
+
+    /// Formats the timeline that has these `ranges`.
+    fn section(&self, ranges: &[ListedRange], width: usize) -> Option<String> {
+        let ListedRange { cluster, timeline, origin, .. } = ranges.first()?;
+        let heading = format!("cluster {cluster}, timeline {timeline} ({origin})");
+        let mut parts = vec![Layout::Fitted(width).paragraph("", &heading)];
+
+        let backups = self
+            .backups
+            .iter()
+            .filter(|backup| backup.cluster == *cluster && backup.timeline == *timeline);
+        let rows = Vec::from_iter(backups.map(ListedBackup::row));
+        if !rows.is_empty() {
+            let table =
+                Table::new(&BACKUP_HEADER, &rows).without(&["CLUSTER", "TIMELINE", "CONFIRMED", "LOCATION"]);
+            parts.push(table.fit(width, &["KEYS", "ETCD", "ENCODING"]));
+        }
+
+        let rows = Vec::from_iter(ranges.iter().map(ListedRange::row));
+        let table = Table::new(&RANGE_HEADER, &rows).without(&["CLUSTER", "TIMELINE", "ORIGIN"]);
+        parts.push(table.fit(width, &["REVISIONS"]));
+
+        Some(parts.join("\n"))
+    }
 }
 
 /// Loads the timelines of one cluster or of all clusters. Fails if there are none.
@@ -161,7 +205,7 @@ pub(super) fn latest(
 }
 
 /// A backup in the output. A damaged backup has no revision, size or version.
-#[derive(Serialize)]
+#[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct ListedBackup {
     cluster: String,
@@ -179,7 +223,7 @@ struct ListedBackup {
     location: String,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum BackupState {
     Verified,
@@ -218,7 +262,7 @@ impl ListedBackup {
         }
     }
 
-    fn row(self) -> Vec<String> {
+    fn row(&self) -> Vec<String> {
         let verified = match self.state {
             BackupState::Verified => "yes",
             BackupState::Unverified => "NO",
@@ -228,13 +272,13 @@ impl ListedBackup {
         };
 
         vec![
-            self.cluster,
-            self.time,
+            self.cluster.clone(),
+            self.time.clone(),
             table::or_dash(self.revision),
             table::or_dash(self.bytes.map(|bytes| amount(bytes.cast_signed()))),
-            table::or_dash(self.etcd_version),
+            table::or_dash(self.etcd_version.as_ref()),
             verified.to_owned(),
-            self.timeline,
+            self.timeline.clone(),
             if self.encoding.is_empty() {
                 "plain".to_owned()
             } else {
@@ -242,20 +286,20 @@ impl ListedBackup {
             },
             table::or_dash(self.keys),
             if self.confirmed { "yes" } else { "no" }.to_owned(),
-            self.retention,
-            self.location,
+            self.retention.clone(),
+            self.location.clone(),
         ]
     }
 }
 
 /// A restorable range or a gap of a timeline, or a whole timeline that is unusable.
-#[derive(Clone, Serialize)]
+#[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct ListedRange {
     cluster: String,
     timeline: String,
     origin: String,
-    state: &'static str,
+    state: String,
     from_revision: Option<i64>,
     until_revision: Option<i64>,
     from: Option<String>,
@@ -268,7 +312,7 @@ impl ListedRange {
             cluster: owner.to_string(),
             timeline: timeline.id.to_string(),
             origin: timeline.declared_origin(),
-            state: if timeline.is_empty() { "empty" } else { "unusable" },
+            state: if timeline.is_empty() { "empty" } else { "unusable" }.to_owned(),
             from_revision: None,
             until_revision: None,
             from: None,
@@ -276,8 +320,8 @@ impl ListedRange {
         };
 
         // A gap between two consecutive revisions has times, but no revisions.
-        let range = |state, (first, last): (i64, i64), from: Point, until: Point| Self {
-            state,
+        let range = |state: &str, (first, last): (i64, i64), from: Point, until: Point| Self {
+            state: state.to_owned(),
             from_revision: (first <= last).then_some(first),
             until_revision: (first <= last).then_some(last),
             from: Some(format!("{:.3}", from.time)),
@@ -308,10 +352,16 @@ impl ListedRange {
         ranges
     }
 
-    fn row(self) -> Vec<String> {
-        let revisions = self.from_revision.zip(self.until_revision).map(revision_span);
-        let [revisions, from, until] = [revisions, self.from, self.until].map(table::or_dash);
-        vec![self.cluster, self.timeline, self.origin, self.state.to_owned(), revisions, from, until]
+    fn row(&self) -> Vec<String> {
+        vec![
+            self.cluster.clone(),
+            self.timeline.clone(),
+            self.origin.clone(),
+            self.state.clone(),
+            table::or_dash(self.from_revision.zip(self.until_revision).map(revision_span)),
+            table::or_dash(self.from.as_ref()),
+            table::or_dash(self.until.as_ref()),
+        ]
     }
 }
 

@@ -5,6 +5,7 @@ use std::{ops::ControlFlow, path::Path, time::Duration};
 use quorate_api::{BackupSource, manifest::Manifest};
 use quorate_backup::{Origin, Restored, survivors::Survivors};
 use quorate_hosts::{
+    hosts::access::ClusterAccess,
     process::{
         ProcessError, cluster_dir::ClusterDir, handover::Answer, lock::Lock, manifest::follow_in,
         state::RecordFile, work_dir::WorkDir,
@@ -174,6 +175,7 @@ impl Restorer for LocalRestorer<'_> {
             }
         };
         replace_data(cluster, &origin, purpose, deadline).await?;
+        print_endpoints(&dir).await?;
 
         let port = if port == DEFAULT_PORT {
             String::new()
@@ -254,7 +256,19 @@ async fn replace_while_running(
             && (serves_clients(&status) || status.holds(ConditionType::Asleep));
         Ok((status, done))
     }))
-    .await
+    .await?;
+    print_endpoints(dir).await
+}
+
+/// Prints the client URLs of a restored cluster, because its new members never have the ports of the old ones.
+async fn print_endpoints(dir: &ClusterDir) -> Result<(), CommandError> {
+    // The restore has succeeded, even if the members cannot be read now.
+    let members = dir.observed().await.map(|observed| observed.incarnations).unwrap_or_default();
+    let urls = Vec::from_iter(members.iter().map(|member| member.client_url.as_str()));
+    if !urls.is_empty() {
+        exit::print(&format!("endpoints {}\n", urls.join(",")))?;
+    }
+    exit::print("clients   need the new ports; `quorate member list` shows members as they join\n")
 }
 
 async fn load(

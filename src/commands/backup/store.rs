@@ -31,7 +31,8 @@ impl StoreArgs {
                 Some(policy) => Ok(policy.store.clone()),
                 None => Err(CommandError::new(
                     ExitCode::NotFound,
-                    "no backup store: the cluster has no spec.backup, so specify a store (see --help)",
+                    "no backup store: the cluster has no spec.backup\n\
+                     use --store s3://BUCKET/PREFIX, or --store DIR outside Kubernetes",
                 )),
             };
         }

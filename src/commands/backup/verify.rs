@@ -19,7 +19,8 @@ use quorate_hosts::{
     restorer::desired_version,
 };
 use quorate_plan::ClusterId;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use super::{
     identity::IdentityArgs,
@@ -30,6 +31,7 @@ use super::{
 use crate::commands::{
     ClusterArgs,
     exit::{self, CommandError, ExitCode},
+    layout::{Layout, Table},
     output::{Format, print_json},
     progress::{Progress, stoppable_until},
     scratch, table,
@@ -291,82 +293,148 @@ async fn etcd_binaries(
 
 /// Prints the findings, each with its cluster and timeline, and fails if a restore would.
 fn report(checked: &[CheckedPart], output: Format) -> Result<(), CommandError> {
-    let mut rows = Vec::new();
-    let mut problems = String::new();
-    let mut code = None;
-    for CheckedPart { owner, timeline, finding } in checked {
-        let Finding { backup, revisions, verdict } = finding;
-        let part = backup
-            .as_ref()
-            .map_or("change log".to_owned(), |location| format!("backup {:.3}", location.time));
-        let span = revisions.map(revision_span);
-        let (result, problem) = match verdict {
-            Verdict::Matches => ("ok", None),
-            Verdict::Restores if backup.is_none() => ("ok", None),
-            Verdict::Restores => ("ok (no hash to compare)", None),
-            Verdict::Rejected => ("skipped (failed verification)", None),
-            Verdict::NeedsKey(reason) => ("NO KEY", Some((ExitCode::Refused, reason))),
-            Verdict::Fails(reason) => ("FAILED", Some((ExitCode::Failed, reason))),
-        };
+    let findings = Findings { parts: checked.iter().map(ListedPart::new).collect() };
+    match output {
+        Format::Json => print_json(&json!(findings))?,
+        Format::Table | Format::Wide => exit::print(&findings.tables(output.layout()))?,
+    }
 
-        if let Some((cause, reason)) = problem {
-            let log_span = match &span {
-                Some(span) if backup.is_none() => format!(", revisions {span}"),
-                _ => String::new(),
-            };
-            problems += &format!("\n{part} of {owner}{log_span}: {reason}");
-            if code != Some(ExitCode::Failed) {
-                code = Some(cause);
+    let has = |result| findings.parts.iter().any(|part| part.result == result);
+    if has(PartResult::Failed) {
+        return Err(CommandError::failed(
+            "a restore would fail; `quorate backup list` shows what is left, and `quorate restore --nearest` restores \
+             it; if the cluster still runs, take a new backup with `quorate backup`",
+        ));
+    }
+    if has(PartResult::NoKey) {
+        let message = "a restore would fail, because a private key is missing or wrong";
+        return Err(CommandError::new(ExitCode::Refused, message));
+    }
+    Ok(())
+}
+
+/// The result of a check. On Kubernetes, a Pod prints it as JSON.
+#[derive(Serialize, Deserialize)]
+pub(in crate::commands) struct Findings {
+    parts: Vec<ListedPart>,
+}
+
+impl Findings {
+    /// Formats the parts, followed by their problems. A terminal gets one section for each timeline.
+    pub fn tables(&self, layout: Layout) -> String {
+        let mut sections = Vec::new();
+        match layout {
+            Layout::Full => {
+                let rows = Vec::from_iter(self.parts.iter().map(ListedPart::row));
+                sections.push(table::columns(&ListedPart::HEADER, &rows));
+            }
+            Layout::Fitted(width) => {
+                let timelines = self
+                    .parts
+                    .chunk_by(|left, right| left.cluster == right.cluster && left.timeline == right.timeline);
+                sections.extend(timelines.filter_map(|parts| section(parts, width)));
             }
         }
 
-        rows.push(vec![
-            owner.clone(),
-            timeline.clone(),
-            part,
-            span.unwrap_or("-".to_owned()),
-            result.to_owned(),
-        ]);
-    }
-
-    let table = table::columns(&["CLUSTER", "TIMELINE", "PART", "REVISIONS", "RESULT"], &rows);
-    match output {
-        Format::Json => print_json(&json!({"parts": checked.iter().map(as_json).collect::<Value>()}))?,
-        Format::Table if problems.is_empty() => exit::print(&table)?,
-        Format::Table => exit::print(&format!("{table}{problems}\n"))?,
-    }
-
-    let Some(code) = code else {
-        return Ok(());
-    };
-    let reason = match code {
-        ExitCode::Refused => "a restore would fail, because a private key is missing or wrong",
-        _ => {
-            "a restore would fail; `quorate backup list` shows what is left, and `quorate restore --nearest` restores \
-             it; if the cluster still runs, take a new backup with `quorate backup`"
+        let problems = self.parts.iter().filter_map(ListedPart::describe_problem);
+        let problems = String::from_iter(problems.map(|problem| layout.paragraph("", &problem)));
+        if !problems.is_empty() {
+            sections.push(problems);
         }
-    };
-    Err(CommandError::new(code, reason))
+        sections.join("\n")
+    }
 }
 
-fn as_json(CheckedPart { owner, timeline, finding }: &CheckedPart) -> Value {
-    let Finding { backup, revisions, verdict } = finding;
-    let (result, problem) = match verdict {
-        Verdict::Matches | Verdict::Restores => ("ok", None),
-        Verdict::Rejected => ("skipped", None),
-        Verdict::NeedsKey(reason) => ("noKey", Some(reason)),
-        Verdict::Fails(reason) => ("failed", Some(reason)),
-    };
+/// Formats the parts of one timeline.
+fn section(parts: &[ListedPart], width: usize) -> Option<String> {
+    let ListedPart { cluster, timeline, .. } = parts.first()?;
+    let rows = Vec::from_iter(parts.iter().map(ListedPart::row));
+    let table = Table::new(&ListedPart::HEADER, &rows).without(&["CLUSTER", "TIMELINE"]);
+    Some(format!("cluster {cluster}, timeline {timeline}\n\n{}", table.fit(width, &[])))
+}
 
-    json!({
-        "cluster": owner,
-        "timeline": timeline,
-        "part": if backup.is_some() { "backup" } else { "changeLog" },
-        "time": backup.as_ref().map(|place| format!("{:.3}", place.time)),
-        "fromRevision": revisions.map(|(first, _)| first),
-        "untilRevision": revisions.map(|(_, last)| last),
-        "result": result,
-        "hashMatched": *verdict == Verdict::Matches,
-        "problem": problem,
-    })
+/// A backup or a stretch of the change log in the output. Only a backup has a time.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ListedPart {
+    cluster: String,
+    timeline: String,
+    part: String,
+    time: Option<String>,
+    from_revision: Option<i64>,
+    until_revision: Option<i64>,
+    result: PartResult,
+    hash_matched: bool,
+    problem: Option<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+enum PartResult {
+    Ok,
+    Skipped,
+    NoKey,
+    Failed,
+}
+
+impl ListedPart {
+    const HEADER: [&str; 5] = ["CLUSTER", "TIMELINE", "PART", "REVISIONS", "RESULT"];
+
+    fn new(CheckedPart { owner, timeline, finding }: &CheckedPart) -> Self {
+        let Finding { backup, revisions, verdict } = finding;
+        let (result, problem) = match verdict {
+            Verdict::Matches | Verdict::Restores => (PartResult::Ok, None),
+            Verdict::Rejected => (PartResult::Skipped, None),
+            Verdict::NeedsKey(reason) => (PartResult::NoKey, Some(reason.clone())),
+            Verdict::Fails(reason) => (PartResult::Failed, Some(reason.clone())),
+        };
+
+        Self {
+            cluster: owner.clone(),
+            timeline: timeline.clone(),
+            part: if backup.is_some() { "backup" } else { "changeLog" }.to_owned(),
+            time: backup.as_ref().map(|location| format!("{:.3}", location.time)),
+            from_revision: revisions.map(|(first, _)| first),
+            until_revision: revisions.map(|(_, last)| last),
+            result,
+            hash_matched: *verdict == Verdict::Matches,
+            problem,
+        }
+    }
+
+    fn name(&self) -> String {
+        self.time
+            .as_ref()
+            .map_or("change log".to_owned(), |time| format!("backup {time}"))
+    }
+
+    fn span(&self) -> Option<String> {
+        self.from_revision.zip(self.until_revision).map(revision_span)
+    }
+
+    fn row(&self) -> Vec<String> {
+        let result = match self.result {
+            PartResult::Ok if self.time.is_some() && !self.hash_matched => "ok (no hash to compare)",
+            PartResult::Ok => "ok",
+            PartResult::Skipped => "skipped (failed verification)",
+            PartResult::NoKey => "NO KEY",
+            PartResult::Failed => "FAILED",
+        };
+        vec![
+            self.cluster.clone(),
+            self.timeline.clone(),
+            self.name(),
+            table::or_dash(self.span()),
+            result.to_owned(),
+        ]
+    }
+
+    fn describe_problem(&self) -> Option<String> {
+        let problem = self.problem.as_ref()?;
+        let log_span = match self.span() {
+            Some(span) if self.time.is_none() => format!(", revisions {span}"),
+            _ => String::new(),
+        };
+        Some(format!("{} of {}{log_span}: {problem}", self.name(), self.cluster))
+    }
 }

@@ -5,7 +5,7 @@ use quorate_hosts::hosts::admin::Admin;
 use quorate_telemetry::logs::LogFormat;
 
 use crate::commands::{
-    CommandError,
+    CommandError, ExitCode,
     backup::{
         choose, credentials,
         keep::{self, KeepArgs, OneBackupArgs},
@@ -15,7 +15,7 @@ use crate::commands::{
         verify,
     },
     cluster_dir::existing,
-    kubernetes,
+    kubernetes, mistakes,
     target::Location::{Hosts, Kubernetes, Local},
 };
 
@@ -48,7 +48,17 @@ pub(super) async fn run(args: &BackupArgs, format: LogFormat) -> Result<(), Comm
         (Some(BackupCommand::Record(args)), _) => pod::record(args, format).await.inspect_err(pod::report),
         (None, Local(dir)) => take::run(existing(&dir)?, args).await,
         (None, Hosts(dir)) => take::run(&Admin::open(dir)?, args).await,
-        (None, Kubernetes) => kubernetes::backup(args).await,
+        (None, Kubernetes) => kubernetes::backup(args).await.map_err(|error| with_advice(error, args)),
+    }
+}
+
+/// Adds advice to the error for a missing cluster whose name looks like a subcommand, as in `backup ls -n prod`.
+fn with_advice(error: CommandError, args: &BackupArgs) -> CommandError {
+    match args.which.cluster.as_deref().and_then(mistakes::backup_verb) {
+        Some(advice) if error.code == ExitCode::NotFound => {
+            CommandError::new(error.code, format!("{error}\n{advice}"))
+        }
+        _ => error,
     }
 }
 

@@ -95,8 +95,9 @@ pub(super) async fn run(admin: &Admin, output: Format) -> Result<(), CommandErro
 
     match output {
         Format::Json => print_json(&json!({"hosts": hosts})),
-        Format::Table => {
-            exit::print(&table::columns(&["NAME", "ADDRESS", "ZONE", "MEMBER", "LEADING", "STATE"], &rows))
+        Format::Table | Format::Wide => {
+            let header = ["NAME", "ADDRESS", "ZONE", "MEMBER", "LEADING", "STATE"];
+            exit::print(&output.layout().table(&header, &rows, &["ADDRESS", "ZONE"]))
         }
     }
 }

@@ -128,7 +128,7 @@ pub(super) async fn run(access: &impl KeyAccess, args: &DiffArgs) -> Result<(), 
 
     match args.output {
         Format::Json => print_json(comparison, args.values).await,
-        Format::Table => print_table(comparison, args.values).await,
+        Format::Table | Format::Wide => print_table(comparison, args.values).await,
     }
 }
 

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::commands::{
     Output, Target,
     exit::{self, CommandError},
-    table,
+    layout::Layout,
 };
 
 /// Runs `quorate status -A`.
@@ -27,8 +27,8 @@ pub(in crate::commands) async fn status_of_all(target: &Target, output: Output) 
             exit::note("no EtcdClusters found in any namespace");
             return Ok(());
         }
-        Output::Table => lines(&all, false, Timestamp::now()),
-        Output::Wide => lines(&all, true, Timestamp::now()),
+        Output::Table => lines(&all, false, Layout::for_stdout(), Timestamp::now()),
+        Output::Wide => lines(&all, true, Layout::Full, Timestamp::now()),
     };
     exit::print(&text)
 }
@@ -101,13 +101,13 @@ fn list_entry(cluster: &Cluster) -> Value {
 }
 
 /// Formats clusters with the columns of `kubectl get etcdcluster -A`.
-fn lines(all: &[Cluster], wide: bool, now: Timestamp) -> String {
+fn lines(all: &[Cluster], wide: bool, layout: Layout, now: Timestamp) -> String {
     let mut header = vec!["NAMESPACE", "NAME", "READY", "VERSION", "LEADER", "STATUS", "DB", "BACKUP", "AGE"];
     if wide {
         header.insert(3, "SIZE");
     }
     let rows: Vec<_> = all.iter().map(|cluster| line(cluster, wide, now)).collect();
-    table::columns(&header, &rows)
+    layout.table(&header, &rows, &["BACKUP", "VERSION", "DB", "AGE", "LEADER"])
 }
 
 fn line(cluster: &Cluster, wide: bool, now: Timestamp) -> Vec<String> {
@@ -168,13 +168,28 @@ mod tests {
         let all = [cluster("a", "demo", status), cluster("b", "young", Value::Null)];
         let now: Timestamp = "2026-11-22T18:30:00Z".parse().unwrap();
         assert_eq!(
-            lines(&all, false, now),
+            lines(&all, false, Layout::Full, now),
             "NAMESPACE  NAME   READY  VERSION  LEADER      STATUS   DB    BACKUP  AGE\n\
              a          demo   2/3    3.6.16   demo-x4k2p  Recover  20Ki  -       3h\n\
              b          young  -      -        -           -        -     -       3h\n"
         );
-        let wide = lines(&all, true, now);
+        let wide = lines(&all, true, Layout::Full, now);
         assert!(wide.starts_with("NAMESPACE  NAME   READY  SIZE  VERSION"), "{wide}");
+    }
+
+    #[test]
+    fn a_small_terminal_omits_the_leader() {
+        let condition = |kind, reason| json!({"type": kind, "status": "True", "reason": reason, "message": "", "lastTransitionTime": ""});
+        let status = json!({
+            "ready": "3/3", "version": "3.6.18", "leader": "payments-x4k2p", "db": "20Mi",
+            "conditions": [condition("Ready", "AllMembersReady"), condition("BackedUp", "Verified")],
+        });
+        let all = [cluster("production", "payments", status)];
+        assert_eq!(
+            lines(&all, false, Layout::Fitted(80), "2026-11-22T18:30:00Z".parse().unwrap()),
+            "NAMESPACE   NAME      READY  VERSION  STATUS           DB    BACKUP    AGE\n\
+             production  payments  3/3    3.6.18   AllMembersReady  20Mi  Verified  3h\n"
+        );
     }
 
     #[test]

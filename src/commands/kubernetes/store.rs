@@ -9,13 +9,20 @@ use quorate_kubernetes::{
     labels,
     render::{StoreTask, TaskOptions},
 };
+use serde::de::DeserializeOwned;
 
 use crate::commands::{
     backup::{
-        choose::ChooseArgs, identity::check_for_pod, keep::OneBackupArgs, list::ListArgs, pod::cluster_id,
-        preview, verify::VerifyArgs,
+        choose::ChooseArgs,
+        identity::check_for_pod,
+        keep::OneBackupArgs,
+        list::{ListArgs, Listing},
+        pod::cluster_id,
+        preview,
+        verify::{Findings, VerifyArgs},
     },
     exit::{self, CommandError, ExitCode},
+    layout::Layout,
     output::Format,
     progress::{Progress, stoppable_until},
     timeout::Deadline,
@@ -31,7 +38,7 @@ pub(in crate::commands) async fn list_backups(args: &ListArgs) -> Result<(), Com
     let store = args.store(backup_policy(&cluster).as_ref())?;
 
     let task = StoreTask::List { of: args.of.as_deref() };
-    relay(&server, &cluster, task, &store, args.output, Deadline::after(None)).await
+    relay_tables(&server, &cluster, task, &store, args.output, Deadline::after(None), Listing::tables).await
 }
 
 /// Runs `quorate backup verify`.
@@ -51,7 +58,7 @@ pub(in crate::commands) async fn verify_backups(args: &VerifyArgs) -> Result<(),
         identity: identity.as_ref(),
         status: cluster.status.as_deref(),
     };
-    relay(&server, &cluster, task, &store, args.output, deadline).await
+    relay_tables(&server, &cluster, task, &store, args.output, deadline, Findings::tables).await
 }
 
 /// Runs `quorate backup keep` or `quorate backup release`.
@@ -114,6 +121,34 @@ pub(super) async fn preview_restore(
     relay(server, cluster, task, &store, Format::Table, deadline).await
 }
 
+/// Like [`relay`], but fits the tables to a terminal. The Pod has none, so it prints JSON for `tables` to format.
+async fn relay_tables<T: DeserializeOwned>(
+    server: &Server,
+    cluster: &Cluster,
+    task: StoreTask<'_>,
+    store: &BackupStore,
+    format: Format,
+    deadline: Deadline,
+    tables: fn(&T, Layout) -> String,
+) -> Result<(), CommandError> {
+    let layout = format.layout();
+    if layout == Layout::Full {
+        return relay(server, cluster, task, store, format, deadline).await;
+    }
+
+    let finished = run_pod(server, cluster, task, store, Format::Json, deadline).await?;
+    let (output, _) = split(&finished.log);
+    if let Ok(value) = serde_json::from_str(&output) {
+        return finished.report(task, &tables(&value, layout));
+    }
+    if output.is_empty() && finished.code != USAGE_ERROR {
+        return finished.report(task, "");
+    }
+
+    // The operator's image is of another version, and prints no JSON or different JSON.
+    relay(server, cluster, task, store, format, deadline).await
+}
+
 async fn relay(
     server: &Server,
     cluster: &Cluster,
@@ -122,12 +157,37 @@ async fn relay(
     format: Format,
     deadline: Deadline,
 ) -> Result<(), CommandError> {
+    let finished = run_pod(server, cluster, task, store, format, deadline).await?;
+    if finished.code == USAGE_ERROR {
+        let feature = if format == Format::Json {
+            "-o json"
+        } else {
+            "this command"
+        };
+        return Err(CommandError::failed(format!(
+            "the operator's image is too old for {feature}; upgrade the operator"
+        )));
+    }
+
+    let (output, _) = split(&finished.log);
+    finished.report(task, &output)
+}
+
+/// Runs a task in a Pod, and deletes the Pod.
+async fn run_pod(
+    server: &Server,
+    cluster: &Cluster,
+    task: StoreTask<'_>,
+    store: &BackupStore,
+    format: Format,
+    deadline: Deadline,
+) -> Result<FinishedPod, CommandError> {
     let template = backup_policy(cluster).and_then(|policy| policy.pod_template);
     let mut pod = StorePod::new(server);
     pod.options = TaskOptions {
         arguments: match format {
             Format::Json => vec!["--output=json".to_owned()],
-            Format::Table => Vec::new(),
+            Format::Table | Format::Wide => Vec::new(),
         },
         cluster_id: cluster.status.as_ref().and_then(|status| status.cluster_id.clone()),
         writes: matches!(task, StoreTask::Run { verb, .. } if verb != preview::VERB),
@@ -144,33 +204,38 @@ async fn relay(
     pod.delete(&exit::warn).await;
 
     let (log, (code, message)) = result?;
-    if code == USAGE_ERROR {
-        let feature = if format == Format::Json {
-            "-o json"
-        } else {
-            "this command"
-        };
-        return Err(CommandError::failed(format!(
-            "the operator's image is too old for {feature}; upgrade the operator"
-        )));
-    }
+    Ok(FinishedPod { log, code, message })
+}
 
-    let (output, mut notes) = split(&log);
-    exit::print(&output)?;
-    if matches!(task, StoreTask::Run { .. }) {
-        // All notes but an error were progress, which has been shown.
-        let ends_with_error = (1..=5).contains(&code);
-        notes = match notes.last() {
-            Some(&error) if ends_with_error => vec![error],
-            _ => Vec::new(),
-        };
-    }
+/// The log, the exit code and the termination message of a Pod.
+struct FinishedPod {
+    log: String,
+    code: i32,
+    message: String,
+}
 
-    if code == 0 {
-        notes.into_iter().for_each(exit::note);
-        return Ok(());
+impl FinishedPod {
+    /// Prints `output` and the Pod's notes, and fails if the Pod has.
+    fn report(self, task: StoreTask<'_>, output: &str) -> Result<(), CommandError> {
+        let Self { log, code, message } = self;
+        exit::print(output)?;
+
+        let (_, mut notes) = split(&log);
+        if matches!(task, StoreTask::Run { .. }) {
+            // All notes but an error were progress, which has been shown.
+            let ends_with_error = (1..=5).contains(&code);
+            notes = match notes.last() {
+                Some(&error) if ends_with_error => vec![error],
+                _ => Vec::new(),
+            };
+        }
+
+        if code == 0 {
+            notes.into_iter().for_each(exit::note);
+            return Ok(());
+        }
+        Err(failure(code, if notes.is_empty() { message } else { notes.join("\n") }))
     }
-    Err(failure(code, if notes.is_empty() { message } else { notes.join("\n") }))
 }
 
 /// Returns the error of a command that has exited in a Pod with this code.

@@ -1,9 +1,6 @@
-//! What `make demo` prints after it has compiled.
+//! What `make demo` shows after it has compiled.
 
-use std::{
-    fs::{self, File},
-    process::{Child, Command},
-};
+use std::process::Command;
 
 use quorate_plan::version::Minor;
 use quorate_test::{
@@ -11,17 +8,20 @@ use quorate_test::{
     output::{assert_contains_all, succeeds},
     ports::PortRange,
     tree,
-    up::quorate_path,
+    up::{processes_below, quorate_path},
 };
-use rustix::process::{Pid, Signal, kill_process};
 
-/// A running `scripts/demo/run-local`, which stops its members on drop.
-struct Demo(Child);
+use super::tmux::Terminal;
 
-impl Drop for Demo {
+/// A terminal that runs `scripts/demo/run-local`, which stops its members on drop.
+struct Demo<'a>(Terminal<'a>);
+
+impl Drop for Demo<'_> {
     fn drop(&mut self) {
-        let _ = kill_process(Pid::from_child(&self.0), Signal::TERM);
-        let _ = self.0.wait();
+        self.0.run(&["send-keys", "C-c"]);
+        wait_until("the demo to exit", || {
+            !self.0.run(&["has-session"]).status.success() || self.0.screen().contains("code ")
+        });
     }
 }
 
@@ -37,29 +37,35 @@ fn paste(line: &str) -> String {
 }
 
 #[test]
-fn the_printed_commands_work_in_a_second_terminal() {
+fn the_printed_commands_work_and_stay_above_the_panel() {
     let dir = tempfile::Builder::new().prefix("a user's clone").tempdir().unwrap();
     let ports = PortRange::claim();
-    let stdout = dir.path().join("stdout");
-    let mut command = Command::new(tree::path("scripts/demo/run-local"));
-    command
-        .args([quorate_path(), binary(Minor::V3_6).path])
-        .arg(format!("--port={}", ports.first));
-    command
-        .current_dir(&dir)
-        .env_remove("RUST_LOG")
-        .stdout(File::create(&stdout).unwrap());
-    let _demo = Demo(command.spawn().unwrap());
+    let socket = dir.path().join("tmux");
+    let demo = Demo(Terminal { socket: &socket });
+    let command = format!(
+        "trap : INT; unset RUST_LOG; cd {:?}; {:?} {:?} {:?} --port={}",
+        dir.path(),
+        tree::path("scripts/demo/run-local"),
+        quorate_path(),
+        binary(Minor::V3_6).path,
+        ports.first
+    );
+    demo.0.start(80, &command);
 
-    wait_until("the commands to try", || fs::read_to_string(&stdout).unwrap().contains("Ctrl-C"));
-    let text = fs::read_to_string(&stdout).unwrap();
-    let members = text
-        .lines()
-        .filter(|line| line.starts_with("  demo-") && line.contains(" https://"));
-    assert_eq!(members.count(), 3, "{text}");
-
+    demo.0
+        .wait("three members in the panel", |screen| screen.matches('●').count() == 3);
+    let text = demo.0.output();
     let outputs: Vec<_> = text.lines().filter(|line| line.starts_with("  /")).map(paste).collect();
     assert_eq!(outputs.len(), 3, "{text}");
     assert_eq!(outputs[0], "OK\n");
     assert_contains_all(&outputs[2], &["ready 5/5"]);
+
+    let screen = demo
+        .0
+        .wait("five members in the panel", |screen| screen.matches('●').count() == 5);
+    assert!(!screen.contains(" INFO "), "{screen}");
+    assert_contains_all(&screen, &["put greeting hello", "Ctrl-C"]);
+
+    drop(demo);
+    assert!(processes_below(dir.path()).is_empty());
 }

@@ -1,62 +1,14 @@
 //! The live view of `quorate up`, observed through tmux.
 
-use std::{
-    path::Path,
-    process::{Command, Output},
-};
-
 use quorate_plan::version::Minor;
-use quorate_test::{
-    etcd::{binary, wait_until},
-    output::assert_contains_all,
-    up::Up,
-};
+use quorate_test::{etcd::binary, output::assert_contains_all, up::Up};
 
-/// A terminal on a private tmux server, which is killed on drop.
-struct Terminal<'a> {
-    socket: &'a Path,
-}
-
-impl Terminal<'_> {
-    fn run(&self, arguments: &[&str]) -> Output {
-        Command::new("tmux")
-            .arg("-S")
-            .arg(self.socket)
-            .args(arguments)
-            .output()
-            .unwrap()
-    }
-
-    fn screen(&self) -> String {
-        let output = self.run(&["capture-pane", "-p", "-t", "0"]);
-        String::from_utf8_lossy(&output.stdout).trim_end().to_owned()
-    }
-
-    fn colours(&self) -> String {
-        String::from_utf8_lossy(&self.run(&["capture-pane", "-p", "-e", "-t", "0"]).stdout).into_owned()
-    }
-
-    fn wait(&self, description: &str, done: impl Fn(&str) -> bool) -> String {
-        let mut screen = String::new();
-        wait_until(description, || {
-            screen = self.screen();
-            done(&screen)
-        });
-        screen
-    }
-}
-
-impl Drop for Terminal<'_> {
-    fn drop(&mut self) {
-        self.run(&["kill-server"]);
-    }
-}
+use super::tmux::Terminal;
 
 fn explain_fits_on_a_small_screen(up: &Up) {
     let socket = up.dir().with_file_name("tmux-explain");
     let terminal = Terminal { socket: &socket };
-    let command = format!("{:?} explain --dir {:?}; echo code $?; cat", up.quorate, up.dir());
-    terminal.run(&["-f", "/dev/null", "new-session", "-d", "-x", "80", "-y", "24", "sh", "-c", &command]);
+    terminal.start(80, &format!("{:?} explain --dir {:?}", up.quorate, up.dir()));
 
     let screen = terminal.wait("`explain` to exit", |screen| screen.contains("code "));
     assert_contains_all(&screen, &["cluster demo: ", "`-o json`", "code 0"]);
@@ -107,7 +59,7 @@ fn the_live_view_shows_the_members_and_is_cleared_on_exit() {
     up.wait_ready(5);
     up.succeed(&["scale", "3"]);
     let screen = terminal.wait("the scale-in", |screen| screen.contains("waiting for its clients to move"));
-    let work = screen.lines().last().unwrap();
+    let work = screen.lines().rfind(|line| line.contains("ScaleIn: ")).unwrap();
     assert!(
         work.contains(" ScaleIn: removing demo-") && !work.starts_with("ScaleIn"),
         "the line starts with a spinner: {screen}"

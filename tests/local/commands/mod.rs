@@ -9,3 +9,5 @@ mod offline;
 mod proxy;
 mod requests;
 mod running;
+mod tables;
+mod tmux;
