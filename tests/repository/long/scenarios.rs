@@ -19,4 +19,5 @@ fn the_recording_shows_a_scale_out_and_a_repair() {
         before.contains("done: 5 of 5 members are ready") && after.contains("5 of 5 members are ready"),
         "{image}"
     );
+    assert!(before.contains('●') && before.contains("CLIENT URL"), "the panel and the table: {image}");
 }
