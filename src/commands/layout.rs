@@ -212,7 +212,7 @@ mod tests {
         assert_eq!(table(Layout::Fitted(30)), "NAME  ID        URL\na     8e9e05c5  https://a:2379\n");
         assert_eq!(table(Layout::Fitted(29)), "NAME  URL\na     https://a:2379\n");
         assert_eq!(table(Layout::Fitted(19)), "NAME  ID\na     8e9e05c5\n");
-        assert_eq!(table(Layout::Fitted(1)).lines().last(), Some("  a"));
+        assert_eq!(table(Layout::Fitted(1)).lines().last(), Some("a"));
         assert!(table(Layout::Full).starts_with("NAME  ID        URL             ALARMS\n"));
     }
 
