@@ -127,8 +127,8 @@ sbom: setup ## generate a CycloneDX SBOM for the binary in each image, in target
 rehearse: setup ## publish a release to a registry on loopback, and install it on Kubernetes, Docker and hosts
 	@scripts/release/rehearse
 
-tour: setup ## demonstrate the operator and the registrator on the Kubernetes of $KUBECONFIG and Docker, then clean up
-	@scripts/demo/run-tour
+tour: setup ## run the commands of docs/getting-started/tour.md on the Kubernetes of $KUBECONFIG and Docker, then clean up
+	@exec scripts/demo/run-tour
 
 setup: ## install missing build dependencies
 	@scripts/setup

@@ -7,12 +7,14 @@ use quorate_test::{
 };
 
 /// The pages whose blocks are run.
-const RUN: [&str; 6] = [
+const RUN: [&str; 7] = [
     // Run by run.rs.
     "docs/concepts/manual-operation.md",
     "docs/getting-started/local.md",
     // Run by tests/kubernetes/documentation.rs.
     "docs/getting-started/kubernetes.md",
+    // Run by tests/kubernetes/long/e2e_first_hour.rs.
+    "docs/getting-started/tour.md",
     // chinese.rs checks that these have the same commands as the pages above.
     "docs/zh-CN/concepts/manual-operation.md",
     "docs/zh-CN/getting-started/local.md",
@@ -54,7 +56,7 @@ const DOCKER_BLOCKS: [(&str, &str); 5] = [
     ("guides/registrator#", "docker run -d --name=registrator"),
     ("guides/registrator#", "-dry-run"),
     ("guides/registrator#", "unclaimed:"),
-    ("guides/registrator-sidecar#", "docker compose up --wait"),
+    ("guides/registrator#", "docker compose up --wait"),
 ];
 
 /// The other languages that a block may have.
