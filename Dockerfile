@@ -4,6 +4,7 @@
 #   docker build --target registrator --tag quorate-registrator:dev .
 #
 # With `--build-arg PROFILE=dev`, the build is quicker and the binary is unoptimized. `make image` sets the other build arguments.
+# The largest compiler process needs 1.3 GiB of memory with PROFILE=dev, and 3.2 GiB without it.
 # To build for another architecture, use `TARGETARCH=arm64 make image`, or `docker buildx build --platform linux/arm64`.
 # That needs BuildKit. The binary is cross-compiled, without emulation.
 #

@@ -1,4 +1,4 @@
-# Runs .ci/run, and builds the images and the command for macOS, for every change and before a release.
+# Runs .ci/run and the README's quick start, and builds the images and the command for macOS, for every change and before a release.
 name: check
 on:
   pull_request:
@@ -20,6 +20,23 @@ jobs:
     steps:
       - uses: actions/checkout@v7
       - uses: ./.github/actions/ci
+
+  # Docker on Apple Silicon builds for Linux on arm64.
+  quick-start:
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v7
+      - uses: azure/setup-helm@v4
+      - uses: helm/kind-action@v1
+        with: { install_only: true }
+      - run: scripts/check/quick-start
+      - name: Paste the quick start again
+        run: scripts/check/quick-start
 
   # Each runner cross-compiles the images for the other architecture. scripts/build/images checks their labels and sizes.
   images:

@@ -26,14 +26,14 @@ needs[ordinary_user]='binary(repository) & test(/^workstation::/)
   | binary(local) & test(/^(long::scenarios::)?scenario::|^long::isolation::a_read_only_store/)'
 has_ordinary_user() { [ "$(id -u)" != 0 ] || unshare --mount unshare --user --map-user=65534 true; }
 
-needs[docker]='binary(registrator) & test(/^(long::clients::)?real::/)'
+needs[docker]='binary(registrator) & test(/^(long::clients::)?real::/) | binary(kubernetes) & test(/^long::e2e_first_hour::/)'
 has_docker() { docker --host unix:///var/run/docker.sock version; }
 
 needs[default_route]='binary(registrator) & test(/^hosts::the_address_of_a_container_is_not_mistaken/)'
 has_default_route() { awk '$2 == "00000000" { found = 1 } END { exit !found }' /proc/net/route; }
 
-needs[programs]='binary(local) & test(/^(commands::live|old_kernel)::/)
-  | binary(repository) & test(/^(results::|purity::clippy_|workflows::(etcd_|a_runner_))/)'
+needs[programs]='binary(local) & test(/^(commands::(demo|live|tables)|old_kernel)::/)
+  | binary(repository) & test(/^(results::|purity::clippy_|quick_start::a_clone_|workflows::(etcd_|a_runner_))/)'
 has_programs() { are_installed git python3 strace tmux unzip && strace -o /dev/null true && clippy-driver --version; }
 
 needs[go_tools]='binary(local) & test(/^(backup::encryption|passwords::advisories)::/)
@@ -48,7 +48,7 @@ needs[kubernetes]='binary(kubernetes)'
 has_kubernetes() { [ -n "${KUBECONFIG:-}" ]; }
 
 # The cluster of tests/cluster, whose nodes the tests may add and turn off.
-needs[test_cluster]='binary(kubernetes) & test(/^long::(e2e_cloud|e2e_drains|e2e_nodes|e2e_oldest|e2e_vm)::/)'
+needs[test_cluster]='binary(kubernetes) & test(/^long::(e2e_cloud|e2e_drains|e2e_first_hour|e2e_nodes|e2e_oldest|e2e_vm)::/)'
 has_test_cluster() { tests/cluster/cluster active && [ -n "${QUORATE_LOAD_IMAGE:-}" ]; }
 
 needs[audit_log]='binary(kubernetes) & test(/^(long::e2e_permissions|permissions)::/)'

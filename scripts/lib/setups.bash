@@ -5,7 +5,7 @@
 setups=(etcd operator no-operator chart audit)
 tests_of[etcd]='not binary(kubernetes)'
 tests_of[no-operator]='binary(kubernetes) & test(/^long::(e2e_faults|mixed_versions)::/)'
-tests_of[chart]='binary(kubernetes) & test(/::operator_chart::/)'
+tests_of[chart]='binary(kubernetes) & test(/::(operator_chart|e2e_first_hour)::/)'
 tests_of[audit]=${needs[audit_log]}
 tests_of[operator]="binary(kubernetes) - (${tests_of[no-operator]}) - (${tests_of[chart]}) - (${tests_of[audit]})"
 
@@ -39,15 +39,17 @@ install_dependencies() { # SUITE
     monitoring) scripts/setup prometheus ;;
     registrator)
       # These tests run on a private host, which cannot download a tool.
-      install_container_engine && scripts/setup haproxy strace && install_tools docker-compose traefik &&
+      install_container_engine && scripts/setup haproxy strace && install_tools docker-26 docker-compose traefik &&
         tests/cluster/cluster build
       ;;
+    scenarios) scripts/setup tmux ;;
     systemd) scripts/testbed/manage-systemd-hosts install && build_releases 08effe3 ;;
     upgrades) QUORATE_RELEASED=$(scripts/build/earlier-release) && export QUORATE_RELEASED ;;
     versions) scripts/etcd 3.6.16 ;;
     stores | e2e-changes | e2e-cloud | e2e-recovery) install_tools versitygw ;;
     e2e-cert-manager) install_tools cert-manager ;;
     e2e-procedures) scripts/setup zstd && install_tools versitygw ;;
+    e2e-first-hour) scripts/setup busybox:busybox-static && install_tools helm ;;
     e2e-vm) tests/cluster/vm build ;;
   esac
 }

@@ -19,6 +19,7 @@ mod layout;
 mod long;
 mod noise;
 mod purity;
+mod quick_start;
 mod release;
 mod results;
 mod suites;

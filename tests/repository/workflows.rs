@@ -9,8 +9,12 @@ use serde_json::Value;
 use crate::checkout::Checkout;
 
 /// The files that run the steps. Each call has a line of its own.
-const CALLERS: [&str; 3] =
-    ["scripts/release/rehearse", "tests/repository/images.rs", "tests/repository/workflows.rs"];
+const CALLERS: [&str; 4] = [
+    "scripts/release/rehearse",
+    "tests/repository/images.rs",
+    "tests/repository/quick_start.rs",
+    "tests/repository/workflows.rs",
+];
 
 /// Returns the words of a command, with `*` for each argument that contains a variable.
 fn words(command: &str) -> Vec<String> {

@@ -8,6 +8,7 @@ mod e2e_cloud;
 mod e2e_drains;
 mod e2e_failures;
 mod e2e_faults;
+mod e2e_first_hour;
 mod e2e_isolation;
 mod e2e_monitoring;
 mod e2e_nodes;

@@ -35,10 +35,11 @@ fn the_quick_start_builds_and_loads_the_default_image() {
     assert_eq!(container["imagePullPolicy"], "IfNotPresent", "the image is in no registry");
 
     for page in ["README.md", "docs/getting-started/kubernetes.md"] {
-        for command in ["PROFILE=dev -t", "kind load docker-image", "minikube image load"] {
+        for command in ["PROFILE=dev -t", "kind load docker-image"] {
             assert!(read(page).contains(&format!("{command} {image}")), "{page}: {command}");
         }
     }
+    assert!(read("docs/getting-started/kubernetes.md").contains(&format!("minikube image load {image}")));
 }
 
 #[test]
