@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::{
-    changes::{stall, start},
+    changes::{stall, start, template},
     decision::{Decision, WaitingOn},
     evidence, space,
     view::{ListedMember, View},
@@ -126,14 +126,15 @@ fn overdue_member<'a>(view: &View<'a>) -> Option<&'a Incarnation> {
     overdue.min_by_key(|member| member.replace_requested)
 }
 
-/// Returns whether a voter serves no clients, for a reason other than its defragmentation.
+/// Returns whether a voter serves no clients, for a reason other than its defragmentation or a Pod that is due to be updated.
 fn is_out_of_service(world: &World, entry: &ListedMember<'_>) -> bool {
     let Some(member) = entry.incarnation else {
         return false;
     };
 
     let is_defragmenting = world.findings.defragmenting.as_ref() == Some(&member.name);
-    !is_defragmenting && (!entry.is_healthy(world) || member.closed.is_some())
+    let stays_closed = member.closed.is_some() && template::next(world, member).is_none();
+    !is_defragmenting && (!entry.is_healthy(world) || stays_closed)
 }
 
 fn is_overdue(view: &View<'_>, member: &Incarnation) -> bool {

@@ -2,7 +2,7 @@
 
 use super::builder::*;
 use crate::{
-    Draining, Incarnation, PlatformKind, World,
+    Draining, Incarnation, PlatformKind, Process, World,
     status::{ConditionType::Available, Reason, describe, quorum_serves},
 };
 
@@ -70,6 +70,19 @@ fn a_drain_ends_when_clients_need_the_member() {
 
     let only_one_is_due = cluster(3, 3).change(2, outdated).change(2, just_drained).change(3, closed);
     assert_eq!(only_one_is_due.decision_summary(), "Undrain 2");
+}
+
+#[test]
+fn a_closed_member_that_awaits_its_update_needs_no_replacement() {
+    let world = all(edited(), closed).drained(2).change(2, |member| {
+        member.drift = None;
+        member.closed = None;
+        member.process = Process::Running { since: ago(1) };
+        unready(member);
+    });
+
+    world.waits_for("to become healthy");
+    assert!(!world.decide().reason().contains("quorate replace"), "{:?}", world.decide());
 }
 
 #[test]
