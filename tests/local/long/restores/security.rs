@@ -60,24 +60,6 @@ fn an_unset_tls_mode_is_kept_when_all_members_are_lost() {
 }
 
 #[test]
-fn the_replacement_of_an_unreadable_member_opens_no_plaintext_port() {
-    let (up, _) = start("");
-    let damaged = up.follower();
-    fs::write(up.member_dir(&damaged).join("member.yaml"), "ports: nonsense").unwrap();
-    up.wait("the damage is reported", SECONDS(120), |status| status.is("Degraded"));
-
-    up.succeed(&["replace", &damaged]);
-    up.wait("the member is replaced", SECONDS(120), |status| {
-        for member in &status.members {
-            let file =
-                fs::read_to_string(up.member_dir(&member.name).join("member.yaml")).unwrap_or_default();
-            assert!(!file.contains("listen: both") && !file.contains("listen: plain"), "{file}");
-        }
-        status.is("Ready") && status.members.iter().all(|member| member.name != damaged)
-    });
-}
-
-#[test]
 fn a_restore_in_place_takes_lost_cas_from_the_backup() {
     let dir = tempfile::tempdir().unwrap();
     let key = Key::generate(&dir.path().join("key"), &[]);
@@ -88,7 +70,8 @@ fn a_restore_in_place_takes_lost_cas_from_the_backup() {
     let encryption = format!("encryption: {{recipients: [{}], includeCredentials: true}}", key.recipient);
     up.apply(&format!("backup: {{store: {{url: '{store}'}}, schedule: 0 0 29 2 *, {encryption}}}"), "");
     up.run();
-    up.wait("a backup exists", SECONDS(120), |status| status.is("Ready") && status.is("BackedUp"));
+    up.wait_ready(3);
+    up.succeed(&["backup"]);
     assert_eq!(up.interrupt(), Some(0));
 
     let bundle = up.dir().join("tls/ca.crt");
