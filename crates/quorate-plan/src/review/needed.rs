@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use super::{Review, all_members, learner_failure, record, with_candidate};
 use crate::{
     changes::obstacles,
-    configuration::{admitted, has_candidate, has_failed, is_open, recorded_candidate},
+    configuration::{admitted, has_candidate, has_failed, is_open, known_good, recorded_candidate},
     evidence,
     name::MemberName,
     space,
@@ -57,7 +57,7 @@ pub(super) fn review(world: &World, failure: &CandidateFailure, now: Timestamp) 
         if !may_need_candidate(world, member, now) {
             continue;
         }
-        if !was_listed && fails_at_once(member) && waited(failure.at, now) < BLOCKED_PAUSE {
+        if !was_listed && fails_at_once(world, member, now) && waited(failure.at, now) < BLOCKED_PAUSE {
             continue;
         }
         if !was_listed && is_admitted(world, member) {
@@ -85,9 +85,16 @@ pub(super) fn review(world: &World, failure: &CandidateFailure, now: Timestamp) 
     Some(record(world, Candidate { needed_by, failure: Some(failure), ..recorded.clone() }))
 }
 
-/// Outside Kubernetes, a start that is blocked fails without any wait.
-fn fails_at_once(member: &Incarnation) -> bool {
-    !member.supervised && matches!(member.process, Process::Blocked { .. })
+/// Outside Kubernetes, a start that is blocked fails without any wait. So does a learner whose time is up, and recreating it
+/// in every pass would keep it from being replaced.
+fn fails_at_once(world: &World, member: &Incarnation, now: Timestamp) -> bool {
+    let is_blocked = !member.supervised && matches!(member.process, Process::Blocked { .. });
+    is_blocked || learner_failure(world, member, now).is_some()
+}
+
+/// Returns whether a member was reserved for an earlier edit. Its failure says nothing about the known-good configuration.
+fn is_reserved_for_other_edit(world: &World, member: &Incarnation) -> bool {
+    member.admission.is_none() && known_good(world).is_some_and(|known_good| known_good.pod != member.pod)
 }
 
 fn is_admitted(world: &World, member: &Incarnation) -> bool {
@@ -99,7 +106,7 @@ fn may_need_candidate(world: &World, member: &Incarnation, now: Timestamp) -> bo
     if learner_failure(world, member, now).is_some() {
         return true;
     }
-    if member.has_unknown_template || has_own_fault(member) {
+    if member.has_unknown_template || has_own_fault(member) || is_reserved_for_other_edit(world, member) {
         return false;
     }
     if matches!(member.blocker, Some(Blocker::RestoreRefused(_))) {
