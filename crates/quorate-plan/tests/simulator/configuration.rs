@@ -12,6 +12,7 @@ use crate::{
     model::{Model, SimMember, State, at, bad_options, good_options, is_bad},
     pods,
     run::with_faults,
+    waits::some_seeds,
 };
 
 pub const REACHES_NO_MEMBER: &str = "a rejected edit reaches no member";
@@ -31,8 +32,8 @@ pub struct Configurations {
     pub record: ConfigurationRecord,
     /// Whether a trial finds bad options. On Kubernetes, it cannot if the image or the Pod template changes too.
     pub trials_run_etcd: bool,
-    /// Whether a member that never served was discarded while it was failing, and has no successor yet.
-    pub has_newcomer_failed: bool,
+    /// How many members that never served were discarded while they were failing, and have no successor yet.
+    pub failed_newcomers: u32,
     /// A deliberate flaw: the platform loses the record after each pass.
     pub forgets: bool,
 }
@@ -62,6 +63,12 @@ impl Model {
         let is_pod_stuck = self.unready(member).is_some_and(|since| self.now - since >= POD_START_LIMIT);
 
         is_down || is_pod_stuck || member.is_closed()
+    }
+
+    /// Returns whether a new member fails, or has failed, so that the next one may get another configuration.
+    pub fn has_newcomer_failed(&self) -> bool {
+        let mut reserved = self.members.iter().filter(|member| member.admission.is_none());
+        self.configurations.failed_newcomers > 0 || reserved.any(|member| self.has_nothing_to_lose(member))
     }
 
     /// Returns whether a member is failing, unless it was taken out of service by a bad spec.
@@ -106,7 +113,7 @@ pub fn check_step(model: &Model, world: &World, step: &Step) -> Result<(), Viola
     // Caution protects only members that serve.
     let has_nothing_to_lose = match model.index(name) {
         Some(index) => model.has_nothing_to_lose(&model.members[index]),
-        None => model.configurations.has_newcomer_failed,
+        None => model.has_newcomer_failed(),
     };
     if has_nothing_to_lose {
         return Ok(());
@@ -241,24 +248,14 @@ fn with_edit_as_fix(model: &mut Model) -> Result<(), Violation> {
     run_until(model, |model, _| invariants::converged(model).is_ok())
 }
 
-fn assert_holds(seeds: u64, scenario: fn(&mut Model) -> Result<(), Violation>) {
-    for seed in 0..seeds {
-        if let Err(Violation { invariant, detail }) = scenario(&mut Model::new(seed, false)) {
-            let mut traced = Model::new(seed, true);
-            let _ = scenario(&mut traced);
-            panic!("{}\nseed {seed} breaks \"{invariant}\": {detail}", traced.trace.unwrap());
-        }
-    }
-}
-
 #[test]
 fn a_cluster_is_repaired_and_changed_while_a_bad_edit_stands() {
-    assert_holds(crate::number("QUORATE_SIM_SEEDS").unwrap_or(60), with_bad_edit);
+    some_seeds("a_cluster_is_repaired", crate::number("QUORATE_SIM_SEEDS").unwrap_or(60), with_bad_edit);
 }
 
 #[test]
 fn an_edit_repairs_members_without_a_quorum() {
-    assert_holds(40, with_edit_as_fix);
+    some_seeds("an_edit_repairs", 40, with_edit_as_fix);
 }
 
 #[test]

@@ -51,7 +51,8 @@ impl Model {
                 }
                 if let Some(member) = self.index(name).map(|index| &self.members[index]) {
                     let has_failed = member.had_nothing_to_lose || self.has_nothing_to_lose(member);
-                    self.configurations.has_newcomer_failed |= has_failed && member.healthy_at == 0;
+                    self.configurations.failed_newcomers += u32::from(has_failed && member.healthy_at == 0);
+                    self.environment.release_nodes(member.uid);
                 }
                 self.members.retain(|member| member.name != *name);
                 Ok(Ok(()))
@@ -171,6 +172,8 @@ impl Model {
         self.names.insert(name.clone());
         let node = self.schedule();
         let pod = self.build_pod(uid, template, true);
+        let follows_failure = self.has_newcomer_failed();
+        self.configurations.failed_newcomers = self.configurations.failed_newcomers.saturating_sub(1);
         self.members.push(SimMember {
             uid,
             name: name.clone(),
@@ -207,7 +210,7 @@ impl Model {
             commit: 0,
             form: VersionState::default(),
             healthy_at: 0,
-            had_nothing_to_lose: std::mem::take(&mut self.configurations.has_newcomer_failed),
+            had_nothing_to_lose: follows_failure,
             last_report: None,
         });
     }

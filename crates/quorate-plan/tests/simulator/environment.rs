@@ -42,6 +42,8 @@ pub struct Environment {
     pub pods: BTreeMap<u64, PodDefect>,
     /// When the node of each member arrives, by generation of the Pod template and by UID.
     arrivals: BTreeMap<(u64, u32), i64>,
+    /// The generation and the arrival of each node whose member was discarded. The next member takes it.
+    spare_nodes: Vec<(u64, i64)>,
     /// Valid options with which etcd exits, for example because a file that they name is gone.
     pub broken_options: Vec<EtcdOptions>,
     /// The UID of a member, and the version with which it cannot serve.
@@ -70,10 +72,19 @@ impl Environment {
         match self.pods.get(&template) {
             Some(PodDefect::NoNodes) => false,
             Some(PodDefect::SlowNodes(delay)) => {
-                now >= *self.arrivals.entry((template, uid)).or_insert(now + delay)
+                now >= *self.arrivals.entry((template, uid)).or_insert_with(|| {
+                    let spare = self.spare_nodes.extract_if(.., |(pool, _)| *pool == template).next();
+                    spare.map_or(now + delay, |(_, arrival)| arrival)
+                })
             }
             Some(PodDefect::Sidecar(_)) | None => true,
         }
+    }
+
+    pub fn release_nodes(&mut self, uid: u32) {
+        let released = self.arrivals.extract_if(.., |(_, holder), _| *holder == uid);
+        self.spare_nodes
+            .extend(released.map(|((template, _), arrival)| (template, arrival)));
     }
 
     /// Returns whether the autoscaler is adding a node for a Pod of this template.
@@ -132,6 +143,7 @@ impl Model {
 
     pub fn set_pod_defect(&mut self, template: u64, defect: Option<PodDefect>) {
         self.environment.arrivals.retain(|(pool, _), _| *pool != template);
+        self.environment.spare_nodes.retain(|(pool, _)| *pool != template);
         match defect {
             Some(defect) => self.environment.pods.insert(template, defect),
             None => self.environment.pods.remove(&template),

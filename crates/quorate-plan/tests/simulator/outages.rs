@@ -8,7 +8,7 @@ use quorate_plan::{
 
 use crate::{
     availability::{DEADLINE, SERVED_IN_TIME},
-    configuration::parse_pod,
+    configuration::{REACHES_NO_MEMBER, SERVES_DESPITE_EDIT, parse_pod},
     environment::{PodDefect, VersionDefect},
     invariants::{self, Violation, require},
     model::{Model, SimMember, bad_options, version},
@@ -493,6 +493,23 @@ fn members_follow_the_spec_when_their_node_pool_is_removed() {
 }
 
 #[test]
+fn a_reservation_from_an_earlier_edit_does_not_hold_up_a_repair() {
+    some_seeds("a_reservation_from", DIRECTED_SEEDS, |model| {
+        model.configurations.trials_run_etcd = true;
+        let mut run = Run::on_kubernetes(model)?;
+        let size = run.model.members.len();
+        run.model.members.remove(0);
+        run.model.set_pod_defect(NEW, Some(PodDefect::NoNodes));
+        run.edit_template(NEW);
+        run.wait(2 * MINUTE)?;
+
+        // The reserved member now has neither the spec's configuration nor the known-good one.
+        run.edit_options(bad_options());
+        run.until(SERVES_DESPITE_EDIT, 15 * MINUTE, |model| model.serving_members().len() == size)
+    });
+}
+
+#[test]
 fn an_evicted_member_does_not_wait_for_a_backoff() {
     some_seeds("an_evicted_member", DIRECTED_SEEDS, |model| {
         let mut run = select_pool_early(model)?;
@@ -576,7 +593,7 @@ fn a_skipped_trial_lifts_no_rejection() {
         run.model.environment.skips_trials = true;
         run.wait_checking(20 * MINUTE, |run| {
             let is_spared = run.model.members.iter().all(|member| member.options != bad_options());
-            require(is_spared, crate::configuration::REACHES_NO_MEMBER, String::new)
+            require(is_spared, REACHES_NO_MEMBER, String::new)
         })?;
 
         // A correct edit must not wait for a trial that cannot run.
