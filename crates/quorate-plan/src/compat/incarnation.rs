@@ -52,6 +52,7 @@ crate::released! {
         unready_since: None,
         shrinks_to: None,
         keeps_address: false,
+        awaits_probe: false,
         awaits_service: false,
         active_peers: None,
         on_cloud_node: false,

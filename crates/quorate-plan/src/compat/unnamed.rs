@@ -168,6 +168,7 @@ crate::released! {
     to_current(member) {
         data: member.data.into(),
         in_place: crate::InPlace::default(),
+        awaits_probe: false,
         awaits_service: false,
         active_peers: None,
         on_cloud_node: false,

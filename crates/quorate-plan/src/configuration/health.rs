@@ -24,7 +24,7 @@ pub fn is_open(member: &Incarnation) -> bool {
 
 /// Returns whether etcd is healthy, but something else in its Pod keeps clients away.
 pub fn is_shut_off(member: &Incarnation) -> bool {
-    is_etcd_ready(member) && member.closed.is_some()
+    is_etcd_ready(member) && member.closed.is_some() && !member.awaits_probe
 }
 
 fn is_etcd_ready(member: &Incarnation) -> bool {

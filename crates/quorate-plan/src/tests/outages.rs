@@ -73,6 +73,15 @@ fn pods_that_no_client_reaches_get_a_rejected_edit() {
 }
 
 #[test]
+fn a_pod_whose_probe_lags_behind_the_end_of_an_outage_has_not_failed() {
+    let recovered = (1..=3).fold(rejected(), |world, serial| {
+        shut_off(world, serial, 900).change(serial, |member| member.awaits_probe = true)
+    });
+
+    assert_eq!(reviewed(recovered, PASSES).decide().steps(), []);
+}
+
+#[test]
 fn a_member_gets_no_rejected_edit_while_it_may_recover_or_has_another_fault() {
     let loading = rejected()
         .no_quorum()

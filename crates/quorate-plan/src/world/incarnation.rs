@@ -76,6 +76,8 @@ pub struct Incarnation {
     /// Why clients are not routed to the member although etcd may be healthy, for example because a sidecar
     /// is not ready. A drain is no such cause, and does not hide one.
     pub closed: Option<String>,
+    /// Whether only the readiness probe of etcd itself keeps the member closed. That probe lags behind etcd.
+    pub awaits_probe: bool,
     /// Whether the member's Pod has yet to get its readiness gate opened.
     pub awaits_service: bool,
     /// The peers to which etcd reports a connection. `None` unless the [decision needs them](crate::links::due), and empty
@@ -250,6 +252,7 @@ impl Incarnation {
             misplaced: None,
             shrinks_to: None,
             keeps_address: false,
+            awaits_probe: false,
             awaits_service: false,
             active_peers: None,
             on_cloud_node: false,

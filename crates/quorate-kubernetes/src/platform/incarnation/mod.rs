@@ -113,6 +113,7 @@ pub fn incarnation(facts: &Facts<'_>) -> Incarnation {
         drift: outdated_guard(facts, &data).or_else(|| facts.drift.clone()),
         ephemeral: is_ephemeral(facts),
         closed: closed(facts),
+        awaits_probe: facts.obstructed_since.is_none(),
         awaits_service: pod.is_some_and(|pod| !pod.identity.deleting && pod.in_service != Some(true)),
         unready_since: pod.filter(|pod| !pod.ready.is).and_then(|pod| pod.ready.since.or(pod.created)),
         clock_offset: facts.clock_offset,
