@@ -45,6 +45,7 @@ quorate_plan::released! {
     }
     to_current(observed) {
         configurations: Default::default(),
+        lacks_service: false,
         plaintext_volumes: observed.orphaned_volumes.iter().cloned().collect(),
         platform: platform(observed.domain.as_ref(), &observed.hosts),
         desired: (&observed.desired).into(),

@@ -22,7 +22,7 @@
 //! #   snapshots: Vec::new(), orphaned_volumes: Vec::new(), successor: None, backups: None, restored: None,
 //! #   domain: None, hosts: Vec::new(), credentials: Default::default(), endpoints: Default::default(),
 //! #   ready_by_kubelet: Default::default(), first_starts: Vec::new(), user_cas: Default::default(),
-//! #   configurations: Default::default(), plaintext_volumes: Default::default(),
+//! #   configurations: Default::default(), plaintext_volumes: Default::default(), lacks_service: false,
 //! };
 //! let world = observe_world(observed, &mut Clients::new(Default::default()), Policy::default(), None).await;
 //! assert!(!decide(&world, jiff::Timestamp::now()).steps().is_empty());

@@ -261,6 +261,7 @@ pub async fn observe_world(
         snapshots: observed.snapshots,
         divergence,
         orphaned_volumes: observed.orphaned_volumes,
+        lacks_service: observed.lacks_service,
         plaintext_volumes: observed.plaintext_volumes,
         successor,
         backups: observed.backups,

@@ -53,6 +53,8 @@ pub struct Observed {
     pub orphaned_volumes: Vec<MemberName>,
     /// See [`World::plaintext_volumes`].
     pub plaintext_volumes: BTreeSet<MemberName>,
+    /// See [`World::lacks_service`].
+    pub lacks_service: bool,
     /// The cluster that will replace this cluster with different data.
     pub successor: Option<Successor>,
     /// The state of the backups, or `None` if the platform does not know it yet.

@@ -70,6 +70,7 @@ impl Platform for EmptyPlatform {
             certificates: Sides::each(|_| Certificates::default()),
             snapshots: Vec::new(),
             orphaned_volumes: Vec::new(),
+            lacks_service: false,
             plaintext_volumes: Default::default(),
             successor: None,
             backups: None,

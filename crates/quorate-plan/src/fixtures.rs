@@ -157,6 +157,7 @@ pub fn none(size: i64) -> World {
         snapshots: Vec::new(),
         divergence: None,
         orphaned_volumes: Vec::new(),
+        lacks_service: false,
         plaintext_volumes: Default::default(),
         successor: None,
         old: Vec::new(),

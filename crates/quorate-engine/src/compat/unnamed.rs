@@ -43,6 +43,7 @@ quorate_plan::released! {
     to_current(observed) {
         desired: (&observed.desired).into(),
         configurations: Default::default(),
+        lacks_service: false,
         plaintext_volumes: observed.orphaned_volumes.iter().cloned().collect(),
         incarnations: observed.incarnations.iter().map(Into::into).collect(),
         successor: observed.successor.as_ref().map(Into::into),

@@ -77,6 +77,7 @@ pub(super) fn observed(
         certificates,
         snapshots: Vec::new(),
         orphaned_volumes: Vec::new(),
+        lacks_service: false,
         plaintext_volumes: BTreeSet::new(),
         successor: None,
         backups: Some(backups(stored_state, reports)),

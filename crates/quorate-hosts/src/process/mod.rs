@@ -227,6 +227,7 @@ impl ProcessPlatform {
             credentials: self.members.credentials()?,
             snapshots: self.members.snapshots.seen(),
             orphaned_volumes: Vec::new(),
+            lacks_service: false,
             plaintext_volumes: BTreeSet::new(),
             successor: None,
             backups: Some(backups),

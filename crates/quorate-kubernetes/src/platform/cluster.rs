@@ -156,6 +156,8 @@ pub struct KubernetesPlatform {
     pub(crate) objects: ClusterObjects,
     /// The EtcdCluster that the first stage of this pass has parsed, until the observation takes it over.
     pub(super) ensured: Mutex<Option<Arc<ParsedCluster>>>,
+    /// Whether the cluster had no client Service after the last attempt to create it.
+    pub(super) lacks_service: Mutex<bool>,
     /// The EtcdCluster that this pass has observed. An idle cluster keeps none.
     pub(super) observed: Mutex<Option<Arc<ParsedCluster>>>,
     /// Notified when any of the cluster's objects changes.
@@ -201,6 +203,7 @@ impl KubernetesPlatform {
             objects: ClusterObjects::new(shared.writer.clone(), key, uid),
             shared,
             ensured: Mutex::default(),
+            lacks_service: Mutex::default(),
             observed: Mutex::default(),
             changed,
             volumes: Volumes::default(),

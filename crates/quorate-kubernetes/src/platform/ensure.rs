@@ -206,7 +206,10 @@ impl KubernetesPlatform {
             rendered => rendered,
         };
 
-        ensure(&self.objects, services, &service?).await
+        let result = ensure(&self.objects, services, &service?).await;
+        *self.lacks_service.lock() =
+            result.is_err() && services.get(&self.objects.namespace, &name).is_none();
+        result
     }
 }
 

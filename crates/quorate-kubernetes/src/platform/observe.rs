@@ -138,6 +138,7 @@ impl KubernetesPlatform {
             certificates: tls.certificates,
             credentials,
             snapshots,
+            lacks_service: *self.lacks_service.lock(),
             plaintext_volumes: orphaned
                 .iter()
                 .filter(|name| self.had_plaintext_peers(name))

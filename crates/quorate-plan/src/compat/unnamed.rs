@@ -63,6 +63,7 @@ crate::released! {
         incarnations: world.incarnations.iter().map(Into::into).collect(),
         successor: world.successor.as_ref().map(Into::into),
         configurations: Default::default(),
+        lacks_service: false,
         plaintext_volumes: world.orphaned_volumes.iter().cloned().collect(),
         attempts: None,
         failed_switch: Default::default(),

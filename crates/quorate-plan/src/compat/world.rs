@@ -56,6 +56,7 @@ crate::released! {
         record: world.record.clone(),
         user_cas: BTreeSet::new(),
         configurations: Default::default(),
+        lacks_service: false,
         plaintext_volumes: world.orphaned_volumes.iter().cloned().collect(),
         attempts: None,
         failed_switch: Default::default(),

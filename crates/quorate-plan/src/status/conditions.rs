@@ -231,6 +231,11 @@ fn available(view: &View<'_>, is_confirmed: bool, lost: &Fact, was_forming: bool
 
     let serving = view.voters.iter().filter(|entry| entry.is_serving(view.world)).count();
     if is_confirmed && serving >= quorum(view.voters.len()) {
+        if view.world.lacks_service {
+            let message =
+                "etcd has a quorum, but the cluster has no client Service; see the SpecApplied condition";
+            return Fact::new(Available, false, Reason::NotApplied, message);
+        }
         if !view.voters.iter().any(|entry| takes_clients(view.world, entry)) {
             return without_endpoints(view, was_forming);
         }

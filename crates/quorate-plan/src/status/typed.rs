@@ -109,10 +109,13 @@ impl ClusterStatus {
     }
 }
 
-/// Returns whether etcd serves requests at the members' own addresses, even if the client Service has no ready Pod.
+/// Returns whether etcd serves requests at the members' own addresses, even if the client Service cannot reach them.
 pub fn quorum_serves(status: &ClusterStatus) -> bool {
     status.holds(ConditionType::Available)
-        || status.reason(ConditionType::Available) == Some(Reason::MembersNotReady)
+        || matches!(
+            status.reason(ConditionType::Available),
+            Some(Reason::MembersNotReady | Reason::NotApplied)
+        )
 }
 
 impl Condition {

@@ -98,6 +98,7 @@ fn available_means_that_a_client_can_be_served() {
         ("no Pod has been ready for a second", all(pods(), just_unready), "False MembersNotReady"),
         ("the last ready Pod is drained", two_closed().drained(3), "False MembersNotReady"),
         ("the last ready Pod does not serve", two_closed().change(3, unready), "False MembersNotReady"),
+        ("the Service is missing", pods().with(|world| world.lacks_service = true), "False NotApplied"),
         ("without a Service, a drained member serves", all(cluster(3, 3), just_drained), "True QuorumServes"),
     ] {
         let status = world.status();

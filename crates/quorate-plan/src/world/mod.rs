@@ -86,6 +86,8 @@ pub struct World {
     pub orphaned_volumes: Vec<MemberName>,
     /// The orphaned volumes whose members are known to have accepted peers in plaintext.
     pub plaintext_volumes: BTreeSet<MemberName>,
+    /// Whether the client Service could not be created, or its name is taken by another Service.
+    pub lacks_service: bool,
     /// The cluster that will replace this cluster. `None` unless a restore or recovery was requested.
     pub successor: Option<Successor>,
     /// The state of the backups, or `None` if the platform does not know it yet.

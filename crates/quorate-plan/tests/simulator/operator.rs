@@ -199,6 +199,7 @@ impl Model {
         }
         let world = World {
             orphaned_volumes: self.volumes.iter().map(|volume| volume.name.clone()).collect(),
+            lacks_service: false,
             plaintext_volumes: self.plaintext_volumes(),
             successor: None,
             old: Vec::new(),

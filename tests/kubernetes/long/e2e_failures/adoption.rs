@@ -61,6 +61,9 @@ fn a_service_of_another_owner_is_not_modified() {
         .kubectl
         .must(&["get", "service", "demo", "--output=jsonpath={.spec.ports[*].port}"], "");
     assert_eq!(ports, "80");
+    namespace.wait("demo", "the members serve, but not through the Service", |status| {
+        status.ready_members == 3 && !status.is("Available")
+    });
     namespace.kubectl.must(&["delete", "service", "demo"], "");
     namespace.wait_ready("demo", 3);
 }
