@@ -198,6 +198,7 @@ fn unreachable_members_are_not_lost_and_timestamps_use_the_local_clock() {
                     database_revision: None,
                     certificate_faults: Default::default(),
                     runs_trials: false,
+                    has_skipped_trial: false,
                     tracks_configurations: false,
                     tries_stores: false,
                     uncommitted_generation: None,

@@ -14,7 +14,8 @@ use crate::{
 
 #[test]
 fn an_unset_mode_means_plaintext_only_on_proof() {
-    let table: [(&str, &[Listen], &[Listen], bool, Source); 10] = [
+    type Case = (&'static str, &'static [Listen], &'static [Listen], bool, Source);
+    let table: [Case; 10] = [
         ("no member is left of a cluster with TLS", &[], &[], false, Source::Managed),
         ("no member is left of a cluster without TLS", &[], &[], true, Source::None),
         ("members of an earlier release, which has no record", &[Plain, Plain], &[], false, Source::None),
