@@ -141,7 +141,7 @@ mutations! {
     /// A member that does not respond makes the cluster look like a plaintext cluster.
     TlsFromResponses: "security weakens only if the spec says so", 1;
     /// No member is recreated while there is no quorum.
-    OutageWaitedOut: "a correct spec ends an outage within two minutes", 2;
+    OutageWaitedOut: "a correct spec ends an outage within two minutes", 1;
     /// Every Pod looks ready.
     UnreadyPodsUnseen: "Available means that a client can be served", 3;
 }
