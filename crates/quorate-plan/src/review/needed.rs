@@ -14,7 +14,9 @@ use crate::{
     evidence,
     name::MemberName,
     space,
-    world::{Blocker, Candidate, CandidateFailure, Incarnation, Process, TrialError, World, waited},
+    world::{
+        Blocker, Candidate, CandidateFailure, Incarnation, Membership, Process, TrialError, World, waited,
+    },
 };
 
 /// After this many exits in a row, a member leaves a configuration that has served for one that has been rejected. With
@@ -54,7 +56,8 @@ pub(super) fn review(world: &World, failure: &CandidateFailure, now: Timestamp) 
             continue;
         }
 
-        if !may_need_candidate(world, member, now) {
+        let is_about_to_be_discarded = was_listed && is_removed(world, member);
+        if !is_about_to_be_discarded && !may_need_candidate(world, member, now) {
             continue;
         }
         if !was_listed && fails_at_once(world, member, now) && waited(failure.at, now) < BLOCKED_PAUSE {
@@ -95,6 +98,16 @@ fn fails_at_once(world: &World, member: &Incarnation, now: Timestamp) -> bool {
 /// Returns whether a member was reserved for an earlier edit. Its failure says nothing about the known-good configuration.
 fn is_reserved_for_other_edit(world: &World, member: &Incarnation) -> bool {
     member.admission.is_none() && known_good(world).is_some_and(|known_good| known_good.pod != member.pod)
+}
+
+/// Returns whether etcd has confirmed that a member is no longer in the cluster.
+fn is_removed(world: &World, member: &Incarnation) -> bool {
+    let Membership::Known(list) = &world.membership else {
+        return false;
+    };
+
+    let is_listed = list.iter().any(|listed| member.is_at(&listed.peer_urls));
+    is_admitted(world, member) && !is_listed
 }
 
 fn is_admitted(world: &World, member: &Incarnation) -> bool {
