@@ -53,7 +53,7 @@ impl Model {
             || (!member.joined && self.startup_error(member).is_some())
     }
 
-    /// Returns whether a member crash loops, cannot start, has not joined in time or gets no clients.
+    /// Returns whether a member crash loops, cannot start, has failed to join or gets no clients.
     /// A single exit is not enough.
     pub fn is_failing(&self, member: &SimMember) -> bool {
         let is_down = match member.process {
@@ -63,10 +63,10 @@ impl Model {
         };
         let is_pod_stuck = self.unready(member).is_some_and(|since| self.now - since >= POD_START_LIMIT);
         let has_never_voted = member.admission.is_some() && member.healthy_at == 0;
-        let is_overdue =
-            has_never_voted && self.now - member.created >= self.policy.learner.as_millis() as i64;
+        let is_overdue = self.now - member.created >= self.policy.learner.as_millis() as i64;
+        let has_failed_to_join = has_never_voted && (is_overdue || member.lost());
 
-        is_down || is_pod_stuck || is_overdue || member.is_closed()
+        is_down || is_pod_stuck || has_failed_to_join || member.is_closed()
     }
 
     /// Returns whether a new member fails, or has failed, so that the next one may get another configuration.

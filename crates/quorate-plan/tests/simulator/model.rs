@@ -333,6 +333,7 @@ impl Model {
             misplaced: (member.storage != self.storage).then(|| "its volume is another one".into()),
             shrinks_to: None,
             keeps_address: false,
+            awaits_probe: false,
             awaits_service: false,
             active_peers: None,
             on_cloud_node: false,

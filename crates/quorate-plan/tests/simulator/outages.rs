@@ -510,6 +510,23 @@ fn a_reservation_from_an_earlier_edit_does_not_hold_up_a_repair() {
 }
 
 #[test]
+fn a_repair_gets_the_spec_when_new_members_fail_without_it() {
+    some_seeds("a_repair_gets", DIRECTED_SEEDS, |model| {
+        model.configurations.trials_run_etcd = false;
+        let mut run = Run::on_any_platform(model)?;
+        run.model.break_options(options(1));
+        run.edit_options(options(1));
+        run.wait(5 * MINUTE)?;
+
+        run.model.empty(0);
+        run.model.break_options(options(0));
+        run.wait(10_000)?;
+        run.repair_spec();
+        run.converge()
+    });
+}
+
+#[test]
 fn an_evicted_member_does_not_wait_for_a_backoff() {
     some_seeds("an_evicted_member", DIRECTED_SEEDS, |model| {
         let mut run = select_pool_early(model)?;

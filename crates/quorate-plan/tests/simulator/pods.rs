@@ -101,6 +101,7 @@ impl Model {
 
         member.unready_since = Some(at(unready_since));
         member.closed = is_closed.then(|| "its Pod is not ready".into());
+        member.awaits_probe = is_closed && !pod.has_failing_sidecar();
         member.returned = member.returned.max(pod.opened.map(|_| at(self.now)));
         member
     }
