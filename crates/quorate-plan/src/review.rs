@@ -193,7 +193,10 @@ fn trial_failure(world: &World, member: &Incarnation, now: Timestamp) -> Option<
     let control = Change::Restart(for_restart(world, member, member.configuration()));
     match world.trials.result(&member.name, &control) {
         None => obstacles::trial(world, member, control).map(Review::Try),
-        Some(Ok(())) => Some(reject(world, FailureKind::Trial, member, message.clone(), now)),
+        // Without room for a second etcd, both trials have run only the remaining checks.
+        Some(Ok(()) | Err(TrialError::Skipped)) => {
+            Some(reject(world, FailureKind::Trial, member, message.clone(), now))
+        }
         Some(Err(_)) => None,
     }
 }

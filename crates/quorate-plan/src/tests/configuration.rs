@@ -173,6 +173,9 @@ fn a_skipped_trial_holds_up_no_edit_and_lifts_no_rejection() {
     const IS_SKIPPED: Outcome = |_| Err(TrialError::Skipped);
     assert_eq!(edited(cluster(3, 5), IS_SKIPPED).template().options.snapshot_count, EDITED);
 
+    let only_parses: Outcome = |config| EDIT_FAILS(config).and(Err(TrialError::Skipped));
+    assert!(configuration::is_rejected(&edited(cluster(3, 3), only_parses)));
+
     let retried = reviewed_after(3600, edited(cluster(3, 3), EDIT_FAILS), IS_SKIPPED);
     assert!(configuration::is_rejected(&retried));
     assert_eq!(retried.decide().steps(), []);
