@@ -5,7 +5,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use crate::{
-    quota,
+    maintenance::nearly_reaches_quota,
     world::{Incarnation, Report, World, waited},
 };
 
@@ -61,5 +61,5 @@ pub(crate) fn unused_percent(report: &Report) -> i64 {
 
 /// Returns whether the database file has reached 90% of the member's quota.
 pub(crate) fn is_near_quota(member: &Incarnation, report: &Report) -> bool {
-    quota::is_nearly_reached(&member.options, report.db_size)
+    nearly_reaches_quota(&member.options, report.db_size)
 }

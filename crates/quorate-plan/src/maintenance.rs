@@ -85,6 +85,11 @@ pub fn quota(options: &EtcdOptions) -> Option<i64> {
     }
 }
 
+/// Returns whether a database of this size has reached 90% of the quota in `options`.
+pub(crate) fn nearly_reaches_quota(options: &EtcdOptions, database_size: i64) -> bool {
+    quota(options).is_some_and(|quota| database_size >= quota / 10 * 9)
+}
+
 impl Findings {
     /// Postpones the defragmentation of a member that is due and has been sending a snapshot since `since`.
     /// etcd would wait for the snapshot while it holds all locks, and the member would respond to nothing.

@@ -2,20 +2,15 @@
 //! because it runs on an empty database.
 
 use crate::{
-    maintenance::quota,
+    maintenance::{nearly_reaches_quota, quota},
     options::EtcdOptions,
     status::amount,
     world::{Incarnation, ProblemKind, SpecProblem, World},
 };
 
-/// Returns whether a database of this size has reached 90% of the quota in `options`.
-pub(crate) fn is_nearly_reached(options: &EtcdOptions, database_size: i64) -> bool {
-    quota(options).is_some_and(|quota| database_size >= quota / 10 * 9)
-}
-
 /// Returns why a database of this size must not be handed to members with these options.
 pub fn refusal(options: &EtcdOptions, database_size: i64) -> Option<String> {
-    if !is_nearly_reached(options, database_size) {
+    if !nearly_reaches_quota(options, database_size) {
         return None;
     }
 

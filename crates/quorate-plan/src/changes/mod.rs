@@ -2,6 +2,7 @@
 
 pub mod admission;
 pub mod departure;
+pub mod first_certificates;
 pub mod in_place;
 pub mod initial_members;
 pub mod learners;

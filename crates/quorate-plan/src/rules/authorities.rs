@@ -15,11 +15,11 @@ use jiff::Timestamp;
 use crate::{
     auth::{AuthChange, CLIENT, ROOT, role_of},
     certificates::{Authority, CaChange, Certificates, Source, awaited, renewal},
-    changes::template,
+    changes::{first_certificates, template},
     decision::{Decision, Operation, OperationKind, RECHECK_INTERVAL, WaitingOn},
     step::Step,
     transport::{Listen, Side},
-    trust::{obstacle, trust},
+    trust::obstacle,
     view::View,
     world::{Incarnation, World, waited},
 };
@@ -31,31 +31,7 @@ pub fn first(world: &World, _: Timestamp) -> Option<Decision> {
         return None;
     }
 
-    for_initial_members(world, Operation::on_cluster(OperationKind::Bootstrap))
-}
-
-/// Like [`first`], as a part of `operation`.
-pub fn for_initial_members(world: &World, operation: Operation) -> Option<Decision> {
-    if let Some(reason) = &world.desired.awaited_credentials {
-        let reason = format!("waiting for the credentials in the backup: {reason}");
-        return Some(Decision::wait(WaitingOn::Restore, operation, reason));
-    }
-
-    let missing: Vec<_> = Side::ALL.into_iter().filter(|side| can_create_first(world, *side)).collect();
-    if !missing.is_empty() {
-        let names: Vec<_> = missing.iter().map(|side| side.name()).collect();
-        let steps = missing.into_iter().map(|side| Step::AddAuthority { side }).collect();
-        let reason = format!("creating the {} CA", names.join(" CA and the "));
-        return Some(Decision::act(operation, steps, reason));
-    }
-
-    if !world.incarnations.is_empty() {
-        return None;
-    }
-
-    let obstacle = Side::ALL.into_iter().find_map(|side| obstacle(world, side))?;
-    let reason = format!("cannot create members yet: {}", obstacle.message);
-    Some(Decision::wait(WaitingOn::Certificates, operation, reason))
+    first_certificates::prepare(world, Operation::on_cluster(OperationKind::Bootstrap))
 }
 
 /// Returns the next step that changes a CA. Such steps are never disruptive.
@@ -73,7 +49,7 @@ fn decide(view: &View<'_>) -> impl Iterator<Item = Decision> {
 }
 
 fn decide_side(view: &View<'_>, side: Side) -> Option<Decision> {
-    if can_create_first(view.world, side) {
+    if first_certificates::can_create_first(view.world, side) {
         let reason = format!("creating the {side} CA");
         return Some(step(Step::AddAuthority { side }, reason));
     }
@@ -281,16 +257,6 @@ fn has_open_request(world: &World, newest: &Authority, now: Timestamp) -> bool {
     // Certificates have a resolution of one second, so a CA created in the same second satisfies the request.
     // A CA dated in the future satisfies no request.
     newest.since.as_second() < requested_at.as_second() || newest.since > now
-}
-
-/// Returns whether the first CA of `side` can be created. If members trust a CA that was lost, no running
-/// member would trust a new CA.
-fn can_create_first(world: &World, side: Side) -> bool {
-    let certificates = world.certificates.get(side);
-    *world.desired.tls.get(side) == Source::Managed
-        && certificates.problem.is_none()
-        && certificates.authorities.is_empty()
-        && trust(world, side).is_empty()
 }
 
 /// Returns a holder whose certificate is missing or comes from an old CA.

@@ -6,9 +6,8 @@
 
 use jiff::Timestamp;
 
-use super::authorities;
 use crate::{
-    changes::{initial_members::reserve_all, start},
+    changes::{first_certificates, initial_members::reserve_all, start},
     configuration,
     decision::{Decision, Operation, OperationKind, RECHECK_INTERVAL, WaitingOn},
     restore::{self, Next, Withdrawal},
@@ -59,7 +58,7 @@ pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
 
     let Some(member) = member else {
         if world.incarnations.is_empty()
-            && let Some(decision) = authorities::for_initial_members(world, operation())
+            && let Some(decision) = first_certificates::prepare(world, operation())
         {
             return Some(decision);
         }
