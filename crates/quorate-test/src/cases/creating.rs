@@ -49,7 +49,7 @@ pub fn creating(cases: &mut Vec<Case>) {
         create(&format!("{{size: 3, version: {version}}}"), Refused("3.5, 3.6 and 3.7"));
     }
     create("{size: 3, version: 3.6.1234567890123}", Malformed("a version must be at most 16 characters"));
-    create("{size: 3, version: 3.6}", Malformed("write it in quotes, \"3.6\""));
+    create("{size: 3, version: 3.6}", Malformed("use a full version such as 3.6."));
 
     for window in ["1s", "90s", "10m", "999h"] {
         create(&format!("{{size: 3, tls: {{rotationWindow: {window}}}}}"), Accepted);
