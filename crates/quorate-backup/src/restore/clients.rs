@@ -135,6 +135,10 @@ impl ClientAccess {
                 "users",
                 "authentication is enabled, although it was disabled in the backup".to_owned(),
             ));
+        } else if self.required_auth.is_some() {
+            let note = "authentication is DISABLED, as in the backup, because Quorate has no usable admin password; \
+                        enable it again before clients connect";
+            notes.push(("users", note.to_owned()));
         }
 
         let has_password_clients = self.uses_passwords || (is_enabled && has_passwords);
