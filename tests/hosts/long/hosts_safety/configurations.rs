@@ -168,12 +168,10 @@ fn an_edit_repairs_failing_members_without_a_leading_agent() {
     hosts.etcdctl(&["put", "key", "kept"]);
     break_members(&hosts);
 
-    // An edit that fails too reaches one member, which returns.
+    // An edit that fails too reaches every failing member, and each of them returns.
     assert_refused(&up(&hosts, &spec("member"), 1), 5, "the agents have stored the spec");
-    hosts.wait_on(1, "grep -q 'recreated member' /var/log/quorate.log");
-    hosts.wait_on(1, "grep -q 'to the known-good configuration' /var/log/quorate.log");
-    let second_repair = hosts.sh(1, "grep 'recreated member' /var/log/quorate.log | sed -n 2p");
-    assert_contains_all(&second_repair, &["to the known-good configuration"]);
+    let returned = "grep -o 'returning [^ ]* to the known-good' /var/log/quorate.log | sort -u | wc -l";
+    hosts.wait_on(1, &format!("[ $({returned}) = 3 ]"));
     (2..=3).for_each(|host| _ = hosts.sh(host, "! grep 'recreated member' /var/log/quorate.log"));
 
     assert_refused(&up(&hosts, &format!("size: 3, {UNKNOWN_FLAG}"), 180), 1, ETCD_ERROR);
