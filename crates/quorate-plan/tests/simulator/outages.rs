@@ -1,4 +1,4 @@
-//! Changes the environment and the spec for good, at random and in directed runs. Nothing is put back unless a run
+//! Makes lasting changes to the environment and the spec, at random and in directed runs. Nothing is put back unless a run
 //! says so, and the invariants of all other seeds apply too.
 
 use quorate_plan::{
