@@ -5,9 +5,9 @@
 use std::path::{Path, PathBuf};
 
 use quorate_api::{API_VERSION, KIND, defaults_among, manifest::Manifest};
-use quorate_hosts::process::{
-    binaries::Binaries, cluster_dir::ClusterDir, lock::Lock, manifest::follow_in, owner, setup,
-    state::RecordFile,
+use quorate_hosts::{
+    local::{manifest::follow_in, owner, setup},
+    supervisor::{binaries::Binaries, cluster_dir::ClusterDir, lock::Lock, state::RecordFile},
 };
 use quorate_util::files;
 use serde_json::json;

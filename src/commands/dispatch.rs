@@ -5,7 +5,7 @@ mod backup;
 use std::{env::args_os, path::Path, process};
 
 use clap::CommandFactory;
-use quorate_hosts::{hosts::admin::Admin, process::cluster_dir::ClusterDir};
+use quorate_hosts::{hosts::admin::Admin, supervisor::cluster_dir::ClusterDir};
 use quorate_plan::{ClusterSize, MemberName, join::JoinRequest, status::ClusterStatus};
 use quorate_telemetry::logs::LogFormat;
 

@@ -5,13 +5,16 @@
 use std::{ops::ControlFlow, time::Duration};
 
 use jiff::Timestamp;
-use quorate_hosts::process::{
-    Members,
-    binaries::Binaries,
-    cluster_dir::ClusterDir,
-    lock::{Lock, LockError},
-    requests, restore, setup,
-    state::RecordFile,
+use quorate_hosts::{
+    local::{restore, setup},
+    supervisor::{
+        Members,
+        binaries::Binaries,
+        cluster_dir::ClusterDir,
+        lock::{Lock, LockError},
+        requests,
+        state::RecordFile,
+    },
 };
 use quorate_util::files::{self, FileError};
 

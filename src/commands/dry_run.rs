@@ -1,7 +1,7 @@
 //! The checks of `quorate up --dry-run` that stand in for the reconciler.
 
 use quorate_api::validate;
-use quorate_hosts::process::state::RecordFile;
+use quorate_hosts::supervisor::state::RecordFile;
 use quorate_member as member;
 use quorate_plan::{Desired, ProblemKind, World, quota};
 

@@ -5,7 +5,7 @@ use std::{
     io::{self, Write},
 };
 
-use quorate_hosts::{hosts::HostsError, process::cluster_dir::ClusterDir, restorer::RestorerError};
+use quorate_hosts::{hosts::HostsError, restorer::RestorerError, supervisor::cluster_dir::ClusterDir};
 use quorate_join::JoinError;
 use quorate_kubernetes::admin::AdminError;
 use quorate_plan::{TrialError, restore::Refusal};

@@ -10,7 +10,7 @@ use quorate_hosts::{
         admin::Admin,
         host_dir::{AGENT, ETCD_BINARY_DIR},
     },
-    process::{cluster_dir::ClusterDir, tls::read_authorities},
+    supervisor::{cluster_dir::ClusterDir, tls::read_authorities},
 };
 use quorate_join::authority_files;
 use quorate_pki::{Authorities, Password};

@@ -1,7 +1,7 @@
 //! The inspection with which `quorate up` starts a migration.
 
 use quorate_api::manifest::Manifest;
-use quorate_hosts::process::{cluster_dir::ClusterDir, tls::ensure_password};
+use quorate_hosts::supervisor::{cluster_dir::ClusterDir, tls::ensure_password};
 use quorate_join::{Access, Inspection, Joiner};
 
 use super::exit::CommandError;

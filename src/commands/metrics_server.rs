@@ -2,7 +2,7 @@
 
 use std::{convert::Infallible, time::Duration};
 
-use quorate_hosts::process::Failures;
+use quorate_hosts::supervisor::Failures;
 use quorate_plan::status::OptionalPart;
 use quorate_telemetry::http::{self, Monitored};
 use tokio::{net::TcpListener, time::sleep};

@@ -4,7 +4,7 @@
 
 use std::{ffi::OsString, path::Path};
 
-use quorate_hosts::{hosts::host_dir::HostDir, process::cluster_dir::ClusterDir};
+use quorate_hosts::{hosts::host_dir::HostDir, supervisor::cluster_dir::ClusterDir};
 use quorate_util::subprocess::quoted;
 
 use super::cluster_dir::is_unused;

@@ -6,9 +6,9 @@ use std::{
     path::Path,
 };
 
-use quorate_hosts::process::{
-    restore::clear_abandoned,
-    work_dir::{WorkDir, clear_scratch},
+use quorate_hosts::{
+    local::restore::clear_abandoned,
+    supervisor::work_dir::{WorkDir, clear_scratch},
 };
 use uuid::Uuid;
 

@@ -6,7 +6,10 @@ use std::io::stdout;
 
 use indicatif::HumanBytes;
 use jiff::Timestamp;
-use quorate_hosts::process::{cluster_dir::ClusterDir, heartbeat, lock::Lock};
+use quorate_hosts::{
+    local::heartbeat,
+    supervisor::{cluster_dir::ClusterDir, lock::Lock},
+};
 use quorate_plan::{
     backups::Restorable,
     status::{

@@ -11,7 +11,7 @@ use clap::{
 };
 use quorate_hosts::{
     hosts::host_dir::{AGENT, HostDir},
-    process::cluster_dir::ClusterDir,
+    supervisor::cluster_dir::ClusterDir,
 };
 use quorate_kubernetes::admin::{Connection, Server};
 

@@ -5,20 +5,19 @@ use std::{io::IsTerminal, net::SocketAddr, sync::Arc};
 use futures::future::OptionFuture;
 use quorate_api::{defaults_among, manifest::Manifest, validate};
 use quorate_hosts::{
-    daemon::{self, Update},
     hosts::changes,
-    process::{
+    local::{
         ProcessPlatform,
-        binaries::Binaries,
-        cluster_dir::ClusterDir,
-        first_member::try_spec,
-        logins::Logins,
+        daemon::{self, Update},
         manifest::follow_in,
         restore::{clear_abandoned, observe},
         setup,
-        state::RecordFile,
     },
     restorer::{Purpose, local::Cluster},
+    supervisor::{
+        binaries::Binaries, cluster_dir::ClusterDir, first_member::try_spec, logins::Logins,
+        state::RecordFile,
+    },
 };
 use quorate_pki::Password;
 use quorate_plan::Record;

@@ -6,12 +6,12 @@ use quorate_api::{BackupStore, EtcdBackupSpec};
 use quorate_backup::{OnProgress, Outcome, Protection};
 use quorate_engine::compat::Observed;
 use quorate_hosts::{
+    access, backups,
     hosts::{
-        HostsError, access,
+        HostsError,
         admin::{self, Admin},
-        backups,
     },
-    process::{backups::BackupsFile, cluster_dir::ClusterDir, state::RecordFile},
+    supervisor::{backups::BackupsFile, cluster_dir::ClusterDir, state::RecordFile},
 };
 use quorate_plan::{
     backups::StoreCheck,

@@ -3,7 +3,7 @@
 use std::{error::Error, sync::Arc, time::Duration};
 
 use quorate_engine::{self as engine, compat::Observed};
-use quorate_hosts::process::{ProcessError, ProcessPlatform};
+use quorate_hosts::{local::ProcessPlatform, supervisor::ProcessError};
 use quorate_kubernetes::platform::cluster::KubernetesPlatform;
 use quorate_pki::Password;
 use quorate_plan::{

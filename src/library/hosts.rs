@@ -23,7 +23,7 @@ pub mod agent {
 /// Backups in local mode and on hosts, on request and as `spec.backup` defines them.
 pub mod backups {
     pub use crate::compat::hosts::{BackupAccess, back_up, check};
-    pub use quorate_hosts::hosts::backups::store_url;
+    pub use quorate_hosts::backups::store_url;
 }
 
 /// Compares a manifest with the cluster that it is applied to.

@@ -2,7 +2,7 @@
 
 use std::{fs, process::Command, time::Duration};
 
-use quorate_hosts::process::{cluster_dir::ClusterDir, lock::Lock};
+use quorate_hosts::supervisor::{cluster_dir::ClusterDir, lock::Lock};
 use quorate_plan::version::Minor;
 use quorate_test::{
     etcd::binary,

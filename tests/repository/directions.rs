@@ -21,6 +21,17 @@ const KUBERNETES: &[&[&str]] = &[
     &["error", "labels"],
 ];
 
+/// The layers of `quorate-hosts`. Local mode and the hosts share a layer, so neither may use the other.
+const HOSTS: &[&[&str]] = &[
+    &["compat"],
+    &["restorer"],
+    &["hosts", "local"],
+    &["backups"],
+    &["access"],
+    &["error"],
+    &["supervisor", "test_timers"],
+];
+
 /// Returns every crate-local path in the source of a module, from the root of the crate.
 fn paths(source: &str, module: &[String]) -> Vec<Vec<String>> {
     let resolve = |path: Vec<String>| {
@@ -60,18 +71,29 @@ fn dependencies(root: &Path, dir: &str) -> BTreeMap<String, BTreeSet<String>> {
     found
 }
 
-#[test]
-fn the_modules_of_kubernetes_use_only_those_below_them() {
+fn assert_layered(root: &str, layers: &[&[&str]]) {
     let layer = |module: &str| {
-        let layer = KUBERNETES.iter().position(|layer| layer.contains(&module));
+        let layer = layers.iter().position(|layer| layer.contains(&module));
         layer.unwrap_or_else(|| panic!("add the module {module} to a layer in this file"))
     };
-    let found = dependencies(&tree::path("crates/quorate-kubernetes/src"), "");
-    assert!(found.contains_key("controllers"), "{found:?}");
+
+    let found = dependencies(&tree::path(root), "");
+    assert!(!found.is_empty(), "{root} has no dependencies");
     for (from, used) in &found {
-        used.iter()
-            .for_each(|to| assert!(layer(from) < layer(to), "{from} must not use {to}"));
+        for to in used {
+            assert!(layer(from) < layer(to), "{from} must not use {to}");
+        }
     }
+}
+
+#[test]
+fn the_modules_of_kubernetes_use_only_those_below_them() {
+    assert_layered("crates/quorate-kubernetes/src", KUBERNETES);
+}
+
+#[test]
+fn local_mode_and_the_hosts_use_only_what_they_share() {
+    assert_layered("crates/quorate-hosts/src", HOSTS);
 }
 
 #[test]

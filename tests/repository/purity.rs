@@ -88,7 +88,8 @@ fn clippy_rejects_hidden_errors_where_members_are_observed() {
         ("Result::unwrap_or_default", "_ = std::fs::read(\"a\").unwrap_or_default();"),
     ];
     for module in [
-        "crates/quorate-hosts/src/process/mod.rs",
+        "crates/quorate-hosts/src/local/mod.rs",
+        "crates/quorate-hosts/src/supervisor/mod.rs",
         "crates/quorate-hosts/src/restorer/local.rs",
         "crates/quorate-member/src/data.rs",
         "src/commands/cluster_dir.rs",

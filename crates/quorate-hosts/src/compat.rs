@@ -19,7 +19,8 @@ use crate::{
         admin::{self, Admin},
         stored_state::{Replica, StoredState},
     },
-    process::{self, ProcessError, ProcessPlatform},
+    local::{self, ProcessPlatform},
+    supervisor::ProcessError,
 };
 
 impl StoredState {
@@ -78,7 +79,7 @@ impl ProcessPlatform {
     /// # Errors
     /// Returns an error if the cluster's directory cannot be read.
     pub fn probe(&self) -> Result<UnnamedObserved, ProcessError> {
-        Ok((&process::probe(self)?).into())
+        Ok((&local::probe(self)?).into())
     }
 
     /// Observes the cluster without changing it.
@@ -86,11 +87,11 @@ impl ProcessPlatform {
     /// # Errors
     /// Returns an error if the cluster's directory cannot be read.
     pub fn glance(&self) -> Result<Observed, ProcessError> {
-        Ok((&process::probe(self)?).into())
+        Ok((&local::probe(self)?).into())
     }
 }
 
 /// Returns `spec.tls.rotationWindow`, for the released `Platform` trait.
 pub fn rotation_window(platform: &ProcessPlatform) -> Option<Duration> {
-    process::probe(platform).ok()?.desired.rotation_window
+    local::probe(platform).ok()?.desired.rotation_window
 }

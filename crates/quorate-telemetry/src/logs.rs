@@ -180,10 +180,18 @@ fn with_crate_name(directive: &str) -> String {
     };
     match path.split([':', '=', '[']).next() {
         Some("cli") => directive.to_owned(),
-        Some("hosts" | "process") => format!("quorate_hosts::{path}"),
+        Some("hosts") => in_hosts_crate(path, "hosts", ["hosts", "backups"]),
+        Some("process") => in_hosts_crate(path, "process", ["local", "supervisor"]),
         Some("files" | "programs" | "shutdown" | "yaml") => format!("quorate_util::{path}"),
         _ => format!("quorate_{path}"),
     }
+}
+
+/// Repeats a directive for each module of `quorate_hosts` that implements the `public` module.
+fn in_hosts_crate(directive: &str, public: &str, modules: [&str; 2]) -> String {
+    modules
+        .map(|module| format!("quorate_hosts::{}", directive.replacen(public, module, 1)))
+        .join(",")
 }
 
 #[cfg(test)]
@@ -213,7 +221,7 @@ mod tests {
     fn public_module_paths_select_the_logs_of_their_crates() {
         for (requested, effective) in [
             ("info, quorate::engine::act=debug", "info,quorate_engine::act=debug"),
-            ("quorate::process=trace", "quorate_hosts::process=trace"),
+            ("quorate::process=trace", "quorate_hosts::local=trace,quorate_hosts::supervisor=trace"),
             ("quorate::cli=debug,quorate=info,kube=warn", "quorate::cli=debug,quorate=info,kube=warn"),
         ] {
             assert!(directives(requested).starts_with(effective), "{}", directives(requested));

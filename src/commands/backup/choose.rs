@@ -5,7 +5,7 @@ use quorate_api::{BackupPolicy, BackupStore};
 use quorate_backup::{
     ChooseError, choose_timeline, layout::Owner, newest_timeline, pod, store::Store, timeline::TimelineId,
 };
-use quorate_hosts::hosts::{access::ClusterAccess, backups::reachable_url};
+use quorate_hosts::{access::ClusterAccess, backups::reachable_url};
 use quorate_plan::ClusterId;
 
 use super::store::StoreArgs;

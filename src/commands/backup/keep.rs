@@ -9,7 +9,7 @@ use quorate_backup::{
     store::Store,
     timeline::{Hold, Selection},
 };
-use quorate_hosts::hosts::{access::ClusterAccess, backups::reachable_url};
+use quorate_hosts::{access::ClusterAccess, backups::reachable_url};
 use quorate_plan::ClusterId;
 
 use super::{

@@ -11,7 +11,7 @@ use quorate_backup::{
     store::Store,
     timeline::{Backup, Point, Selection, StoredTimeline, route},
 };
-use quorate_hosts::hosts::{access::ClusterAccess, backups::reachable_url};
+use quorate_hosts::{access::ClusterAccess, backups::reachable_url};
 use quorate_plan::status::amount;
 use serde::{Deserialize, Serialize};
 use serde_json::json;

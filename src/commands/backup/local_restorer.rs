@@ -5,15 +5,13 @@ use std::{ops::ControlFlow, path::Path, time::Duration};
 use quorate_api::{BackupSource, manifest::Manifest};
 use quorate_backup::{Origin, Restored, survivors::Survivors};
 use quorate_hosts::{
-    hosts::access::ClusterAccess,
-    process::{
-        ProcessError, cluster_dir::ClusterDir, handover::Answer, lock::Lock, manifest::follow_in,
-        state::RecordFile, work_dir::WorkDir,
-    },
+    access::ClusterAccess,
+    local::{handover::Answer, manifest::follow_in},
     restorer::{
         Purpose,
         local::{Cluster, DEFAULT_PORT, Data, Loaded, last_revision},
     },
+    supervisor::{ProcessError, cluster_dir::ClusterDir, lock::Lock, state::RecordFile, work_dir::WorkDir},
 };
 use quorate_plan::status::ConditionType;
 use quorate_util::{files, subprocess::quoted};

@@ -301,7 +301,7 @@ pub fn request(
     let at = from.at.as_deref().map(|at| target::parse(at, Timestamp::now())).transpose();
     let source = Source {
         own: name.to_owned(),
-        url: quorate_hosts::hosts::backups::store_url(&from.store)?,
+        url: quorate_hosts::backups::store_url(&from.store)?,
         cluster: from.cluster.clone(),
         at: at.map_err(CommandError::failed)?.flatten(),
         seen,

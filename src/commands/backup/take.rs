@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use jiff::Timestamp;
 use quorate_api::{BackupPolicy, EtcdBackupSpec};
 use quorate_backup::{Outcome, schedule};
-use quorate_hosts::hosts::backups::{BackupAccess, back_up};
+use quorate_hosts::backups::{BackupAccess, back_up};
 use quorate_plan::status::amount;
 use serde::Serialize;
 

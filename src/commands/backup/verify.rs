@@ -14,9 +14,7 @@ use quorate_backup::{
     timeline::{Backup, Selection, StoredTimeline, TimelineId, check_version},
 };
 use quorate_hosts::{
-    hosts::{access::ClusterAccess, backups::reachable_url},
-    process::binaries::Binaries,
-    restorer::desired_version,
+    access::ClusterAccess, backups::reachable_url, restorer::desired_version, supervisor::binaries::Binaries,
 };
 use quorate_plan::ClusterId;
 use serde::{Deserialize, Serialize};

@@ -2,11 +2,9 @@
 
 use quorate_engine::Observed;
 use quorate_hosts::{
-    hosts::{
-        access::ClusterAccess,
-        admin::{self, Admin},
-    },
-    process::{Members, binaries::Binaries, cluster_dir::ClusterDir},
+    access::ClusterAccess,
+    hosts::admin::{self, Admin},
+    supervisor::{Members, binaries::Binaries, cluster_dir::ClusterDir},
 };
 use quorate_plan::{Incarnation, status::Status};
 use quorate_util::files;

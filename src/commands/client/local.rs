@@ -6,8 +6,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use jiff::Timestamp;
 use quorate_api::manifest;
-use quorate_hosts::process::{
-    cluster_dir::ClusterDir, heartbeat, lock::Lock, manifest::follow_in, requests, state::RecordFile,
+use quorate_hosts::{
+    local::{heartbeat, manifest::follow_in},
+    supervisor::{cluster_dir::ClusterDir, lock::Lock, requests, state::RecordFile},
 };
 use quorate_plan::{
     MemberName, Policy,

@@ -20,7 +20,7 @@ use quorate_hosts::{
         agent::Agent,
         host_dir::{AGENT, ETCD_BINARY_DIR, HostDir},
     },
-    process::{Members, binaries::Binaries, cluster_dir::ClusterDir},
+    supervisor::{Members, binaries::Binaries, cluster_dir::ClusterDir},
 };
 use quorate_telemetry::{
     http::Monitored,

@@ -21,11 +21,11 @@ use quorate_hosts::{
         own_ca::{NewCas, check_issuers},
         stored_state::{HostEntry, Replica, StoredState},
     },
-    process::{logins::Logins, state::RecordFile, tls::ensure_password},
     restorer::{
         Purpose,
         on_hosts::{Cluster, Data, binaries},
     },
+    supervisor::{logins::Logins, state::RecordFile, tls::ensure_password},
 };
 use quorate_join::Access;
 use quorate_pki::Password;

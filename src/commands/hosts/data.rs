@@ -6,11 +6,11 @@ use quorate_api::BackupSource;
 use quorate_backup::survivors::Survivors;
 use quorate_hosts::{
     hosts::admin::Admin,
-    process::state::RecordFile,
     restorer::{
         Purpose,
         on_hosts::{Cluster, Data},
     },
+    supervisor::state::RecordFile,
 };
 
 use crate::commands::{

@@ -7,7 +7,7 @@ use quorate_hosts::{
         admin::{Admin, Installation, setup::Inspected},
         host_dir::HostDir,
     },
-    process::cluster_dir::ClusterDir,
+    supervisor::cluster_dir::ClusterDir,
 };
 use quorate_util::files;
 

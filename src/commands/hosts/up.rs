@@ -11,13 +11,13 @@ use quorate_api::{
 };
 use quorate_backup::schedule;
 use quorate_hosts::{
-    daemon::EtcdctlAccess,
     hosts::{
         admin::{self, Admin, Survey, setup::Inspected},
         stored_state::StoredState,
     },
-    process::logins::Logins,
+    local::daemon::EtcdctlAccess,
     restorer::{Purpose, on_hosts::Cluster},
+    supervisor::logins::Logins,
 };
 use quorate_plan::{
     Desired, ProblemKind, TrialError,

@@ -13,8 +13,8 @@ use quorate_hosts::{
         setup::Inspected,
         update::{Documents, Update, UpdateError},
     },
-    process::logins::Logins,
     restorer::on_hosts::binaries,
+    supervisor::logins::Logins,
 };
 
 use super::refused;

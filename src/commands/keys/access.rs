@@ -13,9 +13,9 @@ use quorate_backup::EtcdBinaries;
 use quorate_engine::{Clients, observe_world};
 use quorate_etcd::{MemberClient, http::Http, patient};
 use quorate_hosts::{
-    hosts::access::{ClusterAccess, check_clock},
-    process::{binaries::Binaries, work_dir::WorkDir},
+    access::{ClusterAccess, check_clock},
     restorer,
+    supervisor::{binaries::Binaries, work_dir::WorkDir},
 };
 use quorate_plan::{Policy, configuration::options_in_effect, maintenance::quota};
 

@@ -5,14 +5,14 @@ use std::path::Path;
 use futures::future::join_all;
 use quorate_etcd::http::Http;
 use quorate_hosts::{
+    access::ClusterAccess,
     hosts::{
-        access::ClusterAccess,
         admin::Admin,
         host_dir::HostDir,
         logs::{self, MemberLog},
         stored_state::HostEntry,
     },
-    process::{cluster_dir::ClusterDir, lock::Lock, state::MemberFile},
+    supervisor::{cluster_dir::ClusterDir, lock::Lock, state::MemberFile},
 };
 use quorate_plan::MemberName;
 use quorate_util::files;

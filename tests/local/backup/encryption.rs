@@ -6,7 +6,7 @@ use std::{
 };
 
 use quorate_backup::{EtcdBinaries, Identities, Origin, PastState, Source, layout::RecoveryTarget};
-use quorate_hosts::process::{cluster_dir::ClusterDir, tls::ensure_password};
+use quorate_hosts::supervisor::{cluster_dir::ClusterDir, tls::ensure_password};
 use quorate_plan::version::Minor;
 use quorate_test::{
     age::{Key, SECRET},

@@ -1,6 +1,6 @@
 //! Requests that the reconciler would not act on.
 
-use quorate_hosts::process::cluster_dir::ClusterDir;
+use quorate_hosts::supervisor::cluster_dir::ClusterDir;
 use quorate_plan::version::Minor;
 use quorate_test::{
     HANG_TIMEOUT,

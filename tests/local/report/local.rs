@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use quorate_hosts::process::state::MemberFile;
+use quorate_hosts::supervisor::state::MemberFile;
 use quorate_plan::version::Minor;
 use quorate_test::{
     HANG_TIMEOUT,

@@ -16,7 +16,10 @@ use quorate_etcd::{
     http::{Http, HttpError},
     tls_config,
 };
-use quorate_hosts::process::{ProcessPlatform, binaries::Binaries, cluster_dir::ClusterDir};
+use quorate_hosts::{
+    local::ProcessPlatform,
+    supervisor::{binaries::Binaries, cluster_dir::ClusterDir},
+};
 use quorate_pki::{Authority, Issued, Request, SecretKey};
 use quorate_plan as plan;
 use quorate_plan::{Membership, Policy, version::Minor};
@@ -115,7 +118,7 @@ fn members_are_observed_without_credentials(minor: Minor) {
         root.user_grant_role("root", "root").await.unwrap();
         root.auth_enable().await.unwrap();
 
-        let mut observed = quorate_hosts::process::probe(&platform).unwrap();
+        let mut observed = quorate_hosts::local::probe(&platform).unwrap();
         observed.credentials.peer = Some(own.into());
         let members = format!("{}/members", up.status().members[0].peer_url);
         let reported = Http::with(observed.credentials.clone()).get(&members, SECONDS(10)).await;

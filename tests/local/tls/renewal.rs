@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use jiff::Timestamp;
-use quorate_hosts::process::{cluster_dir::ClusterDir, requests};
+use quorate_hosts::supervisor::{cluster_dir::ClusterDir, requests};
 use quorate_pki::Certificate;
 use quorate_plan::{Decision, MemberName, Policy, World, version::Minor};
 use quorate_test::{

@@ -5,14 +5,16 @@ use std::path::{Path, PathBuf};
 use quorate_plan::MemberTemplate;
 use quorate_plan::status::ClusterStatus;
 
-use crate::hosts::admin::{Admin, Survey};
-use crate::hosts::agent::Agent;
-use crate::hosts::stored_state::{HostEntry, Replica, StoredState};
-use crate::hosts::{ChangeRequest, HostsError};
-use crate::process::cluster_dir::ClusterDir;
-use crate::process::state::MemberFile;
-use crate::process::work_dir::WorkDir;
-use crate::process::{ProcessError, ProcessPlatform};
+use crate::{
+    hosts::{
+        ChangeRequest, HostsError,
+        admin::{Admin, Survey},
+        agent::Agent,
+        stored_state::{HostEntry, Replica, StoredState},
+    },
+    local::ProcessPlatform,
+    supervisor::{ProcessError, cluster_dir::ClusterDir, state::MemberFile, work_dir::WorkDir},
+};
 
 impl Admin {
     #[doc(hidden)]

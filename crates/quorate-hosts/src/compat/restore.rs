@@ -9,7 +9,8 @@ use crate::{
         admin::Admin,
         stored_state::{HostEntry, Replica},
     },
-    process::{ProcessError, ProcessPlatform, state::RecordFile},
+    local::ProcessPlatform,
+    supervisor::{ProcessError, state::RecordFile},
 };
 
 impl Admin {

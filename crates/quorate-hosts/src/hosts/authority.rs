@@ -18,10 +18,8 @@ use rustls::{
     server::WebPkiClientVerifier,
 };
 
-use super::{
-    error::{HostsError, Result},
-    stored_state::StoredState,
-};
+use super::stored_state::StoredState;
+use crate::error::{HostsError, Result};
 
 /// The name in every certificate.
 pub(super) const NAME: &str = "quorate-agent";

@@ -9,11 +9,11 @@ use quorate_api::{
 use quorate_plan::{MemberName, join::JoinRequest};
 use serde::{Deserialize, Serialize};
 
-use super::{
+use super::stored_state::{HostEntry, StoredState};
+use crate::{
     error::{HostsError, Result},
-    stored_state::{HostEntry, StoredState},
+    supervisor::{backups::BackupsFile, spec::follow_extended},
 };
-use crate::process::{backups::BackupsFile, manifest::follow_extended};
 
 /// A request to change the cluster state.
 #[derive(Debug, Clone, Serialize, Deserialize)]

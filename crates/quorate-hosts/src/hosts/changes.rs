@@ -16,7 +16,7 @@ use quorate_plan::{EtcdVersion, Side, quorum};
 use serde_json::Value;
 
 use super::stored_state::StoredState;
-use crate::process::{logins::Logins, state::RecordFile};
+use crate::supervisor::{logins::Logins, state::RecordFile};
 
 /// The fields whose values are not printed, because they may hold secrets.
 const HIDDEN: [&str; 3] = ["spec.etcd.extraEnv", "spec.podTemplate", "spec.backup.podTemplate"];

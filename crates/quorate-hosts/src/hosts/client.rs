@@ -23,10 +23,10 @@ use tokio::time::{Instant, timeout};
 
 use super::{
     authority::{AgentAuthority, NAME},
-    error::{HostsError, Result},
     protocol::{AgentView, BODY_LIMIT, Order, PARTS, REQUESTS, Report, Request},
     stored_state::{HostEntry, Replica, StoredState, agent_port},
 };
+use crate::error::{HostsError, Result};
 
 /// How long an idle connection is kept. Shorter than the agent's own idle timeout.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);

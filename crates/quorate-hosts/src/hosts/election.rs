@@ -18,10 +18,8 @@ use quorate_etcd::{Credentials, Endpoint, Failure, Key, MemberClient, http::Http
 use quorate_plan::{ClusterId, join::LEADER};
 use rustix::time::{ClockId, clock_gettime};
 
-use super::{
-    error::{HostsError, Result},
-    stored_state::{AgentId, StoredState},
-};
+use super::stored_state::{AgentId, StoredState};
+use crate::error::{HostsError, Result};
 
 const STATE_KEY: &str = "/quorate/register";
 /// The TTL of the lease, in seconds.

@@ -11,10 +11,12 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     change_request,
-    error::{HostsError, Result},
     stored_state::{HostEntry, StoredState},
 };
-use crate::process::{logins::Logins, state::StoredRecord};
+use crate::{
+    error::{HostsError, Result},
+    supervisor::{logins::Logins, state::StoredRecord},
+};
 
 /// A request to change these settings.
 #[derive(Debug, Clone, Serialize, Deserialize)]

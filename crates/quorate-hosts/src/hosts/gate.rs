@@ -12,11 +12,11 @@ use quorate_plan::{MemberName, Policy, World, may_take_down};
 use super::{
     changes::misses_new_address,
     client::Agents,
-    error::{HostsError, Result},
     extras::drain_notice,
     observe,
     stored_state::{HostEntry, Replica, StoredState},
 };
+use crate::error::{HostsError, Result};
 
 /// Observes the hosts once without changing anything on them.
 pub(super) async fn probe(agents: &Agents, replica: &Replica) -> Result<Observed> {

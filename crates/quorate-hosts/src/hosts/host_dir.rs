@@ -21,13 +21,13 @@ use std::{
 
 use quorate_util::files::{self, FileError};
 
-use super::{
+use super::stored_state::{FORMAT, Replica};
+use crate::{
     error::Result,
-    stored_state::{FORMAT, Replica},
-};
-use crate::process::{
-    binaries::{Binaries, INSTALLED},
-    cluster_dir::ClusterDir,
+    supervisor::{
+        binaries::{Binaries, INSTALLED},
+        cluster_dir::ClusterDir,
+    },
 };
 
 /// The agent directory that `up` creates on each host.

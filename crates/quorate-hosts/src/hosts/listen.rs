@@ -15,10 +15,10 @@ use quorate_util::files::{self, FileError};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    error::Result,
     host_dir::HostDir,
     stored_state::{agent_port, network, ports},
 };
+use crate::error::Result;
 
 /// The contents of `listen.json`. Without the file, the agent listens on its standard port on all addresses.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

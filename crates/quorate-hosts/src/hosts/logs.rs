@@ -9,7 +9,7 @@ use std::{
 use quorate_util::files::FileError;
 use serde::{Deserialize, Serialize};
 
-use crate::process::cluster_dir::MemberDir;
+use crate::supervisor::cluster_dir::MemberDir;
 
 /// How many bytes are read from the end of a log. As JSON, they must fit into an agent's response.
 pub const LIMIT: usize = 1 << 20;

@@ -18,16 +18,14 @@
 //! An unreachable host is never assumed to be lost: only an administrator can remove it. The data of a
 //! removed member is moved aside, not deleted.
 
-pub mod access;
+mod access;
 pub mod admin;
 pub mod agent;
 mod authority;
-pub mod backups;
 mod change_request;
 pub mod changes;
 mod client;
 mod election;
-mod error;
 mod extras;
 mod gate;
 pub mod host_dir;
@@ -43,4 +41,5 @@ pub mod stored_state;
 #[cfg(test)]
 mod tests;
 
-pub use self::{change_request::ChangeRequest, error::HostsError};
+pub use self::change_request::ChangeRequest;
+pub use crate::error::HostsError;

@@ -21,19 +21,21 @@ use quorate_plan::{
 
 use super::{
     client::{CallError, ReportResult},
-    error::{HostsError, Result},
     extras::drain_notice,
     host_dir::AGENT,
     protocol::{MemberReport, Report},
     share::Share,
     stored_state::{HostEntry, MemberEntry, Replica, StoredState},
 };
-use crate::process::{
-    applied::{added_not_applied, not_applied, unusable_schedule},
-    backups::BackupsFile,
-    cluster_dir::ClusterDir,
-    manifest::effective_spec,
-    network::{Network, Site},
+use crate::{
+    error::{HostsError, Result},
+    supervisor::{
+        applied::{added_not_applied, not_applied, unusable_schedule},
+        backups::BackupsFile,
+        cluster_dir::ClusterDir,
+        network::{Network, Site},
+        spec::effective_spec,
+    },
 };
 
 /// Returns the credentials for connecting to the members.

@@ -15,10 +15,12 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     changes::Change,
-    error::{HostsError, Result},
     stored_state::{CaReplacement, Replica, StoredState},
 };
-use crate::process::tls::{LOOPBACK_NAMES, usages};
+use crate::{
+    error::{HostsError, Result},
+    supervisor::tls::{LOOPBACK_NAMES, usages},
+};
 
 /// The entries of [`Authorities`], with the private key.
 type CaFiles = BTreeMap<String, String>;

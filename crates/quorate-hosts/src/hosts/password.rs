@@ -14,10 +14,8 @@ use quorate_etcd::{Credentials, Login, MemberClient, http::Http};
 use quorate_pki::Password;
 use quorate_plan::transport::AuthorityId;
 
-use super::{
-    error::{HostsError, Result},
-    stored_state::{PasswordHistory, Replica, StoredState},
-};
+use super::stored_state::{PasswordHistory, Replica, StoredState};
+use crate::error::{HostsError, Result};
 
 /// How many passwords are kept. A login that tries all of them costs etcd about 100 ms for each.
 const MAX_PASSWORDS: usize = 5;

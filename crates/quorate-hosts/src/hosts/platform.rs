@@ -36,14 +36,16 @@ use super::{
     change_request::ChangeRequest,
     client::{Agents, CallError, ReportResult},
     election::{Election, Lease},
-    error::{HostsError, Result},
     extras::Amendment,
     observe,
     own_ca::NewCas,
     protocol::{Order, Report, Request, Trial},
     stored_state::{AgentId, MemberEntry, Replica, StoredState},
 };
-use crate::process::tls::UserFiles;
+use crate::{
+    error::{HostsError, Result},
+    supervisor::tls::UserFiles,
+};
 
 /// The leading agent steps down after this many consecutive observations in which it was unreachable at its
 /// own address. Otherwise no command could reach it to set the host's new address.

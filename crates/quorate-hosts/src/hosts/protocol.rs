@@ -22,7 +22,7 @@ use super::{
     own_ca::NewCas,
     stored_state::{AgentId, Replica},
 };
-use crate::process::network::Network;
+use crate::supervisor::network::Network;
 
 /// The path of a [`Request`].
 pub(super) const REQUESTS: &str = "/v1";

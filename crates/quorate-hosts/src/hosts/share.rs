@@ -6,11 +6,8 @@ use std::{collections::BTreeMap, path::Path};
 use quorate_api::BackupStore;
 use quorate_backup::store::directory_id;
 
-use super::{
-    client::ReportResult,
-    error::{HostsError, Result},
-    stored_state::StoredState,
-};
+use super::{client::ReportResult, stored_state::StoredState};
+use crate::error::{HostsError, Result};
 
 /// Returns the path of the store in `spec.backup`, if that store is a directory.
 pub(super) fn directory(state: &StoredState) -> Option<String> {

@@ -25,14 +25,16 @@ use quorate_plan::{
 use serde::{Deserialize, Serialize};
 
 pub(super) use self::uncommitted::Uncommitted;
-use super::error::{HostsError, Result};
-use crate::process::{
-    Names,
-    backups::BackupsFile,
-    logins::Logins,
-    network::{Network, Site},
-    state::{Ports, RecordFile},
-    tls::UserFiles,
+use crate::{
+    error::{HostsError, Result},
+    supervisor::{
+        Names,
+        backups::BackupsFile,
+        logins::Logins,
+        network::{Network, Site},
+        state::{Ports, RecordFile},
+        tls::UserFiles,
+    },
 };
 
 /// The format version that this release writes.

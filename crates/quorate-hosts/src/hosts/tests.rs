@@ -17,7 +17,7 @@ use super::{
     protocol::{HostReport, MemberReport, Report},
     stored_state::{AgentId, HostEntry, MemberEntry, Replica, Stamp, StoredState},
 };
-use crate::process::state::{RecordFile, Restore, StoredRecord};
+use crate::supervisor::state::{RecordFile, Restore, StoredRecord};
 
 mod passwords;
 mod requests;

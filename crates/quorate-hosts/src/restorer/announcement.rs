@@ -6,10 +6,7 @@ use quorate_backup::{Origin, announce, layout::Owner, store::Store};
 use quorate_plan::ClusterId;
 use tokio::time::timeout;
 
-use crate::{
-    hosts::{HostsError, backups::open},
-    process::state::StoredRecord,
-};
+use crate::{backups::open, hosts::HostsError, supervisor::state::StoredRecord};
 
 /// How long the command waits for the stores. A cluster that starts from a backup is down in the meantime.
 const TIMEOUT: Duration = Duration::from_secs(30);

@@ -20,14 +20,15 @@ use super::{
     Announcement, Purpose, RestorerError, Result, etcd_binaries, expected_version, load_until_switch, locate,
     newest_backup,
 };
-use crate::process::{
-    Members, ProcessError,
-    binaries::Binaries,
-    cluster_dir::ClusterDir,
-    handover::Handover,
-    restore,
-    state::{RecordFile, StoredRecord},
-    work_dir::WorkDir,
+use crate::{
+    local::{handover::Handover, restore},
+    supervisor::{
+        Members, ProcessError,
+        binaries::Binaries,
+        cluster_dir::ClusterDir,
+        state::{RecordFile, StoredRecord},
+        work_dir::WorkDir,
+    },
 };
 
 /// The first port to try if neither the user nor an existing member determines it.

@@ -21,12 +21,14 @@ use quorate_util::files::FileError;
 
 pub use self::announcement::Announcement;
 use crate::{
-    hosts::{HostsError, access::ClusterAccess, backups::check},
-    process::{
+    access::ClusterAccess,
+    backups::check,
+    hosts::HostsError,
+    local::restore::LoadError,
+    supervisor::{
         ProcessError,
         binaries::{Binaries, BinaryError},
         first_member,
-        restore::LoadError,
         state::{RecordFile, StoredRecord},
     },
 };

@@ -21,7 +21,7 @@ use crate::{
         admin::{self, Admin, History, losses},
         stored_state::{HostEntry, Replica},
     },
-    process::{binaries::Binaries, work_dir::WorkDir},
+    supervisor::{binaries::Binaries, work_dir::WorkDir},
 };
 
 /// A cluster whose data is to be replaced. Its methods fail if an agent fails, a binary is missing, or the planner

@@ -2,7 +2,7 @@
 
 use quorate_backup::{EtcdBinaries, Job, LiveCluster, layout::Owner, store::Store, timeline::Provenance};
 use quorate_etcd::{MemberClient, http::Http};
-use quorate_hosts::{hosts::access::ClusterAccess, process::cluster_dir::ClusterDir};
+use quorate_hosts::{access::ClusterAccess, supervisor::cluster_dir::ClusterDir};
 use quorate_plan::version::Minor;
 use quorate_test::{HANG_TIMEOUT, contents, in_process::runtime, output::assert_contains_all};
 

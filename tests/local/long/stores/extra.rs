@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use quorate_hosts::process::{backups::BackupsFile, cluster_dir::ClusterDir};
+use quorate_hosts::supervisor::{backups::BackupsFile, cluster_dir::ClusterDir};
 use quorate_plan::{status::ClusterStatus, version::Minor};
 use quorate_test::{
     etcd::{binary, wait_until},

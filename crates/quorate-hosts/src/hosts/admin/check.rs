@@ -9,13 +9,13 @@ use tokio::time::{Instant, sleep};
 
 use super::{Admin, POLL_INTERVAL, collect_results, install::Installation};
 use crate::{
+    error::{HostsError, Result},
     hosts::{
         changes::added_fields,
-        error::{HostsError, Result},
         protocol::{HostReport, Request},
         stored_state::{HostEntry, StoredState, agent_port, ports},
     },
-    process::network::Network,
+    supervisor::network::Network,
 };
 
 /// How long to wait for an agent to start or to load a new agent CA.

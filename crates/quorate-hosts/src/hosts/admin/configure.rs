@@ -11,13 +11,13 @@ use tokio::io::empty;
 
 use super::{collect_results, install::Installation, ssh};
 use crate::{
+    error::{HostsError, Result},
     hosts::{
-        error::{HostsError, Result},
         host_dir::AGENT,
         listen::ListenFile,
         stored_state::{Replica, StoredState},
     },
-    process::addresses,
+    supervisor::addresses,
 };
 
 const SCRIPT: &str = include_str!("configure.sh");

@@ -7,12 +7,14 @@ use serde::Deserialize;
 use tokio::process::Command;
 
 use super::{Admin, ssh};
-use crate::hosts::{
+use crate::{
     error::{HostsError, Result},
-    host_dir::AGENT,
-    logs::{LIMIT, MemberLog},
-    protocol::Request,
-    stored_state::{AgentId, HostEntry, ports},
+    hosts::{
+        host_dir::AGENT,
+        logs::{LIMIT, MemberLog},
+        protocol::Request,
+        stored_state::{AgentId, HostEntry, ports},
+    },
 };
 
 /// Prints the last `$1` bytes of the member's file `$3` in the agent directory `$2`. It reads as the directory's

@@ -14,7 +14,7 @@ use tokio_rustls::TlsConnector;
 use x509_parser::{extensions::GeneralName, parse_x509_certificate};
 
 use super::configure::kernel_tables;
-use crate::hosts::error::{HostsError, Result};
+use crate::error::{HostsError, Result};
 
 /// The state of a listening socket in `/proc/net/tcp`.
 const LISTEN: &str = "0A";

@@ -44,16 +44,15 @@ use quorate_util::files::{self, FileError};
 
 use super::{
     client::Agents,
-    error::{HostsError, Result},
     gate,
     host_dir::HostDir,
     observe,
     protocol::{AgentView, Order, Request},
     stored_state::{HostEntry, Replica, StoredState},
 };
-use crate::process::{
-    restore::import_password,
-    tls::{UserFiles, ensure_password, renew_client_leaf},
+use crate::{
+    error::{HostsError, Result},
+    supervisor::tls::{UserFiles, ensure_password, import_password, renew_client_leaf},
 };
 
 /// How long a command waits for a leading agent: etcd has to elect a leader, and then the lease of the

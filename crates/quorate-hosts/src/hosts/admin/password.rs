@@ -3,10 +3,9 @@
 use quorate_pki::Password;
 
 use super::Admin;
-use crate::hosts::{
+use crate::{
     error::{HostsError, Result},
-    protocol::Request,
-    stored_state::StoredState,
+    hosts::{protocol::Request, stored_state::StoredState},
 };
 
 impl Admin {

@@ -13,15 +13,15 @@ use super::{
     check::{LOGINS, newer_feature, too_old},
 };
 use crate::{
+    error::{HostsError, Result},
     hosts::{
         change_request::{ChangeRequest, apply_manifest},
-        error::{HostsError, Result},
         extras::Amendment,
         own_ca::NewCas,
         protocol::{Order, Request},
         stored_state::{HostEntry, Replica, StoredState},
     },
-    process::logins::Logins,
+    supervisor::logins::Logins,
 };
 
 /// How long to wait for a leading agent before a request goes to all agents. Longer than the leader's lease.

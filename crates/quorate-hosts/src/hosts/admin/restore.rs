@@ -26,13 +26,16 @@ use tokio::io::AsyncReadExt;
 
 use super::Admin;
 use crate::{
+    error::{HostsError, Result},
     hosts::{
-        error::{HostsError, Result},
         observe::desired,
         protocol::{BODY_LIMIT, Request, SeedOrder},
         stored_state::{HostEntry, MemberEntry, Replica, Stamp, StoredState, Uncommitted},
     },
-    process::{restore::import_password, state::Restore, tls::ensure_password},
+    supervisor::{
+        state::Restore,
+        tls::{ensure_password, import_password},
+    },
 };
 
 /// How many member serials a restore skips. The old cluster may allocate more names until it learns of the

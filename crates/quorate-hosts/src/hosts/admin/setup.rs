@@ -10,11 +10,9 @@ use quorate_plan::{EtcdVersion, SecurityRecord};
 
 use super::Installation;
 use crate::{
-    hosts::{
-        error::{HostsError, Result},
-        stored_state::{HostEntry, StoredState},
-    },
-    process::{binaries::Binaries, manifest::effective_spec, state::RecordFile},
+    error::{HostsError, Result},
+    hosts::stored_state::{HostEntry, StoredState},
+    supervisor::{binaries::Binaries, spec::effective_spec, state::RecordFile},
 };
 
 /// The hosts that a command acts on.

@@ -9,7 +9,7 @@ use tokio::{
     process::Command,
 };
 
-use crate::hosts::error::{HostsError, Result};
+use crate::error::{HostsError, Result};
 
 const SCRIPT: &str = include_str!("../../../../../packaging/hosts/install.sh");
 /// The remote command, which runs the script in the first line of its input and leaves the rest of the input

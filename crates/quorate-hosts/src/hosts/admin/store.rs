@@ -3,10 +3,12 @@
 use quorate_api::BackupStore;
 
 use super::Admin;
-use crate::hosts::{
+use crate::{
     error::Result,
-    share::{self, Share},
-    stored_state::StoredState,
+    hosts::{
+        share::{self, Share},
+        stored_state::StoredState,
+    },
 };
 
 impl Admin {

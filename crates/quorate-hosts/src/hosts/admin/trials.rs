@@ -7,12 +7,12 @@ use quorate_plan::{MemberTemplate, TrialError, quorum, seed::Seed};
 
 use super::Admin;
 use crate::{
+    error::{HostsError, Result},
     hosts::{
-        error::{HostsError, Result},
         protocol::Request,
         stored_state::{HostEntry, Replica, StoredState},
     },
-    process::{binaries::Binaries, first_member},
+    supervisor::{binaries::Binaries, first_member},
 };
 
 /// Checks that etcd serves on every host with the spec of a cluster that is about to be created, adopted or migrated.

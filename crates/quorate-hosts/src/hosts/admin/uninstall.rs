@@ -7,12 +7,13 @@ use quorate_api::manifest::hosts::HostSpec;
 use quorate_plan::MemberName;
 
 use super::{Installation, configure::shell};
-use crate::hosts::{
-    ChangeRequest,
+use crate::{
     error::{HostsError, Result},
-    gate,
-    host_dir::AGENT,
-    stored_state::{HostEntry, StoredState},
+    hosts::{
+        ChangeRequest, gate,
+        host_dir::AGENT,
+        stored_state::{HostEntry, StoredState},
+    },
 };
 
 /// An uninstallation that has passed its checks.

@@ -26,13 +26,13 @@ use quorate_plan::{
 
 use super::{Admin, configure::shell, exposure, urls};
 use crate::{
+    error::{HostsError, Result},
     hosts::{
-        error::{HostsError, Result},
         host_dir::AGENT,
         own_ca::{NewCas, check_issuers},
         stored_state::{HostEntry, MemberEntry, Replica, StoredState},
     },
-    process::{required_space, state::RecordFile, tls::ensure_password},
+    supervisor::{required_space, state::RecordFile, tls::ensure_password},
 };
 
 /// A running, manually started cluster that can be adopted.

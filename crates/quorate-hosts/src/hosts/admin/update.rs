@@ -21,14 +21,14 @@ use super::{
     setup::{self, Inspected, Install},
 };
 use crate::{
+    error::{HostsError, Result},
     hosts::{
         ChangeRequest,
         changes::{self, Change},
-        error::{HostsError, Result},
         own_ca::{NewCas, check_issuers},
         stored_state::{HostEntry, Replica, StoredState},
     },
-    process::{binaries::Binaries, logins::Logins, manifest::follow_keeping, state::RecordFile},
+    supervisor::{binaries::Binaries, logins::Logins, spec::follow_keeping, state::RecordFile},
 };
 
 /// How long the agents may take to elect a leader after they have learned new addresses.

@@ -10,7 +10,7 @@ use quorate_api::manifest::hosts::HostSpec;
 use quorate_plan::{Scheme, Side, Sides};
 
 use super::configure::shell;
-use crate::hosts::error::Result;
+use crate::error::Result;
 
 const SCRIPT: &str = include_str!("listen_urls.sh");
 

@@ -11,11 +11,9 @@ use quorate_api::manifest::hosts::HostSpec;
 
 use super::Agent;
 use crate::{
-    hosts::{
-        error::{HostsError, Result},
-        stored_state::{StoredState, agent_port},
-    },
-    process::addresses,
+    error::{HostsError, Result},
+    hosts::stored_state::{StoredState, agent_port},
+    supervisor::addresses,
 };
 
 /// Each `HOST:PORT` that is known to lead to this process.

@@ -11,16 +11,17 @@ use tracing::error;
 
 use super::Agent;
 use crate::{
+    access::ClusterAccess,
+    backups::{BackupAccess, policy::Backups, try_store},
+    error::{HostsError, Result},
     hosts::{
         ChangeRequest,
-        access::ClusterAccess,
+        access::replica_protection,
         admin::{self, Admin},
-        backups::{BackupAccess, policy::Backups, secrets, try_store},
-        error::{HostsError, Result},
         platform::HostsPlatform,
         share,
     },
-    process::{
+    supervisor::{
         backups::BackupsFile,
         state::{RecordFile, StoredRecord},
     },
@@ -93,7 +94,7 @@ struct LeaderAccess {
 
 impl BackupAccess for LeaderAccess {
     async fn protection(&self) -> Result<Protection> {
-        secrets::replica_protection(&self.platform.replica())
+        replica_protection(&self.platform.replica())
     }
 }
 

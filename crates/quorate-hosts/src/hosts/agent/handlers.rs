@@ -10,14 +10,14 @@ use tokio::time::Instant;
 
 use super::{Agent, ports};
 use crate::{
+    error::{HostsError, Result},
     hosts::{
-        error::{HostsError, Result},
         listen::ListenFile,
         platform::HostsPlatform,
         protocol::{AgentView, Order, Report, Request},
         stored_state::{Replica, Uncommitted},
     },
-    process::requests,
+    supervisor::requests,
 };
 
 impl Agent {

@@ -15,15 +15,17 @@ use tokio::{
 use tracing::{info, warn};
 
 use super::{Agent, BackgroundTask, USUAL_WAIT, reachability};
-use crate::hosts::{
+use crate::{
     backups::policy,
-    client::Agents,
-    election::{Campaign, Election, Lease},
     error::{HostsError, Result},
-    observe,
-    platform::HostsPlatform,
-    protocol::Request,
-    stored_state::{HostEntry, Replica, StoredState},
+    hosts::{
+        client::Agents,
+        election::{Campaign, Election, Lease},
+        observe,
+        platform::HostsPlatform,
+        protocol::Request,
+        stored_state::{HostEntry, Replica, StoredState},
+    },
 };
 
 /// How often an agent tries to acquire the leader key while it receives no orders from a leading agent.

@@ -15,12 +15,12 @@ use tracing::{info, warn};
 
 use super::{Agent, AgentFile, USUAL_WAIT};
 use crate::{
+    error::{HostsError, Result},
     hosts::{
-        error::{HostsError, Result},
         extras::drain_notice,
         stored_state::{MemberEntry, StoredState},
     },
-    process::{InitialCheck, ProcessError, cluster_dir::MemberDir, log_tail, network::Site},
+    supervisor::{InitialCheck, ProcessError, cluster_dir::MemberDir, log_tail, network::Site},
 };
 
 /// How often the member is checked when nothing signals a change.

@@ -43,17 +43,19 @@ use tracing::{info, warn};
 use self::sockets::Sockets;
 use super::{
     client::Agents,
-    error::{HostsError, Result},
     host_dir::HostDir,
     platform::HostsPlatform,
     stored_state::{AgentId, Replica},
 };
-use crate::process::{
-    Failures, Members,
-    binaries::Binaries,
-    lock::{Lock, LockError},
-    tls::{mirror_authorities, store_password},
-    work_dir,
+use crate::{
+    error::{HostsError, Result},
+    supervisor::{
+        Failures, Members,
+        binaries::Binaries,
+        lock::{Lock, LockError},
+        tls::{mirror_authorities, store_password},
+        work_dir,
+    },
 };
 
 /// How often the agent CA and the listen addresses are reread. `up` installs the first CA, and `quorate host rekey` replaces it.

@@ -13,11 +13,13 @@ use quorate_telemetry::last_error::LastError;
 use tracing::{info, warn};
 
 use super::Agent;
-use crate::hosts::{
-    client::Agents,
+use crate::{
     error::{HostsError, Result},
-    platform::HostsPlatform,
-    stored_state::{Replica, StoredState},
+    hosts::{
+        client::Agents,
+        platform::HostsPlatform,
+        stored_state::{Replica, StoredState},
+    },
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

@@ -7,7 +7,7 @@ use quorate_plan::{Contents, Data, MemberName, Process, Sides, certificates::Cer
 use super::Agent;
 use crate::{
     hosts::protocol::{DataFault, HostReport, MemberReport, Report},
-    process::{
+    supervisor::{
         ProcessError,
         binaries::Binaries,
         network::{Network, Site},

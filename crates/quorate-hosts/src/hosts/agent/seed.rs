@@ -16,11 +16,9 @@ use tokio::{
 
 use super::Agent;
 use crate::{
-    hosts::{
-        error::{HostsError, Result},
-        protocol::SeedOrder,
-    },
-    process::{binaries::Binaries, work_dir::WorkDir},
+    error::{HostsError, Result},
+    hosts::protocol::SeedOrder,
+    supervisor::{binaries::Binaries, work_dir::WorkDir},
 };
 
 impl Agent {

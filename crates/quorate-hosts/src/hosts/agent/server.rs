@@ -21,9 +21,9 @@ use tokio::{
 use tokio_rustls::TlsAcceptor;
 
 use super::{Agent, Sockets};
-use crate::hosts::{
+use crate::{
     error::{HostsError, Result},
-    protocol::{BODY_LIMIT, PARTS, REQUESTS, Request},
+    hosts::protocol::{BODY_LIMIT, PARTS, REQUESTS, Request},
 };
 
 /// How long a client has to complete the TLS handshake. A client gives up at the same time.

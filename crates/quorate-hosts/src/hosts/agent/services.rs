@@ -24,11 +24,9 @@ use tracing::{info, warn};
 
 use super::Agent;
 use crate::{
-    hosts::{
-        error::{HostsError, Result},
-        host_dir::{HOOKS, SHARED},
-    },
-    process::tls::{read_user_files, share_user_files},
+    error::{HostsError, Result},
+    hosts::host_dir::{HOOKS, SHARED},
+    supervisor::tls::{read_user_files, share_user_files},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

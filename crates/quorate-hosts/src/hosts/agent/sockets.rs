@@ -4,11 +4,9 @@ use std::{cell::RefCell, collections::BTreeMap, future::poll_fn, io, net::Socket
 
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::hosts::{
+use crate::{
     error::{HostsError, Result},
-    host_dir::HostDir,
-    listen::ListenFile,
-    stored_state::agent_port,
+    hosts::{host_dir::HostDir, listen::ListenFile, stored_state::agent_port},
 };
 
 #[derive(Debug, Default)]

@@ -5,8 +5,9 @@ use quorate_plan::{MemberTemplate, TrialError};
 
 use super::Agent;
 use crate::{
-    hosts::{error::Result, protocol::Trial},
-    process::{binaries::Binaries, first_member},
+    error::Result,
+    hosts::protocol::Trial,
+    supervisor::{binaries::Binaries, first_member},
 };
 
 impl Agent {

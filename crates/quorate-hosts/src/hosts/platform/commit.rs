@@ -6,12 +6,14 @@ use quorate_api::Tls;
 use quorate_plan::quorum;
 
 use super::HostsPlatform;
-use crate::hosts::{
-    client::ReportResult,
+use crate::{
     error::{HostsError, Result},
-    gate,
-    protocol::{AgentView, Order, Request},
-    stored_state::{Replica, Stamp, StoredState, Uncommitted},
+    hosts::{
+        client::ReportResult,
+        gate,
+        protocol::{AgentView, Order, Request},
+        stored_state::{Replica, Stamp, StoredState, Uncommitted},
+    },
 };
 
 impl HostsPlatform {

@@ -4,7 +4,7 @@ use futures::future::join_all;
 use quorate_api::{BackupPolicy, manifest::hosts::HostSpec};
 
 use super::{Installation, collect_results, shell};
-use crate::hosts::error::Result;
+use crate::error::Result;
 
 const SANDBOX: &str = include_str!("sandbox.sh");
 const STORE: &str = include_str!("store.sh");

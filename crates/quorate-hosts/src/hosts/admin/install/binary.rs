@@ -12,9 +12,9 @@ use rustix::fs::{Access, access};
 use tokio::{io::BufReader, process::Command};
 
 use super::{Inspection, ssh};
-use crate::hosts::{
+use crate::{
     error::{HostsError, Result},
-    host_dir::ETCD_BINARY_DIR,
+    hosts::host_dir::ETCD_BINARY_DIR,
 };
 
 /// A local binary and its installation path on the hosts.

@@ -8,7 +8,7 @@ use semver::Version;
 use tokio::process::Command;
 
 use super::{BINARY, Binary, CURRENT_EXE, Inspection, ssh};
-use crate::hosts::error::{HostsError, Result};
+use crate::error::{HostsError, Result};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 

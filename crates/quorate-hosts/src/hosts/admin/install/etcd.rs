@@ -13,12 +13,9 @@ use tokio::io::empty;
 
 use super::{Binary, Inspection, Installation, collect_results, ssh};
 use crate::{
-    hosts::{
-        admin,
-        error::{HostsError, Result},
-        host_dir::ETCD_BINARY_DIR,
-    },
-    process::binaries::Binaries,
+    error::{HostsError, Result},
+    hosts::{admin, host_dir::ETCD_BINARY_DIR},
+    supervisor::binaries::Binaries,
 };
 
 /// An etcd version that every host needs.

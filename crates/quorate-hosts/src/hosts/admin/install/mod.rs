@@ -22,13 +22,13 @@ pub use self::etcd::default_version;
 use self::{binary::Binary, build::Build};
 use super::{Admin, collect_results, ssh};
 use crate::{
+    error::{HostsError, Result},
     hosts::{
         authority::AgentAuthority,
-        error::{HostsError, Result},
         host_dir::{AGENT, HostDir},
         stored_state::StoredState,
     },
-    process::binaries::Binaries,
+    supervisor::binaries::Binaries,
 };
 
 const BINARY: &str = "/usr/local/bin/quorate";

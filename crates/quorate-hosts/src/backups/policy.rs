@@ -1,0 +1,486 @@
+//! `spec.backup` in local mode and on hosts.
+//!
+//! The process that runs the reconciler also takes the scheduled backups, records the change log and checks the
+//! backup store.
+
+use std::{convert::Infallible, future::pending, path::PathBuf, time::Duration};
+
+use jiff::Timestamp;
+use parking_lot::Mutex;
+use quorate_api::{BackupPolicy, EtcdBackupSpec, EtcdClusterSpec};
+use quorate_backup::{
+    CheckPace, Flusher, Outcome,
+    backlog::BacklogMeter,
+    layout::Owner,
+    record::{Recorder, with_scratch},
+    schedule::{self, Due, Repair},
+    supervise,
+};
+use quorate_plan::{
+    backlog::{Attempts, Backlog, ExtraBackups},
+    backups::{Recording, StoreCheck},
+    elapsed,
+    status::{ClusterStatus, ConditionType},
+};
+use tokio::{
+    sync::{Notify, watch},
+    time::{Instant, sleep, timeout},
+};
+use tracing::{error, info, warn};
+
+use super::{
+    BackupAccess, Caller,
+    attempts::{self, Attempt},
+    back_up_as, check_for_repair, open_protected, try_store, voters,
+};
+use crate::{
+    error::HostsError,
+    supervisor::{
+        cluster_dir::ClusterDir,
+        state::{RecordFile, StoredRecord},
+    },
+};
+
+/// How often to check the wall clock while waiting for the next backup. Timers stop while a machine is
+/// suspended.
+const CLOCK_INTERVAL: Duration = Duration::from_secs(30);
+/// How often the backlog of the change log is compared with its limits.
+const BACKLOG_INTERVAL: Duration = Duration::from_secs(2);
+/// The delay before retrying a failed read of the spec.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Tells [`Backups::follow`] about the status of a successful reconcile pass.
+pub fn notify(generation: &watch::Sender<Option<i64>>, status: &ClusterStatus) {
+    let is_settled = status.holds(ConditionType::Available) || status.holds(ConditionType::Asleep);
+    if is_settled && *generation.borrow() != status.observed_generation {
+        generation.send_replace(status.observed_generation);
+    }
+}
+
+/// The part of a spec that the backups depend on.
+#[derive(Debug, PartialEq)]
+struct BackupSettings {
+    name: String,
+    /// `spec.backup.schedule`, with this cluster's value for each `H`.
+    schedule: String,
+    policy: BackupPolicy,
+    extra: Option<ExtraBackups>,
+    suspended: Option<SuspendReason>,
+}
+
+impl BackupSettings {
+    /// Returns whether the changes that were buffered under `previous` must not be flushed. With other keys, the next
+    /// recorder reads them again and encrypts them.
+    fn forbids_flush(&self, previous: Option<&Self>) -> bool {
+        let keys = self.policy.recipients();
+        let previous_keys = previous.and_then(|previous| previous.policy.recipients());
+
+        let is_rekeyed = keys.is_some() && keys != previous_keys;
+        let is_unprotected = matches!(self.suspended, Some(SuspendReason::Unprotected(_)));
+        is_rekeyed || is_unprotected
+    }
+}
+
+/// Why nothing is written to the store.
+#[derive(Debug, PartialEq, thiserror::Error)]
+enum SuspendReason {
+    #[error("no changes are recorded and no backups are taken while spec.paused is true")]
+    Paused,
+    #[error("the cluster is asleep, so there are no changes to record")]
+    Asleep,
+    /// The requested encryption cannot be applied.
+    #[error("{0}")]
+    Unprotected(String),
+}
+
+/// Runs the backups of one cluster, and publishes their state for its status.
+pub struct Backups<'b, C> {
+    cluster: &'b C,
+    attempts: PathBuf,
+    recording: &'b Mutex<Option<Recording>>,
+    check: &'b Mutex<Option<StoreCheck>>,
+    meter: BacklogMeter,
+    recent: Mutex<Attempts>,
+    /// The flusher of the running recorder.
+    flusher: Mutex<Option<Flusher>>,
+    /// Requests a check of the store ahead of time.
+    changed: Notify,
+    /// What the last checks of the store call for.
+    repair: watch::Sender<Repair>,
+    closed: watch::Sender<bool>,
+}
+
+impl<'b, C: BackupAccess> Backups<'b, C> {
+    pub fn new(
+        cluster: &'b C,
+        dir: &ClusterDir,
+        recording: &'b Mutex<Option<Recording>>,
+        check: &'b Mutex<Option<StoreCheck>>,
+        meter: BacklogMeter,
+    ) -> Self {
+        Self {
+            cluster,
+            attempts: dir.backup_attempts(),
+            recording,
+            check,
+            meter,
+            recent: Mutex::default(),
+            flusher: Mutex::default(),
+            changed: Notify::new(),
+            repair: watch::Sender::default(),
+            closed: watch::Sender::default(),
+        }
+    }
+
+    /// Applies the backup policy of the current spec until the sender of `generation` is dropped, and then
+    /// flushes the change log.
+    ///
+    /// `generation` is the spec generation of the last reconcile pass that found the cluster available or asleep.
+    pub async fn follow(&self, mut generation: watch::Receiver<Option<i64>>) {
+        let mut desired = None;
+        loop {
+            let next = async {
+                let next = self.next_settings(desired.as_ref(), &mut generation).await;
+
+                let flusher = self.flusher.lock().take();
+                let skips_flush = matches!(&next, Ok(Some(next)) if next.forbids_flush(desired.as_ref()));
+                if let Some(flusher) = flusher
+                    && !skips_flush
+                {
+                    flusher.flush().await;
+                }
+                next
+            };
+            let next = tokio::select! {
+                never = Box::pin(self.run(desired.as_ref())) => match never {},
+                next = next => next,
+            };
+
+            *self.recording.lock() = None;
+            let Ok(next) = next else {
+                return;
+            };
+
+            let old_store = desired.as_ref().map(|settings| &settings.policy.store);
+            let new_store = next.as_ref().map(|settings| &settings.policy.store);
+            if old_store != new_store {
+                *self.check.lock() = None;
+            }
+            desired = next;
+        }
+    }
+
+    /// Prepares for the members to stop: ends the schedule, and flushes the change log. The recorder keeps its
+    /// watch, for the writes that are acknowledged in the meantime.
+    pub async fn close(&self) {
+        self.closed.send_replace(true);
+
+        let Some(flusher) = self.flusher.lock().clone() else {
+            return;
+        };
+        let is_flushed = flusher.close().await;
+        if !is_flushed {
+            warn!("cannot flush the change log: the latest writes are recorded at the next start");
+        }
+    }
+
+    /// Waits until the backup settings change, and returns the new ones.
+    async fn next_settings(
+        &self,
+        current: Option<&BackupSettings>,
+        generation: &mut watch::Receiver<Option<i64>>,
+    ) -> Result<Option<BackupSettings>, watch::error::RecvError> {
+        loop {
+            generation.changed().await?;
+
+            // The reconcile pass already reports an unreadable cluster record.
+            let Ok(StoredRecord { file: RecordFile { name, uid, spec, .. }, added, .. }) =
+                self.cluster.read_stored_record().await
+            else {
+                sleep(RETRY_INTERVAL).await;
+                generation.has_changed()?;
+                generation.mark_changed();
+                continue;
+            };
+
+            let suspended = self.suspend_reason(&spec).await;
+            let extra = added.spec.backup.extra_backups.settings();
+            let desired = spec.backup.map(|policy| BackupSettings {
+                name,
+                schedule: schedule::spread(&policy.schedule, &uid),
+                policy,
+                extra,
+                suspended,
+            });
+
+            if desired.as_ref() != current {
+                return Ok(desired);
+            }
+        }
+    }
+
+    async fn suspend_reason(&self, spec: &EtcdClusterSpec) -> Option<SuspendReason> {
+        if spec.backup.is_none() {
+            None
+        } else if spec.paused {
+            Some(SuspendReason::Paused)
+        } else if spec.asleep {
+            Some(SuspendReason::Asleep)
+        } else if let Err(HostsError::Refused(reason)) = self.cluster.protection().await {
+            Some(SuspendReason::Unprotected(reason))
+        } else {
+            None
+        }
+    }
+
+    async fn run(&self, desired: Option<&BackupSettings>) -> Infallible {
+        let Some(BackupSettings { name, schedule, policy, extra, suspended }) = desired else {
+            return pending().await;
+        };
+
+        let attempt = Attempt::begin(self.attempts.clone());
+        if let Some(reason) = attempt.suspension() {
+            self.suspend(policy, reason).await;
+        }
+        let reset_crash_count = async {
+            sleep(attempts::INTERVAL).await;
+            drop(attempt);
+        };
+
+        let spec = policy.backup_of(name.clone());
+        let extra = if policy.continuous { *extra } else { None };
+        let run_schedule = async {
+            let mut closed = self.closed.subscribe();
+            tokio::select! {
+                () = self.on_schedule(schedule, extra, &spec), if suspended.is_none() => {}
+                _ = closed.wait_for(|closed| *closed) => {}
+            }
+        };
+
+        let record_changes = async {
+            if !policy.continuous {
+                return;
+            }
+            match suspended {
+                Some(reason) => *self.recording.lock() = Some(Recording::Fails(reason.to_string())),
+                None => self.record(&spec).await,
+            }
+        };
+
+        // A recorder begins with a backup, which tries the store.
+        let needs_trial = suspended.is_none() && !policy.continuous;
+        tokio::join!(
+            self.check_regularly(&spec, needs_trial),
+            run_schedule,
+            record_changes,
+            reset_crash_count
+        )
+        .0
+    }
+
+    /// Reports `reason` in the status, and leaves the store alone for a while.
+    async fn suspend(&self, policy: &BackupPolicy, reason: String) {
+        warn!("{reason}");
+
+        let newest = self.cluster.observed().await.ok().and_then(|observed| observed.backups?.newest);
+        *self.recording.lock() = policy.continuous.then(|| Recording::Fails(reason.clone()));
+        *self.check.lock() = Some(StoreCheck {
+            expected: newest.map(|backup| backup.place),
+            newest: None,
+            problem: Some(reason),
+        });
+
+        sleep(attempts::INTERVAL).await;
+    }
+
+    /// A check only reads, so `needs_trial` also tries a write while the store has no backup.
+    async fn check_regularly(&self, spec: &EtcdBackupSpec, mut needs_trial: bool) -> Infallible {
+        let mut pace = CheckPace::default();
+        let mut had_problem = false;
+        loop {
+            let start = Instant::now();
+            // The reconcile pass already reports a cluster that cannot be observed.
+            if let Ok(mut checked) = check_for_repair(self.cluster, &spec.store).await {
+                let status = &mut checked.status;
+                if needs_trial && status.newest.is_none() && status.problem.is_none() {
+                    match Box::pin(try_store(&spec.cluster, &spec.store)).await {
+                        Ok(()) => needs_trial = false,
+                        Err(error) => status.problem = Some(format!("cannot use the backup store: {error}")),
+                    }
+                }
+
+                // A backup that repairs the store logs its own result.
+                if let Some(problem) = &status.problem
+                    && !had_problem
+                    && !checked.needs_backup
+                {
+                    warn!(error = %problem, "the backup store failed its check");
+                }
+                had_problem = status.problem.is_some();
+
+                *self.check.lock() = Some(checked.status);
+                self.repair.send_modify(|repair| repair.note(checked.needs_backup));
+            }
+
+            let has_problem = self.check.lock().as_ref().is_some_and(|check| check.problem.is_some());
+            let _ = timeout(pace.pause_after(start.elapsed(), has_problem), self.changed.notified()).await;
+        }
+    }
+
+    /// Takes each backup when it is due, and tries a failed one again. Backups that were missed while no
+    /// reconciler ran result in a single backup.
+    async fn on_schedule(&self, schedule: &str, extra: Option<ExtraBackups>, spec: &EtcdBackupSpec) {
+        let mut last = Timestamp::now();
+        let log_error = |error| error!(%error, "failed to save the time of the last scheduled backup");
+        self.cluster
+            .edit_backups(|file| {
+                last = file.scheduled.map_or(last, |before| before.min(last));
+                file.scheduled = Some(last);
+            })
+            .await
+            .unwrap_or_else(log_error);
+
+        let mut retry: Option<Instant> = None;
+        let mut failures = 0;
+        loop {
+            let now = Timestamp::now();
+            // The clock may have been set back.
+            if schedule::is_future(last, now) {
+                last = now;
+            }
+
+            let until_retry = retry.map(|retry| retry.saturating_duration_since(Instant::now()));
+            let wait = match schedule::due(schedule, last, now) {
+                Due::Never => return,
+                Due::At(time) => elapsed(now, time).min(until_retry.unwrap_or(Duration::MAX)),
+                Due::Since(_) => {
+                    failures = 0;
+                    Duration::ZERO
+                }
+            };
+
+            if !wait.is_zero() {
+                self.wait_or_take_unscheduled(wait.min(CLOCK_INTERVAL), extra, spec).await;
+                continue;
+            }
+
+            match self.back_up(spec, None).await {
+                Ok(Outcome { place: location, older, .. }) => {
+                    info!(location, retention = older, "created and verified a scheduled backup");
+                    failures = 0;
+                }
+                Err(error) => {
+                    error!(%error, "scheduled backup failed");
+                    failures += 1;
+                }
+            }
+
+            last = now;
+            retry = schedule::retry_delay(failures).map(|delay| Instant::now() + delay.unsigned_abs());
+            // Saved only now, so that an interrupted backup or retry is taken up again.
+            if retry.is_none() {
+                self.cluster
+                    .edit_backups(|file| file.scheduled = Some(last))
+                    .await
+                    .unwrap_or_else(log_error);
+            }
+        }
+    }
+
+    /// Waits, unless an extra backup or a backup that repairs the store becomes due first.
+    async fn wait_or_take_unscheduled(
+        &self,
+        wait: Duration,
+        extra: Option<ExtraBackups>,
+        spec: &EtcdBackupSpec,
+    ) {
+        let mut repair = self.repair.subscribe();
+        let needs_repair = async { repair.wait_for(|repair| repair.is_due()).await.is_ok() };
+
+        tokio::select! {
+            () = sleep(wait) => {}
+            (extra, backlog) = self.until_extra_due(extra) => self.take_extra(spec, extra, backlog).await,
+            true = needs_repair => self.take_for_repair(spec).await,
+        }
+    }
+
+    /// Waits until the change log is long enough for an extra backup.
+    async fn until_extra_due(&self, extra: Option<ExtraBackups>) -> (ExtraBackups, Backlog) {
+        let Some(extra) = extra else {
+            return pending().await;
+        };
+
+        loop {
+            if let Some(backlog) = self.meter.backlog()
+                && *self.recording.lock() == Some(Recording::Works)
+                && extra.is_due(&backlog, *self.recent.lock(), Timestamp::now())
+            {
+                return (extra, backlog);
+            }
+            sleep(BACKLOG_INTERVAL).await;
+        }
+    }
+
+    async fn take_extra(&self, spec: &EtcdBackupSpec, extra: ExtraBackups, backlog: Backlog) {
+        let revisions = backlog.revisions();
+        let bytes = backlog.bytes;
+
+        match self.back_up(spec, Some(extra.keep)).await {
+            Ok(Outcome { place: location, .. }) => {
+                info!(location, revisions, bytes, "created and verified an extra backup");
+            }
+            Err(error) => error!(%error, "extra backup failed"),
+        }
+    }
+
+    async fn take_for_repair(&self, spec: &EtcdBackupSpec) {
+        match self.back_up(spec, None).await {
+            Ok(Outcome { place: location, .. }) => {
+                info!(location, "created and verified a backup, because a restore might have failed");
+            }
+            Err(error) => error!(%error, "a restore might fail, and a new backup has failed"),
+        }
+        self.repair.send_modify(Repair::begin);
+    }
+
+    async fn record(&self, spec: &EtcdBackupSpec) {
+        let store = loop {
+            match open_protected(self.cluster, &spec.store).await {
+                Ok(store) => break store,
+                Err(error) => *self.recording.lock() = Some(Recording::Fails(error.to_string())),
+            }
+            sleep(CLOCK_INTERVAL).await;
+        };
+
+        let flusher = self.flusher.lock().insert(Flusher::default()).clone();
+        let recorder = Recorder::new(&store, Owner::named(&spec.cluster))
+            .flushed_by(&flusher)
+            .measured_by(&self.meter);
+        // The scratch directory itself exists only while a backup holds its lock.
+        let recorder = with_scratch(recorder, self.cluster.scratch().with_file_name("."));
+
+        // The leader is the first to apply a write, and the last member to be stopped.
+        let member = async || voters(self.cluster, true).await.map(|voters| voters.client);
+        supervise(recorder, member, async || self.back_up(spec, None).await, self.recording).await;
+    }
+
+    /// `extra` is the retention period of an extra backup.
+    async fn back_up(&self, spec: &EtcdBackupSpec, extra: Option<Duration>) -> Result<Outcome, HostsError> {
+        let caller = Caller::Reconciler { extra };
+        let outcome =
+            back_up_as(self.cluster, spec, caller, &|_, _, _| {}, &|warning| warn!("{warning}")).await;
+        if let Ok(outcome) = &outcome {
+            self.meter.rebase(&outcome.manifest);
+        }
+
+        let failures = if outcome.is_ok() {
+            0
+        } else {
+            self.recent.lock().failures.saturating_add(1)
+        };
+        *self.recent.lock() = Attempts { ended: Some(Timestamp::now()), failures };
+
+        self.changed.notify_one();
+        outcome
+    }
+}

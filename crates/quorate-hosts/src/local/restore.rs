@@ -1,0 +1,555 @@
+//! Replaces the data in a cluster directory with restored data, safely across crashes.
+//!
+//! ```text
+//! .restore/         the restore in progress; the next restore deletes what a crash left here
+//! restore.request/  the complete restore, handed to the `up` that holds the lock on the cluster directory
+//! restored/         the committed restore. It is renamed from one of the above once no member runs, and the next
+//!                   process that opens the cluster directory moves the new data into place
+//! replaced/TIME/    the previous data, kept in case it is needed again
+//! ```
+
+use std::{
+    fs,
+    os::unix::fs::symlink,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use jiff::Timestamp;
+use quorate_backup::{
+    ClientAccess, ClusterCredentials, EtcdBinaries, OnProgress, Origin, RestoreError, Restored, raft_index,
+    timeline::{Lineage, Provenance},
+};
+use quorate_engine::{Clients, Engine, Platform, StepError, observe_world};
+use quorate_plan::{
+    Admission, ClusterState, ConfigurationRecord, MemberName, Peer, Policy, Record, Side, Sides, Step,
+    TrialError, World,
+    certificates::{Certificates, Source},
+    security,
+    seed::Seed,
+    server_only,
+};
+use quorate_util::files::{self, FileError};
+
+use super::{
+    ProcessPlatform,
+    manifest::{Accepted, added_fields, desired},
+};
+use crate::supervisor::{
+    Members, ProcessError,
+    binaries::Binaries,
+    cluster_dir::ClusterDir,
+    first_member,
+    observe::readable_members,
+    ports, preparation,
+    spec::tls_sources,
+    state::{MemberFile, RecordFile, Restore, StoredRecord},
+    tls,
+    work_dir::{self, WorkDir},
+};
+
+/// The entries that a restore replaces. The cluster record comes last, because it identifies the cluster that
+/// the members belong to.
+const REPLACED: [&str; 2] = ["members", "record.yaml"];
+
+/// What to restore, and with which binaries.
+#[derive(Debug)]
+pub struct Request<'a> {
+    /// The source of the data.
+    pub origin: &'a Origin,
+    /// etcd and etcdutl of the cluster's version.
+    pub programs: EtcdBinaries,
+    /// All known etcd binaries.
+    pub binaries: Binaries,
+    /// The first port to try for the new member.
+    pub first_port: u16,
+    /// The highest revision that the cluster was observed at.
+    pub seen: Option<i64>,
+}
+
+/// An error that prevents a restore from loading its data.
+#[derive(Debug, thiserror::Error)]
+pub enum LoadError {
+    /// The work directory cannot be prepared.
+    #[error(transparent)]
+    Process(#[from] ProcessError),
+    /// The new member or its CAs cannot be created.
+    #[error(transparent)]
+    Step(#[from] StepError),
+    /// The planner does not create a member, for example because the cluster is paused.
+    #[error("cannot restore: {0}")]
+    Blocked(String),
+    /// The data cannot be fetched, or etcd rejects it.
+    #[error(transparent)]
+    Data(#[from] RestoreError),
+}
+
+/// Restores the first member of a new cluster into a work directory, for [`switch`]. This does not affect the
+/// existing members, and needs no lock on the cluster directory.
+///
+/// # Errors
+/// Returns an error if the member cannot be created or its data is unusable.
+pub async fn load(
+    dir: &ClusterDir,
+    record: &RecordFile,
+    request: Request<'_>,
+    on_progress: OnProgress<'_>,
+) -> Result<(WorkDir, Restored), LoadError> {
+    let world = observe_with_spec(dir, record).await?;
+    let seed = try_seed(dir, &world, &request.binaries)
+        .await
+        .map_err(|error| LoadError::Blocked(error.to_string()))?;
+    load_with(dir, record, &seed, request, on_progress).await
+}
+
+/// Finds the configuration with which a restored member serves on this machine.
+pub(crate) async fn try_seed(
+    dir: &ClusterDir,
+    world: &World,
+    binaries: &Binaries,
+) -> Result<Seed, TrialError> {
+    first_member::try_seed(world, async |config| {
+        if binaries.get(config.version).is_none() {
+            return Err(TrialError::Unknown(binaries.missing(config.version)));
+        }
+        first_member::try_template(dir, binaries, config).await
+    })
+    .await
+}
+
+/// Like [`load`], with a configuration that has passed its trial.
+pub(crate) async fn load_with(
+    dir: &ClusterDir,
+    record: &RecordFile,
+    seed: &Seed,
+    Request { origin, programs: executables, binaries, first_port, seen }: Request<'_>,
+    on_progress: OnProgress<'_>,
+) -> Result<(WorkDir, Restored), LoadError> {
+    let (work, fresh) = prepare(dir, record)?;
+
+    let credentials = Box::pin(credentials_to_import(dir, record, origin)).await?;
+    if let Some(credentials) = &credentials {
+        import(dir, credentials).map_err(ProcessError::from)?;
+    }
+
+    let platform = ProcessPlatform::new(fresh, binaries, first_port);
+    let mut engine = Engine::new(platform, Policy::default(), Arc::default(), None);
+    let name = reserve_seed(&mut engine, seed).await?;
+    engine.platform().record_configurations(&seed.configurations).await?;
+
+    let (path, peer_url) = engine.platform().place(&name)?;
+    let token = format!("{}-{name}", record.uid);
+    let target = quorate_backup::Seed { name: &name, peer_url: &peer_url, token: &token, folder: &path };
+    let seen = seen.max(record.restored.as_ref().map(|restored| restored.revision));
+    let clients = Box::pin(with_former_members(client_access(dir, record)?, dir));
+    let (mut restored, parent) = origin
+        .restore_with_parent(&executables, &target, seen, clients, on_progress)
+        .await?;
+
+    restored.notes.extend(seed.note());
+    restored.notes.extend(credentials.as_ref().map(ClusterCredentials::note));
+    restored.notes.extend(Lineage::replacing(record.record.cluster_id));
+
+    let lineage = Provenance::for_restore(parent, record.record.cluster_id);
+    engine.platform().record_seed(&name, &token, &restored, Some(lineage), record)?;
+    Ok((work, restored))
+}
+
+/// Describes how clients log in. A new cluster without an admin password gets one, if it needs one.
+fn client_access(dir: &ClusterDir, record: &RecordFile) -> Result<ClientAccess, ProcessError> {
+    let recorded = stored_configurations(dir)?.security;
+    let desired = desired(dir, record, recorded, &Binaries::default(), Vec::new())?;
+    let admin = if desired.needs_password() {
+        Some(tls::ensure_password(dir)?)
+    } else {
+        tls::read_password(dir)?
+    };
+
+    let access = ClientAccess::new(&desired, admin);
+    if !security::requires_auth(&desired, recorded) {
+        return Ok(access);
+    }
+
+    let was_migrated = record.record.join.is_some();
+    Ok(access.requiring_auth(was_migrated))
+}
+
+/// Adds the raft indexes of the members that are being replaced, as far as they can be read.
+#[expect(clippy::disallowed_methods, reason = "a restore must work on a cluster that cannot be observed")]
+async fn with_former_members(mut clients: ClientAccess, dir: &ClusterDir) -> ClientAccess {
+    for member in observe(dir).await.map(|world| world.incarnations).unwrap_or_default() {
+        clients = match &member.report {
+            Some(report) => clients.with_reports([report]),
+            None => {
+                let database = dir.member(&member.name).data().join("member/snap/db");
+                clients.with_index(raft_index(&database).await)
+            }
+        };
+    }
+    clients
+}
+
+/// Observes the cluster and queries its members, without changing anything.
+///
+/// # Errors
+/// Returns an error if a file is unreadable or corrupt.
+pub async fn observe(dir: &ClusterDir) -> Result<World, ProcessError> {
+    let observed = super::probe(&ProcessPlatform::new(dir.clone(), Binaries::default(), 0))?;
+    Ok(observe_world(observed, &mut Clients::new(Arc::default()), Policy::default(), None).await)
+}
+
+/// Like [`observe`], with the spec in `record`. A cluster that is too damaged to observe has no members.
+pub(crate) async fn observe_with_spec(dir: &ClusterDir, record: &RecordFile) -> Result<World, ProcessError> {
+    let record = StoredRecord { configurations: stored_configurations(dir)?, ..record.clone().into() };
+
+    let observe_in = |dir| {
+        ProcessPlatform::new(dir, Binaries::default(), 0).observe_with(record.clone(), Accepted::default())
+    };
+    let observed = observe_in(dir.clone()).or_else(|_| observe_in(ClusterDir::new(dir.trial_dir())))?;
+    Ok(Box::pin(observe_world(observed, &mut Clients::new(Arc::default()), Policy::default(), None)).await)
+}
+
+fn stored_configurations(dir: &ClusterDir) -> Result<ConfigurationRecord, FileError> {
+    let stored = files::read_yaml::<StoredRecord>(&dir.record())?;
+    Ok(stored.map(|stored| stored.configurations).unwrap_or_default())
+}
+
+/// Returns the etcd binaries that the members run, or were last started with.
+#[expect(clippy::disallowed_methods, reason = "the restore then asks for --etcd")]
+pub(crate) fn binaries_of_members(dir: &ClusterDir) -> Binaries {
+    let members = Members::new(dir.clone(), Binaries::default());
+
+    let mut binaries = Binaries::default();
+    for (member, file) in readable_members(dir).unwrap_or_default() {
+        let recorded = files::read(&member.binary()).ok().flatten().map(PathBuf::from);
+        if let Some(path) = recorded.or_else(|| members.program(&file.name)) {
+            binaries = binaries.or(Binaries::at(file.version, path));
+        }
+    }
+    binaries
+}
+
+/// Returns the credentials in the backup: all of them for a cluster that has never formed, and otherwise those that the
+/// cluster has lost together with a CA.
+async fn credentials_to_import(
+    dir: &ClusterDir,
+    record: &RecordFile,
+    origin: &Origin,
+) -> Result<Option<ClusterCredentials>, LoadError> {
+    let read = async || origin.credentials(&record.name).await.map_err(RestoreError::from);
+    if record.record.cluster_id.is_none() {
+        return Ok(read().await?);
+    }
+
+    let lost_sides = sides_without_ca(dir, record).map_err(ProcessError::from)?;
+    if lost_sides.is_empty() {
+        return Ok(None);
+    }
+    let Some(mut credentials) = read().await? else {
+        return Ok(None);
+    };
+
+    for side in Side::ALL.into_iter().filter(|side| !lost_sides.contains(side)) {
+        credentials.authorities.get_mut(side).clear();
+    }
+    if tls::read_password(dir).map_err(ProcessError::from)?.is_some() {
+        credentials.password = None;
+    }
+
+    let has_any = credentials != ClusterCredentials::default();
+    Ok(has_any.then_some(credentials))
+}
+
+/// Returns the sides that use TLS and have no CA.
+fn sides_without_ca(dir: &ClusterDir, record: &RecordFile) -> Result<Vec<Side>, FileError> {
+    let sources = current_sources(dir, record)?;
+
+    let mut sides = Vec::new();
+    for side in Side::ALL.into_iter().filter(|side| sources.get(*side).under_tls()) {
+        if tls::read_authorities(dir, side)?.observed() == Certificates::default() {
+            sides.push(side);
+        }
+    }
+    Ok(sides)
+}
+
+fn current_sources(dir: &ClusterDir, record: &RecordFile) -> Result<Sides<Source>, FileError> {
+    let members: Vec<_> = readable_members(dir)?.into_iter().map(|(_, file)| file.transport).collect();
+    Ok(tls_sources(record, &members, stored_configurations(dir)?.security))
+}
+
+/// Stores the CAs and the admin password from a backup.
+fn import(dir: &ClusterDir, credentials: &ClusterCredentials) -> Result<(), FileError> {
+    for (side, entries) in credentials.sides() {
+        tls::mirror_authorities(dir, side, entries)?;
+    }
+    if let Some(password) = &credentials.password {
+        tls::import_password(dir, password)?;
+    }
+    Ok(())
+}
+
+/// Returns the `--port` that the cluster's members were created with, as far as their ports show it.
+#[expect(clippy::disallowed_methods, reason = "any free port works")]
+pub fn first_port(dir: &ClusterDir, record: &RecordFile) -> Option<u16> {
+    (1..=record.record.serial)
+        .filter_map(|serial| {
+            let name = MemberName::nth(&record.name, &record.uid, serial);
+            let file = files::read_yaml::<MemberFile>(&dir.member(&name).file()).ok()??;
+            ports::base(file.ports.client, serial)
+        })
+        .min()
+}
+
+/// Ends the temporary etcd that a killed restore, recovery or backup has left, and deletes its data.
+pub fn clear_abandoned(dir: &ClusterDir) {
+    WorkDir::clear_if_abandoned(dir.restoring());
+    WorkDir::clear_if_abandoned(dir.trial_dir());
+    work_dir::clear_scratch(dir.verifying());
+}
+
+/// Returns whether the last restore replaced members that were all [exposed](server_only::is_exposed), and the spec
+/// has not changed since.
+#[expect(clippy::disallowed_methods, reason = "an unknown past grants no exception")]
+pub(super) fn replaced_exposed_members(dir: &ClusterDir) -> Option<bool> {
+    let newest = files::names(&dir.replaced()).ok()?.pop()?;
+    let former = ClusterDir::new(dir.replaced().join(newest));
+    let members = readable_members(&former).ok()?;
+    if members.is_empty() {
+        return None;
+    }
+
+    let spec = |dir: &ClusterDir| Some(files::read_yaml::<RecordFile>(&dir.record()).ok()??.spec);
+    let is_exposed = members
+        .iter()
+        .all(|(_, file)| server_only::is_exposed(file.version, file.options.is_server_only()));
+    Some(is_exposed && spec(&former)? == spec(dir)?)
+}
+
+/// Reserves the first member. The planner gives it its name and its CAs, as for a new cluster.
+async fn reserve_seed(engine: &mut Engine<ProcessPlatform>, seed: &Seed) -> Result<MemberName, LoadError> {
+    loop {
+        let (world, _) = engine.observe().await?;
+        let decision = quorate_plan::decide(&world, Timestamp::now());
+        if decision.steps().is_empty() {
+            return Err(LoadError::Blocked(decision.reason().to_owned()));
+        }
+
+        for step in decision.steps() {
+            if let Step::Reserve { name, serial, recipe: config, .. } = step {
+                let config = seed.config_with(config.transport.clone());
+                engine.platform().reserve(name, *serial, &config, None).await?;
+                return Ok(name.clone());
+            }
+            engine.execute(&world, step).await?;
+        }
+    }
+}
+
+/// Prepares a work directory in which the seed member is created as if for a new cluster. Member serials
+/// continue from the existing cluster, and the CAs are shared with it.
+///
+/// # Errors
+/// Returns an error if another restore of this cluster is in progress, or if a file operation fails.
+pub fn prepare(dir: &ClusterDir, record: &RecordFile) -> Result<(WorkDir, ClusterDir), ProcessError> {
+    let work = WorkDir::begin(dir.restoring())?;
+    let fresh = ClusterDir::new(work.path());
+    for path in [dir.tls(), fresh.members()] {
+        fs::create_dir_all(&path).map_err(|error| FileError::io("creating", &path, error))?;
+    }
+    symlink("../tls", fresh.tls()).map_err(|error| FileError::io("creating", &fresh.tls(), error))?;
+
+    let mut seed_record = record.clone();
+    seed_record.record.cluster_id = None;
+    keep_plaintext(dir, &mut seed_record)?;
+    let stored = StoredRecord { added: added_fields(dir)?, ..seed_record.into() };
+    files::write_yaml(&fresh.record(), &stored)?;
+
+    Ok((work, fresh))
+}
+
+/// Keeps TLS off where the cluster has none, unless the spec says otherwise. To its clients, the restored cluster
+/// is the same cluster.
+fn keep_plaintext(dir: &ClusterDir, record: &mut RecordFile) -> Result<(), FileError> {
+    let sources = current_sources(dir, record)?;
+
+    let disabled = || "Disabled".to_owned();
+    if !sources.peer.under_tls() {
+        let tls = record.spec.tls.get_or_insert_default();
+        tls.peer.get_or_insert_default().mode.get_or_insert_with(disabled);
+    }
+    if !sources.client.under_tls() {
+        let tls = record.spec.tls.get_or_insert_default();
+        tls.client.get_or_insert_default().mode.get_or_insert_with(disabled);
+    }
+    Ok(())
+}
+
+impl ProcessPlatform {
+    /// Returns the directory and the peer URL of a member.
+    ///
+    /// # Errors
+    /// Returns an error if the member does not exist.
+    pub fn place(&self, name: &MemberName) -> Result<(PathBuf, String), ProcessError> {
+        let (dir, file) = self.members.member(name)?;
+        let peer_url = file
+            .ports
+            .urls(Side::Peer, file.transport.peer.listen)
+            .pop()
+            .unwrap_or_default();
+        Ok((dir.root().to_owned(), peer_url))
+    }
+
+    /// Records that a member holds the restored data and is the only member of the cluster.
+    pub(crate) fn record_seed(
+        &self,
+        name: &MemberName,
+        token: &str,
+        restored: &Restored,
+        lineage: Option<Provenance>,
+        accepted: &RecordFile,
+    ) -> Result<(), ProcessError> {
+        let (_, peer_url) = self.place(name)?;
+        let admission = Admission {
+            state: ClusterState::New,
+            initial_cluster: vec![Peer { name: name.0.clone(), url: peer_url }],
+            token: token.to_owned(),
+            id: Some(restored.member_id),
+        };
+        self.members.edit_member(name, |file| {
+            file.admission = Some(admission);
+            file.started = true;
+        })?;
+
+        let stored = self.record_file()?;
+        let file = RecordFile {
+            restored: Some(Restore { revision: restored.revision, message: restored.message() }),
+            record: Record { cluster_id: Some(restored.cluster_id), ..stored.record.clone() },
+            ..accepted.clone()
+        };
+        Ok(files::write_yaml(&self.dir.record(), &StoredRecord { file, lineage, ..stored })?)
+    }
+}
+
+/// Stops all members, and replaces them with the complete restore in the directory `prepared`. The caller must
+/// hold the lock on the cluster directory. Returns the new location of the previous data, if there was any.
+/// No member is stopped unless the restored data can be used.
+///
+/// # Errors
+/// Returns an error if a member cannot be stopped or a file operation fails. Either the data is unchanged, or
+/// the next [`finish`] completes the restore.
+pub async fn switch(members: &Members, prepared: &Path) -> Result<Option<PathBuf>, ProcessError> {
+    preparation::check_restore(members, prepared).await?;
+
+    members.stop_all().await?;
+    files::rename(prepared, &members.dir.restored())?;
+    members.forget_all();
+    Ok(finish(&members.dir)?)
+}
+
+/// Commits the prepared restore and moves it into place. Call this only while no member is running and no
+/// other process manages the directory.
+///
+/// # Errors
+/// Returns an error if a file operation fails. Either nothing has changed, or the next [`finish`] completes
+/// the restore.
+pub fn commit(dir: &ClusterDir) -> Result<Option<PathBuf>, FileError> {
+    files::rename(&dir.restoring(), &dir.restored())?;
+    finish(dir)
+}
+
+/// Completes a committed restore from wherever it was interrupted. Returns the new location of the previous
+/// data, if there was any.
+///
+/// # Errors
+/// Returns an error if a file operation fails.
+pub fn finish(dir: &ClusterDir) -> Result<Option<PathBuf>, FileError> {
+    let restored = dir.restored();
+    if !files::exists(&restored)? {
+        return Ok(None);
+    }
+
+    let former = restored.join("former");
+    fs::create_dir_all(&former).map_err(|error| FileError::io("creating", &former, error))?;
+    for name in REPLACED {
+        let fresh = restored.join(name);
+        let path = dir.root().join(name);
+        // If the new entry is no longer in `restored/`, it is already in place.
+        if files::exists(&fresh)? {
+            if files::exists(&path)? {
+                files::rename(&path, &former.join(name))?;
+            }
+            files::rename(&fresh, &path)?;
+        }
+    }
+
+    // The status describes the cluster before the restore.
+    files::remove(&dir.status())?;
+
+    let retained = retain_former_data(dir, &former)?;
+    files::remove_dir(&restored)?;
+    Ok(retained)
+}
+
+/// Moves `former` into `replaced/` if it has members, and returns its new location.
+fn retain_former_data(dir: &ClusterDir, former: &Path) -> Result<Option<PathBuf>, FileError> {
+    if files::names(&former.join("members"))?.is_empty() {
+        return Ok(None);
+    }
+
+    let time = format!("{:.3}", Timestamp::now()).replace(':', "-");
+    let path = dir.replaced().join(time);
+    fs::create_dir_all(dir.replaced()).map_err(|error| FileError::io("creating", &path, error))?;
+    files::rename(former, &path)?;
+    Ok(Some(path))
+}
+
+#[expect(clippy::disallowed_methods, reason = "the test compares with a known value")]
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The renames that [`finish`] performs, in order.
+    const MOVES: [(&str, &str); 5] = [
+        ("members", "restored/former/members"),
+        ("restored/members", "members"),
+        ("record.yaml", "restored/former/record.yaml"),
+        ("restored/record.yaml", "record.yaml"),
+        ("restored/former", "replaced/before"),
+    ];
+
+    #[test]
+    fn a_committed_restore_is_completed_after_any_interruption() {
+        for done in 0..=MOVES.len() {
+            let dir = tempfile::tempdir().unwrap();
+            let cluster_dir = ClusterDir::new(dir.path());
+            let write = |path: &str, text: &str| {
+                let path = dir.path().join(path);
+                fs::create_dir_all(path.parent().unwrap()).unwrap();
+                fs::write(path, text).unwrap();
+            };
+            let old = ["members/demo-a/member.yaml", "record.yaml", "status.yaml"];
+            old.iter().for_each(|path| write(path, "old"));
+            let new = ["restored/members/demo-b/member.yaml", "restored/record.yaml"];
+            new.iter().for_each(|path| write(path, "new"));
+            for path in ["restored/former", "replaced"] {
+                fs::create_dir_all(dir.path().join(path)).unwrap();
+            }
+            for (from, to) in &MOVES[..done] {
+                fs::rename(dir.path().join(from), dir.path().join(to)).unwrap();
+            }
+            finish(&cluster_dir).unwrap();
+            let read = |path: &std::path::Path| fs::read_to_string(path).ok();
+            assert_eq!(files::names(&cluster_dir.members()).unwrap(), ["demo-b"], "after {done} renames");
+            assert_eq!(read(&cluster_dir.record()).as_deref(), Some("new"), "after {done} renames");
+            let [retained] = &files::names(&cluster_dir.replaced()).unwrap()[..] else {
+                panic!("after {done} renames")
+            };
+            let retained = cluster_dir.replaced().join(retained);
+            assert_eq!(files::names(&retained.join("members")).unwrap(), ["demo-a"]);
+            assert_eq!(read(&retained.join("record.yaml")).as_deref(), Some("old"));
+            assert!(!cluster_dir.restored().exists() && !cluster_dir.status().exists());
+            assert_eq!(finish(&cluster_dir).unwrap(), None, "a second call does nothing");
+        }
+    }
+}

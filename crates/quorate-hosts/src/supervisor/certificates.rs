@@ -1,0 +1,265 @@
+//! Issues and renews the certificates of the members on this machine, on every reconcile pass.
+
+#![deny(clippy::disallowed_methods)]
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use jiff::Timestamp;
+use quorate_etcd::{
+    Credentials, Endpoint,
+    http::{Http, HttpError},
+    tls_config,
+};
+use quorate_pki::{Authorities, Issued};
+use quorate_plan::{
+    Side, Sides, TrialError,
+    certificates::Certificates,
+    transport::{AuthorityId, Listen},
+};
+use quorate_util::files::FileError;
+
+pub(crate) use super::tls::Names;
+use super::{
+    Members, ProcessError,
+    cluster_dir::MemberDir,
+    network::{Network, Site},
+    observe::readable_members,
+    state::MemberFile,
+    tls::{self, TlsError, UserFiles},
+};
+
+/// How often the users' directories are checked when nothing has changed.
+const USERS_INTERVAL: Duration = Duration::from_secs(60);
+/// How long a member has to respond to a connection with a trial certificate.
+const TRIAL_TIMEOUT: Duration = Duration::from_secs(3);
+
+impl Members {
+    pub(crate) fn set_names(&self, names: Names) {
+        *self.names.lock() = names;
+    }
+
+    /// Returns a task that updates the users' directories, or `None` if no update is due. The task takes
+    /// seconds for a thousand new users.
+    pub(crate) fn distribute_credentials(&self, files: &UserFiles) -> Option<impl FnOnce() + use<>> {
+        // The observation reports this error.
+        let Ok(authorities) = tls::read_authorities(&self.dir, Side::Client) else {
+            return None;
+        };
+
+        let mut last = self.last_distribution.lock();
+        let is_up_to_date = last.as_ref().is_some_and(|(last_files, mark, at)| {
+            last_files == files && *mark == authorities.mark() && at.elapsed() < USERS_INTERVAL
+        });
+        if is_up_to_date {
+            return None;
+        }
+        *last = Some((files.clone(), authorities.mark(), Instant::now()));
+
+        let files = files.clone();
+        let dir = self.dir.clone();
+        let lifetime = self.policy.leaf_life;
+        Some(move || {
+            if let Err(error) = files.sync(&dir, &authorities, lifetime) {
+                tracing::warn!(%error, "failed to write user credentials");
+            }
+        })
+    }
+
+    fn authorities(&self) -> Result<Sides<Authorities>, FileError> {
+        let read = |side| tls::read_authorities(&self.dir, side);
+        Ok(Sides { peer: read(Side::Peer)?, client: read(Side::Client)? })
+    }
+
+    /// Returns the credentials for connecting to the members.
+    pub(crate) fn credentials(&self) -> Result<Credentials, ProcessError> {
+        let identities = tls::identities(&self.dir, self.authorities()?)?;
+        let credentials = self
+            .certificates
+            .credentials(&identities, &Sides::default(), self.policy.leaf_life)
+            .map_err(TlsError::from)?;
+        Ok(credentials.with_password(tls::read_password(&self.dir)?))
+    }
+
+    /// Returns the state of the CAs and certificates for the planner.
+    pub(crate) fn observe_certificates(&self) -> Result<Sides<Certificates>, ProcessError> {
+        let authorities = self.authorities()?;
+        let members = readable_members(&self.dir)?;
+
+        let mut observed = Sides { peer: authorities.peer.observed(), client: authorities.client.observed() };
+        for side in Side::ALL {
+            let holders = members.iter().filter(|(_, file)| uses_tls(file, side));
+            let mut leaves = Vec::from_iter(
+                holders.map(|(dir, file)| tls::leaf(dir, &file.name, side, authorities.get(side))),
+            );
+            if side == Side::Client && !authorities.client.certificates().is_empty() {
+                leaves.push(tls::client_leaf(&self.dir, &authorities.client));
+            }
+
+            let observed = observed.get_mut(side);
+            observed.shortcoming.clone_from(self.renewal_failures.lock().get(side));
+            for leaf in leaves {
+                match leaf {
+                    Ok(leaf) => observed.leaves.extend(leaf),
+                    Err(error) => _ = observed.shortcoming.get_or_insert_with(|| error.to_string()),
+                }
+            }
+        }
+
+        Ok(observed)
+    }
+
+    /// Issues the certificates that are due. After a failure, the holder continues with its current certificate, and
+    /// the next observation has the cause.
+    pub(crate) fn renew_certificates(&self) {
+        for side in Side::ALL {
+            let failure = self
+                .renew_side(side)
+                .err()
+                .map(|error| format!("cannot issue a {side} certificate: {error}"));
+
+            let previous = std::mem::replace(self.renewal_failures.lock().get_mut(side), failure.clone());
+            if failure != previous
+                && let Some(error) = failure
+            {
+                tracing::warn!(%error, "failed to issue certificate");
+            }
+        }
+    }
+
+    /// A failure affects no other holder, and the first error is returned.
+    fn renew_side(&self, side: Side) -> Result<(), TlsError> {
+        let authorities = tls::read_authorities(&self.dir, side)?;
+
+        let mut result = Ok(());
+        for (dir, file) in readable_members(&self.dir)?.iter().filter(|(_, file)| uses_tls(file, side)) {
+            result = result.and(self.renew_leaf(dir, file, side, &authorities));
+        }
+
+        if side == Side::Client && authorities.issuer().is_some() {
+            let admin = self.names.lock().admin;
+            result =
+                result.and(tls::renew_client_leaf(&self.dir, &authorities, admin, self.policy.leaf_life));
+        }
+
+        result
+    }
+
+    fn renew_leaf(
+        &self,
+        dir: &MemberDir,
+        file: &MemberFile,
+        side: Side,
+        authorities: &Authorities,
+    ) -> Result<(), TlsError> {
+        if let Some(issued) =
+            tls::next_leaf(dir, file, side, authorities, &self.names.lock(), self.policy.leaf_life)?
+        {
+            tls::write_leaf(dir, side, &issued)?;
+            tracing::info!(member = %file.name, usage = %side.name(), "issued certificate");
+        }
+        Ok(())
+    }
+
+    /// Writes the TLS files that etcd reads at startup: the member's certificates and the trusted CAs.
+    pub(super) fn prepare_certificates(&self, dir: &MemberDir, file: &MemberFile) -> Result<(), TlsError> {
+        for side in Side::ALL.into_iter().filter(|side| uses_tls(file, *side)) {
+            let authorities = tls::read_authorities(&self.dir, side)?;
+            let renewed = self.renew_leaf(dir, file, side, &authorities);
+            let bundle = tls::trust_bundle(side, &file.transport.get(side).trust, &authorities)?;
+            tls::write_trust(dir, side, &bundle)?;
+
+            // A failed renewal does not keep a member with a certificate from starting.
+            if let Err(missing) = tls::stored_leaf(dir, side) {
+                renewed?;
+                return Err(missing);
+            }
+        }
+        Ok(())
+    }
+
+    /// Verifies the certificates that a member would start with, given its `file`. Changes nothing.
+    pub(super) fn try_certificates(
+        &self,
+        dir: &MemberDir,
+        file: &MemberFile,
+        network: &Network,
+    ) -> Result<(), TlsError> {
+        for side in Side::ALL.into_iter().filter(|side| uses_tls(file, *side)) {
+            let authorities = tls::read_authorities(&self.dir, side)?;
+            let trusted = tls::trust_bundle(side, &file.transport.get(side).trust, &authorities)?;
+            let renewal =
+                tls::next_leaf(dir, file, side, &authorities, &self.names.lock(), self.policy.leaf_life)?;
+            let certificate = match renewal {
+                Some(issued) => issued.certificate,
+                None => tls::stored_leaf(dir, side)?,
+            };
+
+            let usages = tls::usages(side, network.optional_client_certificates);
+            tls::verify_leaf(&certificate, side, &trusted, usages)?;
+            tls::check_writable(dir, side)?;
+        }
+        Ok(())
+    }
+
+    /// Tries a trusted CA before it issues any certificate that is used. The future certificate of each member on this
+    /// machine is verified, and presented to the running member `other`, or else to its own member. The inner result
+    /// is that member's response.
+    pub(crate) async fn try_authority(
+        &self,
+        side: Side,
+        id: &AuthorityId,
+        other: Option<&Endpoint>,
+    ) -> Result<Result<(), TrialError>, TlsError> {
+        let issuer = tls::read_authority(&self.dir, side, id)?;
+        let trusted = tls::read_authorities(&self.dir, side)?.bundle();
+
+        for (dir, file) in readable_members(&self.dir)? {
+            if !uses_tls(&file, side) || self.running_since(&file.name, Timestamp::now()).is_none() {
+                continue;
+            }
+
+            let site = Site::for_member(&dir, &file)?;
+            let request = tls::leaf_request(&file, side, &issuer, &self.names.lock());
+            let issued = issuer.issue(&request, Timestamp::now(), self.policy.leaf_life)?;
+            let usages = tls::usages(side, site.network.optional_client_certificates);
+            tls::verify_leaf(&issued.certificate, side, issuer.certificate(), usages)?;
+
+            let http = trial_client(&trusted, &issued)?;
+            let endpoint = other.cloned().unwrap_or_else(|| site.endpoint(&file.transport));
+            let url = match side {
+                Side::Peer => endpoint.peer_url,
+                Side::Client => endpoint.client_url,
+            };
+
+            if let Err(error) = http.get_as(side, &format!("{url}/version"), TRIAL_TIMEOUT).await {
+                let cause = format!(
+                    "etcd at {url} does not accept a trial certificate of {} from the new {side} CA {id}, so the \
+                     members keep their certificates: {error}",
+                    file.name
+                );
+                // In TLS 1.3, a server rejects a client certificate by closing the established connection.
+                return Ok(Err(match error {
+                    HttpError::Lost(_) => TrialError::Rejected(cause),
+                    _ => TrialError::Unknown(cause),
+                }));
+            }
+        }
+
+        Ok(Ok(()))
+    }
+}
+
+/// Returns a client that presents `issued` on both the peer and the client port.
+fn trial_client(trusted: &str, issued: &Issued) -> Result<Http, TlsError> {
+    let config = tls_config(trusted, Some((&issued.certificate, &issued.key)))
+        .map_err(|error| TlsError::Authority(error.to_string()))?;
+    let config = Some(Arc::new(config));
+    Ok(Http::with(Credentials { peer: config.clone(), client: config, ..Credentials::default() }))
+}
+
+fn uses_tls(file: &MemberFile, side: Side) -> bool {
+    file.transport.get(side).listen != Listen::Plain
+}

@@ -1,0 +1,340 @@
+//! The certificates that the cluster's CAs issue for members, for clients and for `up` itself.
+
+use std::{collections::BTreeSet, path::Path, time::Duration};
+
+use jiff::Timestamp;
+use quorate_api::{EtcdClusterSpec, Tls};
+use quorate_etcd::{Identity, OperatorIdentity};
+use quorate_member::CertificateFiles;
+use quorate_pki::{self as pki, Authorities, Authority, Issued, Request, SecretKey, Usage};
+use quorate_plan::{
+    MemberName, Side, Sides,
+    auth::CLIENT,
+    certificates::{Leaf, StoredCertificate},
+    transport::AuthorityId,
+};
+use quorate_util::files::{self, FileError};
+use rustix::{
+    fs::{Access, access},
+    io::Errno,
+};
+
+use super::{TlsError, set};
+use crate::supervisor::{
+    addresses,
+    cluster_dir::{ClusterDir, MemberDir},
+    state::MemberFile,
+};
+
+/// The names at which members are reached in local mode.
+pub(crate) const LOOPBACK_NAMES: [&str; 3] = ["127.0.0.1", "::1", "localhost"];
+
+/// The names in the certificates that are issued on this machine.
+#[derive(Debug)]
+pub(crate) struct Names {
+    /// The IP address or DNS name in a member's URLs.
+    pub address: String,
+    /// The other names by which clients may know a member.
+    pub for_clients: Vec<String>,
+    /// The common name of the cluster's client certificate.
+    pub admin: &'static str,
+}
+
+impl Default for Names {
+    fn default() -> Self {
+        Self { address: "127.0.0.1".into(), for_clients: Vec::new(), admin: CLIENT }
+    }
+}
+
+impl Names {
+    /// Returns the names that the spec asks for.
+    pub fn from_spec(spec: &EtcdClusterSpec) -> Self {
+        Self { for_clients: Tls::extra_names(spec.tls.as_ref()), ..Self::default() }
+    }
+}
+
+/// Returns a member's peer or client certificate for the planner, or `None` if it is missing or unusable.
+pub(in crate::supervisor) fn leaf(
+    member: &MemberDir,
+    name: &MemberName,
+    side: Side,
+    authorities: &Authorities,
+) -> Result<Option<Leaf>, FileError> {
+    Ok(pki::in_use(&read(&member.certificate(side), ["tls.crt", "tls.key"], authorities)?, &name.0))
+}
+
+/// Returns the subject of a member's certificate from `issuer`. Of the names that the CA may not certify, it has only
+/// the member's address, without which the certificate is useless anyway.
+pub(in crate::supervisor) fn leaf_request(
+    file: &MemberFile,
+    side: Side,
+    issuer: &Authority,
+    names: &Names,
+) -> Request {
+    let mut alt_names = BTreeSet::from(LOOPBACK_NAMES.map(str::to_owned));
+    if side == Side::Client {
+        alt_names.extend(names.for_clients.iter().cloned());
+    }
+    if let Some(address) = file.ports.address {
+        // etcd rejects a peer whose source address is not in its certificate.
+        alt_names.extend(addresses::on_this_host().iter().map(ToString::to_string));
+        if !address.is_unspecified() {
+            alt_names.insert(address.to_string());
+        }
+    }
+
+    alt_names.retain(|name| pki::may_certify(issuer.facts(), name));
+    alt_names.insert(names.address.clone());
+    Request { common_name: file.name.0.clone(), names: alt_names.into_iter().collect() }
+}
+
+/// Returns a new peer or client certificate for a member, if one is due and a CA can sign it. Writes nothing.
+///
+/// # Errors
+/// Returns an error if the new certificate fails a verification that the current one passes.
+pub(in crate::supervisor) fn next_leaf(
+    member: &MemberDir,
+    file: &MemberFile,
+    side: Side,
+    authorities: &Authorities,
+    names: &Names,
+    lifetime: Duration,
+) -> Result<Option<Issued>, TlsError> {
+    let Some(issuer) = authorities.issuer() else {
+        return Ok(None);
+    };
+
+    let dir = member.certificate(side);
+    // etcd cannot read such a certificate either, so nothing is lost by replacing it.
+    let stored = read(&dir, ["tls.crt", "tls.key"], authorities)
+        .unwrap_or_else(|error| StoredCertificate::Unreadable { why: error.to_string() });
+    let issued = issue_if_due(&stored, &leaf_request(file, side, issuer, names), authorities, lifetime)?;
+
+    if let (Some(issued), StoredCertificate::Leaf(_)) = (&issued, stored) {
+        let current = stored_leaf(member, side)?;
+        let trusted = authorities.bundle();
+        for usage in Usage::BOTH {
+            if verify_leaf(&current, side, &trusted, &[usage]).is_ok() {
+                verify_leaf(&issued.certificate, side, &trusted, &[usage])?;
+            }
+        }
+    }
+
+    Ok(issued)
+}
+
+/// Replaces a member's peer or client certificate. etcd uses it from the next connection on.
+pub(in crate::supervisor) fn write_leaf(
+    member: &MemberDir,
+    side: Side,
+    issued: &Issued,
+) -> Result<(), FileError> {
+    set::write(
+        &member.certificate(side),
+        &[("tls.crt", &issued.certificate), ("tls.key", issued.key.reveal())],
+    )
+}
+
+/// Returns a member's peer or client certificate in PEM.
+///
+/// # Errors
+/// Returns an error if the certificate or its key is missing or unusable.
+pub(in crate::supervisor) fn stored_leaf(member: &MemberDir, side: Side) -> Result<String, TlsError> {
+    let dir = member.certificate(side);
+    let stored = read(&dir, ["tls.crt", "tls.key"], &Authorities::default())?;
+    let pem = files::read(&dir.join("tls.crt"))?;
+
+    match (stored, pem) {
+        (StoredCertificate::Leaf(_), Some(certificate)) => Ok(certificate),
+        _ => Err(TlsError::Authority(format!(
+            "the member's {side} certificate in {} is missing or unusable, and no CA is available to \
+             issue a new one",
+            dir.display()
+        ))),
+    }
+}
+
+/// Verifies a member's certificate as its peers and Quorate would.
+pub(in crate::supervisor) fn verify_leaf(
+    certificate: &str,
+    side: Side,
+    trusted: &str,
+    usages: &[Usage],
+) -> Result<(), TlsError> {
+    pki::verify_strictly(certificate, trusted, usages, Timestamp::now()).map_err(|rejection| {
+        TlsError::Authority(format!("the {side} certificate would be rejected: {rejection}"))
+    })
+}
+
+/// Returns the cluster's client certificate for the planner, or `None` if it is missing or unusable.
+pub(in crate::supervisor) fn client_leaf(
+    dir: &ClusterDir,
+    authorities: &Authorities,
+) -> Result<Option<Leaf>, FileError> {
+    Ok(pki::in_use(&read(&dir.tls(), ["client.crt", "client.key"], authorities)?, CLIENT))
+}
+
+/// Issues the cluster's client certificate if it is due or the CA bundle next to it has changed.
+pub(crate) fn renew_client_leaf(
+    dir: &ClusterDir,
+    authorities: &Authorities,
+    common_name: &str,
+    lifetime: Duration,
+) -> Result<(), TlsError> {
+    let path = dir.tls();
+    let trust = authorities.bundle();
+    let has_bundle_changed = files::read(&path.join("ca.crt"))?.as_deref() != Some(&trust);
+    let stored = match read(&path, ["client.crt", "client.key"], authorities)? {
+        StoredCertificate::Leaf(_) if has_bundle_changed => {
+            StoredCertificate::Unreadable { why: "the CA bundle has changed".into() }
+        }
+        stored => stored,
+    };
+
+    let request = Request { common_name: common_name.into(), names: Vec::new() };
+    let Some(issued) = issue_if_due(&stored, &request, authorities, lifetime)? else {
+        return Ok(());
+    };
+
+    let key = issued.key.reveal();
+    set::write(&path, &[("ca.crt", &trust), ("client.crt", &issued.certificate), ("client.key", key)])?;
+    tracing::info!(path = %path.display(), "issued client certificate");
+    Ok(())
+}
+
+/// Returns the identities that `up` uses to connect to members. Falls back to the stored client certificate
+/// while no client CA can sign.
+pub(in crate::supervisor) fn identities(
+    dir: &ClusterDir,
+    authorities: Sides<Authorities>,
+) -> Result<Sides<OperatorIdentity>, FileError> {
+    let stored = stored_client_identity(dir, &authorities.client)?;
+    Ok(Sides {
+        peer: operator_identity(authorities.peer, None),
+        client: operator_identity(authorities.client, stored),
+    })
+}
+
+fn operator_identity(authorities: Authorities, stored: Option<Identity>) -> OperatorIdentity {
+    if authorities.issuer().is_some() {
+        return OperatorIdentity::Signed(Box::new(authorities));
+    }
+    stored.map_or(OperatorIdentity::Nothing, OperatorIdentity::Kept)
+}
+
+/// Returns the stored client certificate and key, if they are usable.
+fn stored_client_identity(
+    dir: &ClusterDir,
+    authorities: &Authorities,
+) -> Result<Option<Identity>, FileError> {
+    let path = dir.tls();
+    if !matches!(read(&path, ["client.crt", "client.key"], authorities)?, StoredCertificate::Leaf(_)) {
+        return Ok(None);
+    }
+
+    let certificate = files::read(&path.join("client.crt"))?;
+    let key = files::read(&path.join("client.key"))?.map(SecretKey::new);
+    let authorities = authorities.bundle();
+    Ok(certificate
+        .zip(key)
+        .map(|(certificate, key)| Identity { certificate, key, authorities }))
+}
+
+fn read(
+    dir: &Path,
+    [certificate, key]: [&str; 2],
+    authorities: &Authorities,
+) -> Result<StoredCertificate, FileError> {
+    let certificate = files::read(&dir.join(certificate))?;
+    let key = files::read(&dir.join(key))?.map(SecretKey::new);
+    Ok(pki::stored_certificate(certificate.as_deref().zip(key.as_ref()), &authorities.candidates()))
+}
+
+/// Returns a new certificate if the stored one is due for renewal and a CA can sign.
+fn issue_if_due(
+    stored: &StoredCertificate,
+    request: &Request,
+    authorities: &Authorities,
+    lifetime: Duration,
+) -> Result<Option<Issued>, TlsError> {
+    let now = Timestamp::now();
+    let Some(issuer) = authorities.issuer() else {
+        return Ok(None);
+    };
+    let Some(reason) = issuer.renews(stored, request, now) else {
+        return Ok(None);
+    };
+
+    tracing::debug!(subject = %request.common_name, reason, "certificate is due for renewal");
+    Ok(Some(issuer.issue(request, now, lifetime)?))
+}
+
+/// Returns the CA bundle that a member's process loads at startup.
+///
+/// # Errors
+/// Returns an error if the certificate of a trusted CA is missing.
+pub(in crate::supervisor) fn trust_bundle(
+    side: Side,
+    trust: &BTreeSet<AuthorityId>,
+    authorities: &Authorities,
+) -> Result<String, TlsError> {
+    let bundle = trust.iter().map(|id| authorities.certificate(id)).collect::<Option<String>>();
+    if let Some(bundle) = bundle
+        && !bundle.is_empty()
+    {
+        return Ok(bundle);
+    }
+
+    let ids: Vec<_> = trust.iter().map(|id| id.0.as_str()).collect();
+    Err(TlsError::Authority(format!(
+        "the certificate of a trusted {side} CA is missing (trusted CAs: {}); restore it from a copy",
+        ids.join(", ")
+    )))
+}
+
+/// Writes a member's CA bundle, unless the file has it already.
+pub(in crate::supervisor) fn write_trust(
+    member: &MemberDir,
+    side: Side,
+    bundle: &str,
+) -> Result<(), FileError> {
+    let path = member.trust(side);
+    if matches!(files::read(&path), Ok(Some(stored)) if stored == bundle) {
+        return Ok(());
+    }
+
+    let dir = path.parent().unwrap_or(&path);
+    set::create_private_dir(dir).map_err(|error| FileError::io("creating", dir, error))?;
+    files::write(&path, bundle)
+}
+
+/// Checks that a member's certificate and CA bundle can be replaced.
+pub(in crate::supervisor) fn check_writable(member: &MemberDir, side: Side) -> Result<(), FileError> {
+    for dir in member.certificate(side).ancestors().take(2) {
+        match access(dir, Access::WRITE_OK | Access::EXEC_OK) {
+            Ok(()) | Err(Errno::NOENT) => {}
+            Err(error) => return Err(FileError::io("writing", dir, error.into())),
+        }
+    }
+    Ok(())
+}
+
+/// Returns the paths of a member's peer and client TLS files, where TLS is enabled.
+pub(in crate::supervisor) fn certificate_files(
+    member: &MemberDir,
+    file: &MemberFile,
+) -> Sides<Option<CertificateFiles>> {
+    CertificateFiles::of(&file.transport, |side| {
+        let dir = member.certificate(side);
+        [dir.join("tls.crt"), dir.join("tls.key"), member.trust(side)]
+    })
+}
+
+/// Returns what the certificates of the peer or client CA must be valid for.
+pub(crate) fn usages(side: Side, optional_client_certificates: bool) -> &'static [Usage] {
+    if side == Side::Client && optional_client_certificates {
+        &[Usage::Server]
+    } else {
+        &Usage::BOTH
+    }
+}
