@@ -46,6 +46,7 @@ mod presence;
 mod probe_errors;
 mod quorum;
 pub mod quota;
+pub mod reading;
 mod reason;
 pub mod restore;
 pub mod retries;
