@@ -29,6 +29,10 @@ const READ_ONCE: [&str; 12] = [
     "kubernetes.io/egress-bandwidth",
 ];
 
+/// The same for annotations whose only purpose is to restart a Pod: the checksums that charts compute from a ConfigMap or
+/// a Secret, and the key that `kubectl rollout restart` sets.
+const RESTART_TRIGGERS: [&str; 2] = ["checksum", "kubectl.kubernetes.io/restartedAt"];
+
 /// The fields of a Pod template that can be changed in place.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -140,6 +144,7 @@ fn is_read_once(key: &str) -> bool {
     let domain = key.split_once('/').map_or("", |(domain, _)| domain);
     READ_ONCE
         .into_iter()
+        .chain(RESTART_TRIGGERS)
         .any(|entry| entry == key || is_within_domain(domain, entry))
 }
 
@@ -368,6 +373,9 @@ mod tests {
             ("vault.hashicorp.com/agent-inject", true),
             ("k8s.v1.cni.cncf.io/networks", true),
             ("kubernetes.io/egress-bandwidth", true),
+            ("checksum/config", true),
+            ("kubectl.kubernetes.io/restartedAt", true),
+            ("kubectl.kubernetes.io/default-container", false),
             ("notistio.io/x", false),
             ("prometheus.io/scrape", false),
             ("owner", false),
@@ -377,6 +385,7 @@ mod tests {
                 let other = fields(&format!("{{metadata: {{{of}: {{team: a}}}}}}"));
                 assert_eq!(with_key.read_once(&other), expected.then_some(key));
                 assert_eq!(other.read_once(&with_key), expected.then_some(key), "the key was removed");
+                assert_eq!(with_key.read_once(&InPlaceFields::read(with_key.written().as_deref())), None);
             }
         }
         assert_eq!(InPlaceFields::default().written(), None);

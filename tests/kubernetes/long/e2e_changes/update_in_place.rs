@@ -25,3 +25,25 @@ fn a_limit_removed_from_the_spec_is_removed_from_every_pod() {
             && pods(&namespace).iter().all(|pod| memory(pod).is_none())
     });
 }
+
+#[test]
+fn a_new_checksum_or_restart_time_restarts_every_member_and_an_unchanged_one_none() {
+    let namespace = TestNamespace::new("quorate-checksum");
+    let apply = |annotations: &str| {
+        namespace.apply(
+            "demo",
+            &format!("size: 3\npodTemplate: {{metadata: {{annotations: {{{annotations}}}}}}}"),
+        );
+        namespace.wait_applied();
+        namespace.pod_uids()
+    };
+
+    let mut before = apply("checksum/config: a");
+    assert_eq!(apply("checksum/config: a, note: b"), before);
+
+    for annotations in ["checksum/config: b", "checksum/config: b, kubectl.kubernetes.io/restartedAt: now"] {
+        let after = apply(annotations);
+        assert!(after.iter().all(|uid| !before.contains(uid)), "{annotations}");
+        before = after;
+    }
+}
