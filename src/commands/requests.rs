@@ -6,7 +6,7 @@ use quorate_plan::{Side, join::JoinRequest};
 use super::{
     Target, WaitArgs,
     client::{
-        Client, Receipt, Request,
+        Client, Poll, Receipt, Request,
         outcome::{Baseline, Goal, Outcome},
         wait,
     },
@@ -79,7 +79,7 @@ async fn check(
     // A migration ends only once, so a request may be unnecessary or too late.
     if let Request::Join(_) = request {
         let receipt = Receipt::default();
-        let poll = client.poll(request, &receipt).await?;
+        let poll = Poll { reversal: None, ..client.poll(request, &receipt).await? };
         if Goal::Request(request, &receipt).outcome(&poll)? == Outcome::Done {
             return Ok(None);
         }

@@ -83,8 +83,11 @@ impl Client for Admin {
     async fn submit(&mut self, request: &Request, _: &WaitArgs) -> Result<Receipt, CommandError> {
         let survey = self.survey().await?;
         let StoredState { cluster, members, .. } = &survey.replica.register;
-        let mut receipt =
-            Receipt { resized: (cluster.name.clone(), cluster.spec.size), ..Receipt::default() };
+        let mut receipt = Receipt {
+            resized: (cluster.name.clone(), cluster.spec.size),
+            generation: cluster.generation,
+            ..Receipt::default()
+        };
 
         let change = match request {
             Request::Scale(size) => {
@@ -122,11 +125,18 @@ impl Client for Admin {
             self.distribute_credentials(&survey.replica, &poll.status)?;
         }
 
-        let members = &survey.replica.register.members;
+        let StoredState { cluster, members, .. } = &survey.replica.register;
         let pending = members
             .iter()
             .any(|member| member.restart && receipt.members.contains(&member.name));
-        Ok(Poll { pending, ..poll })
+
+        // A host's copy of the cluster state may be older than the request.
+        let reversal = if cluster.generation > receipt.generation {
+            request.reversal_by_size(cluster.spec.size)
+        } else {
+            None
+        };
+        Ok(Poll { pending, reversal, ..poll })
     }
 }
 
@@ -229,5 +239,5 @@ async fn read(admin: &Admin, timeout: Duration) -> Result<(Survey, Poll), Comman
     };
     let rejections = published.unwrap_or_default().added.rejections;
 
-    Ok((survey, Poll { status, current, pending: false, rejections }))
+    Ok((survey, Poll { status, current, pending: false, rejections, reversal: None }))
 }

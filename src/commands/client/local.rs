@@ -100,7 +100,7 @@ impl Client for ClusterDir {
         Ok(receipt)
     }
 
-    async fn poll(&mut self, _: &Request, receipt: &Receipt) -> Result<Poll, CommandError> {
+    async fn poll(&mut self, request: &Request, receipt: &Receipt) -> Result<Poll, CommandError> {
         let pending = receipt.members.iter().any(|name| {
             let is_removed = matches!(files::is_dir(self.member(name).root()), Ok(false));
             !is_removed && !requests::restarted_since(self, name, receipt.requested_at)
@@ -113,7 +113,12 @@ impl Client for ClusterDir {
 
         let published = files::read_yaml::<Status>(&ClusterDir::status(self)).ok().flatten();
         let rejections = published.unwrap_or_default().added.rejections;
-        Ok(Poll { status, current, pending, rejections })
+
+        // The record follows the manifest with a delay, and a manifest that cannot be read reverts nothing.
+        let text = files::read(&self.manifest()).ok().flatten();
+        let manifest = text.and_then(|text| manifest::read(&text).ok());
+        let reversal = manifest.and_then(|manifest| request.reversal_by_size(manifest.spec.size));
+        Ok(Poll { status, current, pending, rejections, reversal })
     }
 }
 

@@ -69,11 +69,32 @@ pub(super) enum Request {
     Join(JoinRequest),
 }
 
+impl Request {
+    /// Returns how a spec that was read after the request, and has this size, takes the request back.
+    pub fn reversal_by_size(&self, size: i64) -> Option<Reversal> {
+        match self {
+            Self::Scale(requested) if spec_size(*requested) != size => Some(Reversal::Size(size)),
+            _ => None,
+        }
+    }
+}
+
+/// How someone else, such as a GitOps tool, has taken a request back.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Reversal {
+    /// `spec.size` has this other value.
+    Size(i64),
+    /// The annotation with this key, which held the request, is gone.
+    Annotation(&'static str),
+}
+
 /// What a client found when it submitted a request.
 #[derive(Debug, Default)]
 pub(super) struct Receipt {
     /// The name of the cluster and its previous size, for a change of size.
     pub resized: (String, i64),
+    /// The generation of the spec before the request, if the platform reads copies that may be older.
+    pub generation: i64,
     /// The members to restart.
     pub members: Vec<MemberName>,
     /// The time in the request, if the platform compares it with later events.
@@ -94,6 +115,7 @@ pub(super) struct Poll {
     /// Whether the platform has work left that the status does not show, such as a restart.
     pub pending: bool,
     pub rejections: Vec<Rejection>,
+    pub reversal: Option<Reversal>,
 }
 
 /// The component that carries out a request, and how often to poll it.

@@ -12,7 +12,7 @@ use quorate_plan::{
     },
 };
 
-use super::{Poll, Receipt, Request, certificates, spec_size};
+use super::{Poll, Receipt, Request, Reversal, certificates, spec_size};
 use crate::commands::exit::{CommandError, ExitCode};
 
 /// What one poll says about a command's own change.
@@ -98,13 +98,19 @@ pub(in crate::commands) enum Goal<'a> {
 }
 
 impl Goal<'_> {
-    /// Returns what `poll` says about the change. Fails if it is too late for the change.
+    /// Returns what `poll` says about the change. Fails if it is too late for the change, or it was taken back.
     pub fn outcome(self, poll: &Poll) -> Result<Outcome, CommandError> {
         // The end of a migration is final, and an abandoned cluster may have no reconciler left.
         if let Self::Request(Request::Join(request), _) = self
             && has_finished(&poll.status, *request)?
         {
             return Ok(Outcome::Done);
+        }
+        if let Some(Reversal::Size(size)) = poll.reversal {
+            return Err(CommandError::failed(format!(
+                "the change was reverted: someone else has set spec.size to {size}\nif a GitOps tool or a script \
+                 manages the cluster, change the size in its manifest"
+            )));
         }
         if !poll.current {
             return Ok(Outcome::Pending);
@@ -113,6 +119,16 @@ impl Goal<'_> {
         let outcome = self.outcome_in_status(poll);
         if !poll.pending && outcome != Outcome::Pending {
             return Ok(outcome);
+        }
+
+        // A step that has begun is finished without the annotation, and may be the last one.
+        if let Some(Reversal::Annotation(key)) = poll.reversal
+            && is_idle(&poll.status)
+            && !is_rotating(&poll.status)
+        {
+            return Err(CommandError::failed(format!(
+                "the request was withdrawn before it was complete: someone else has removed the annotation {key}"
+            )));
         }
 
         let obstacle = self.rejection(poll).or_else(|| self.hold(&poll.status));
@@ -259,11 +275,14 @@ fn changes_access(status: &ClusterStatus) -> bool {
         status.reason(ConditionType::AuthReady),
         Some(Reason::Changing | Reason::EndingWatches | Reason::NotRead | Reason::RoleMissing)
     );
-    let is_rotating = Side::ALL
+    are_users_changing || is_rotating(status)
+}
+
+fn is_rotating(status: &ClusterStatus) -> bool {
+    Side::ALL
         .into_iter()
         .filter_map(|side| certificates(status, side))
-        .any(|side| side.step.is_some());
-    are_users_changing || is_rotating
+        .any(|side| side.step.is_some())
 }
 
 fn has_finished(status: &ClusterStatus, request: JoinRequest) -> Result<bool, CommandError> {

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::commands::{
     Target, WaitArgs,
-    client::{Actor, Client, Poll, Receipt, Request, situation::Situation, spec_size},
+    client::{Actor, Client, Poll, Receipt, Request, Reversal, situation::Situation, spec_size},
     exit::{CommandError, ExitCode},
 };
 
@@ -110,13 +110,15 @@ impl Client for KubernetesClient {
     }
 
     async fn poll(&mut self, request: &Request, _: &Receipt) -> Result<Poll, CommandError> {
-        let member_remains = match request {
-            Request::Replace(name) => self.server.member_opt(&name.0).await?.is_some(),
-            _ => false,
+        let member = match request {
+            Request::Replace(name) | Request::Restart(Some(name)) => self.server.member_opt(&name.0).await?,
+            _ => None,
         };
+        let member_remains = matches!(request, Request::Replace(_)) && member.is_some();
         let pending = member_remains || self.restarts.are_pending(&self.server).await?;
 
         let cluster = self.cluster().await?;
+        let reversal = reversal(request, &cluster, member.as_ref());
         let mut rejections = added_status(&cluster).rejections;
         let mut status = cluster.status.unwrap_or_default().released;
         if let Some(reason) = self.operator.health.why_outdated(&cluster.metadata) {
@@ -129,8 +131,26 @@ impl Client for KubernetesClient {
             status,
             pending,
             rejections,
+            reversal,
         })
     }
+}
+
+/// Returns how a stored request was taken back, if it was. The operator never removes these annotations.
+fn reversal(request: &Request, cluster: &Cluster, member: Option<&EtcdMember>) -> Option<Reversal> {
+    let (annotations, key) = match request {
+        Request::Scale(_) => return request.reversal_by_size(cluster.spec.get("size")?.as_i64()?),
+        Request::Replace(_) => (member?.annotations(), labels::REPLACE),
+        Request::Restart(Some(_)) => (member?.annotations(), labels::RESTART),
+        Request::Restart(None) => (cluster.annotations(), labels::RESTART_ALL),
+        Request::RotateCertificates => (cluster.annotations(), labels::ROTATE),
+        Request::Join(_) => (cluster.annotations(), labels::JOIN_REQUEST),
+    };
+    if annotations.contains_key(key) {
+        return None;
+    }
+
+    Some(Reversal::Annotation(key))
 }
 
 impl KubernetesClient {

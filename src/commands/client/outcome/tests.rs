@@ -39,6 +39,11 @@ fn poll(state: &str) -> Poll {
         current: !has("stale"),
         pending: has("pending"),
         rejections: Vec::from_iter(value("rejected:").map(rejection)),
+        reversal: match value("reverted:") {
+            Some("size") => Some(Reversal::Size(3)),
+            Some(_) => Some(Reversal::Annotation("key")),
+            None => None,
+        },
     }
 }
 
@@ -106,6 +111,30 @@ fn a_wait_ends_with_the_outcome_of_its_own_change() {
             String::from_iter(requests.iter().map(|request| code(Goal::Request(request, &receipt), state)));
         let right = String::from_iter(on_hosts.map(|goal| code(goal, state)));
         assert_eq!(format!("{left} {right}"), expected, "{state}");
+    }
+}
+
+#[test]
+fn a_wait_fails_as_soon_as_its_request_is_taken_back() {
+    let receipt = Receipt {
+        members: vec![MemberName("a".into())],
+        rotated: vec![(Side::Client, Some("old".into()))],
+        ..Receipt::default()
+    };
+    let scale = Request::Scale(ClusterSize::new(5).unwrap());
+    assert!(scale.reversal_by_size(5).is_none() && scale.reversal_by_size(3).is_some());
+
+    for (request, state, expected) in [
+        (scale, "reverted:size stale operation:ScaleIn", '1'),
+        (Request::Restart(None), "reverted:annotation pending Ready=True", '1'),
+        (Request::Restart(None), "reverted:annotation pending operation:Restart", '.'),
+        (Request::Restart(None), "reverted:annotation Ready=True", '0'),
+        (Request::Replace(MemberName("a".into())), "reverted:annotation pending Ready=True", '1'),
+        (Request::RotateCertificates, "reverted:annotation ca:old Ready=True", '1'),
+        (Request::RotateCertificates, "reverted:annotation ca:old step:Trust", '.'),
+        (Request::Join(JoinRequest::Finish), "reverted:annotation Joined=False/BothServe", '1'),
+    ] {
+        assert_eq!(code(Goal::Request(&request, &receipt), state), expected, "{request:?}: {state}");
     }
 }
 

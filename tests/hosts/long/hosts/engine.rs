@@ -1,12 +1,17 @@
 //! Another agent takes over when the leading agent's host fails, or its keys in etcd are deleted or changed.
 
-use std::{collections::BTreeSet, thread::sleep, time::Instant};
+use std::{
+    collections::BTreeSet,
+    process::{Command, Stdio},
+    thread::sleep,
+    time::Instant,
+};
 
 use quorate_plan::{status::ClusterStatus, version::Minor};
 use quorate_test::{
     MILLIS, SECONDS,
     etcd::{binary, wait_until},
-    hosts::Hosts,
+    hosts::{Hosts, assert_refused},
 };
 
 use crate::RATE;
@@ -196,4 +201,19 @@ fn a_leader_key_with_the_lease_of_a_client_is_deleted() {
     });
     hosts.wait_healthy();
     assert_eq!(hosts.etcdctl(&["get", "/other", "--print-value-only"]), "kept\n");
+}
+
+#[test]
+fn a_wait_for_a_size_fails_when_someone_else_reverts_it() {
+    let hosts = Hosts::start(5);
+    let mut waiting = Command::new(&hosts.quorate);
+    waiting
+        .args(["scale", "5", "--wait", "--timeout=2m"])
+        .env("QUORATE_DIR", hosts.dir());
+    let waiting = waiting.stderr(Stdio::piped()).spawn().unwrap();
+
+    hosts.wait("the new size is stored", |status| status.ready.ends_with("/5"));
+    hosts.succeed(&["scale", "3"]);
+    let output = waiting.wait_with_output().unwrap();
+    assert_refused(&output, 1, "someone else has set spec.size to 3");
 }

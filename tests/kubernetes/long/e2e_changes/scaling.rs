@@ -1,9 +1,14 @@
 //! The cases of [`crate::scaling`] that run in the suite `e2e-changes`.
 
+use std::thread;
+
+use quorate_kubernetes::labels;
 use quorate_test::{SECONDS, kubernetes::namespace::TestNamespace, load::RATE, voters::VoterWatch};
 
 use crate::{
+    adoption::until,
     load_report::planned,
+    long::e2e_recovery::run,
     scaling::{sizes, wait_not_applied},
     storage::spec,
 };
@@ -47,4 +52,37 @@ fn members_are_replaced_one_by_one_for_larger_volumes_under_load() {
     namespace.wait_for_pvcs();
     let sizes = sizes(&namespace);
     assert!(sizes.len() == 3 && sizes.iter().all(|(requested, _)| requested == "2Gi"), "{sizes:?}");
+}
+
+#[test]
+fn a_wait_fails_when_someone_else_takes_the_request_back() {
+    let namespace = TestNamespace::with_cluster("quorate-reverted", 3);
+    let kubectl = &namespace.kubectl;
+    let get = |path: &str| kubectl.must(&["get", "etcd/demo", &format!("--output=jsonpath={path}")], "");
+
+    for (command, path, stored, reversal, expected) in [
+        (
+            &["scale", "demo", "5"][..],
+            "{.spec.size}",
+            "5",
+            ["scale", "etcd/demo", "--replicas=3"],
+            "someone else has set spec.size to 3",
+        ),
+        (
+            &["restart", "demo", "--all"],
+            "{.metadata.annotations}",
+            labels::RESTART_ALL,
+            ["annotate", "etcd/demo", &format!("{}-", labels::RESTART_ALL)],
+            "someone else has removed the annotation",
+        ),
+    ] {
+        let (code, stderr) = thread::scope(|scope| {
+            let waiting = scope.spawn(|| run(&namespace, &[command, &["--wait", "--timeout=4m"]].concat()));
+            until("the request is stored", || get(path), |found| found.contains(stored));
+            kubectl.must(&reversal, "");
+            waiting.join().unwrap()
+        });
+        assert!(code == Some(1) && stderr.contains(expected), "{command:?}: {code:?} {stderr}");
+        namespace.wait_applied();
+    }
 }

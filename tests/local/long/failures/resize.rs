@@ -2,6 +2,7 @@
 
 use std::{
     path::Path,
+    process::Stdio,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -14,6 +15,7 @@ use quorate_plan::{quorum, version::Minor};
 use quorate_test::{
     etcd::{binary, http_status},
     load::{Load, RATE},
+    output::assert_exit_code,
     up::{Up, read_status},
 };
 
@@ -88,4 +90,16 @@ fn from_3_to_5_and_back_within_a_second() {
 #[test]
 fn from_3_to_7_and_to_5_while_still_scaling() {
     flip(&[(7, 9000), (5, 1000)]);
+}
+
+#[test]
+fn a_wait_for_a_size_fails_when_someone_else_reverts_it() {
+    let up = Up::start(&binary(Minor::V3_6), 3);
+    let mut waiting = up.prepared(&["scale", "5", "--wait", "--timeout=2m"]);
+    let waiting = waiting.stderr(Stdio::piped()).spawn().unwrap();
+
+    up.wait("the new size is stored", Duration::from_secs(60), |status| status.ready.ends_with("/5"));
+    up.succeed(&["scale", "3"]);
+    let stderr = assert_exit_code(&waiting.wait_with_output().unwrap(), 1);
+    assert!(stderr.contains("someone else has set spec.size to 3"), "{stderr}");
 }
