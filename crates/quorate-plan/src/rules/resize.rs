@@ -78,6 +78,13 @@ fn open_sole_voter(view: &View<'_>) -> Option<Decision> {
         return None;
     }
 
+    // An optional restore that found no backup has no earlier clients, so it waits for the rolling update.
+    let has_started_empty =
+        view.world.desired.restores && view.world.restored.is_none() && !member.is_adopted();
+    if has_started_empty {
+        return None;
+    }
+
     // The member holds the only copy of the data, so it must be able to return, and nothing else may change.
     if member.ephemeral
         || obstacles::to_restart(view, voter).is_some()

@@ -18,7 +18,7 @@ use super::{
 use crate::{
     Decision, Incarnation, Membership, OperationKind, PlatformKind, Process, Side, WaitingOn, World,
     certificates::{BACKDATED, Source, awaited},
-    changes::{learners, stall},
+    changes::{learners, stall, start},
     configuration,
     divergence::{self, Outcome},
     elapsed,
@@ -620,6 +620,14 @@ fn quorum_lost(view: &View<'_>, is_confirmed: bool) -> Fact {
         return Fact::new(QuorumLost, false, Reason::Forming, message);
     }
 
+    if !is_confirmed && let Some(member) = opening_to_clients(view) {
+        let message = format!(
+            "{}, the first member, is restarting to accept clients without a certificate",
+            member.name
+        );
+        return Fact::new(QuorumLost, false, Reason::Forming, message);
+    }
+
     if is_confirmed {
         return match outage::majority_data_lost(view) {
             Some(message) => Fact::new(QuorumLost, true, Reason::MajorityDataLost, message),
@@ -671,6 +679,23 @@ fn starting_after_restore<'a>(view: &View<'a>) -> Option<&'a Incarnation> {
         && member.data_loss_evidence().is_none()
         && elapsed(member.created, view.now) < TAKEOVER_TIMEOUT;
     is_starting.then_some(member)
+}
+
+/// Returns the only voter of a restored cluster while it restarts as planned with `serverOnly`, which completes the restore.
+fn opening_to_clients<'a>(view: &View<'a>) -> Option<&'a Incarnation> {
+    let is_learner = |member: &Incarnation| member.report.as_ref().is_some_and(|report| report.learner);
+    let mut voters = view
+        .world
+        .incarnations
+        .iter()
+        .filter(|member| member.data.started && !is_learner(member));
+    let member = voters.next()?;
+    if voters.next().is_some() || view.voters.len() > 1 || !member.server_only {
+        return None;
+    }
+
+    let is_recent = elapsed(member.draining_since()?, view.now) < POD_START_GRACE_PERIOD;
+    (is_recent && start::is_planned(view.world, member)).then_some(member)
 }
 
 fn paused(view: &View<'_>) -> Fact {

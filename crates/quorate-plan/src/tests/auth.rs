@@ -198,6 +198,14 @@ fn a_sole_member_gets_server_only_before_the_scale_out_unless_that_risks_its_dat
         ("already applied", of(1).change(1, |member| member.server_only = true), false),
         ("emptyDir", of(1).change(1, |member| member.ephemeral = true), false),
         ("two members", of(2), false),
+        ("no backup was found", of(1).with(|world| world.desired.restores = true), false),
+        (
+            "a backup was restored",
+            of(1)
+                .with(|world| world.desired.restores = true)
+                .with(|world| world.restored = Some("x".into())),
+            true,
+        ),
     ] {
         let opens =
             |step: &Step| matches!(step, Step::Recreate { recipe, .. } if recipe.options.is_server_only());

@@ -82,6 +82,27 @@ fn neither_a_stop_on_request_nor_a_restore_loses_the_quorum() {
 }
 
 #[test]
+fn the_restart_that_opens_a_restored_cluster_to_its_clients_loses_no_quorum_unless_it_fails() {
+    let opening = |voters, seconds| {
+        cluster(voters, 3).no_quorum().change(1, |member| {
+            member.server_only = true;
+            member.draining = Some(Draining::seen(ago(seconds)));
+            blocked(Some(Blocker::Stopping))(member);
+        })
+    };
+    assert_eq!(verdict(&opening(1, 5), "QuorumLost"), "False Forming");
+    assert_eq!(verdict(&opening(1, 5).successor(None), "Available"), "False Forming");
+
+    for (case, world) in [
+        ("it takes too long", opening(1, 100)),
+        ("etcd crashes", opening(1, 5).exited(1, 1, 0, "")),
+        ("there are other voters", opening(2, 5).dead(2)),
+    ] {
+        assert!(world.status().is("QuorumLost"), "{case}");
+    }
+}
+
+#[test]
 fn an_update_that_stops_without_a_leader_names_the_network() {
     let world = restarted(60).with(|world| world.platform = PlatformKind::Kubernetes);
     assert!(world.condition("SpecApplied").message.contains("NetworkPolicies"));
