@@ -555,8 +555,9 @@ spec:
                   adopt:
                     description: >-
                       Adopts the PVCs left by a deleted cluster of the same name, so that the cluster
-                      starts with their data. On hosts, adopts etcd members that were started manually
-                      on those hosts. Defaults to false.
+                      starts with their data. They take precedence over from, unless the cluster's
+                      backups are newer, in which case it waits. On hosts, adopts etcd members that were
+                      started manually on those hosts. Defaults to false.
                     nullable: true
                     type: boolean
                   from:

@@ -17,8 +17,8 @@ spec:
 users: {}
 
 backupVolume:
-  # -- Create the PVC `CLUSTER-backups`, and use it as `spec.backup.store`. Requires `spec.backup.schedule`. The chart
-  # never deletes this PVC.
+  # -- Create the PVC `CLUSTER-backups`, and use it as `spec.backup.store`, and for a `spec.bootstrap.from` that
+  # names no store. Requires `spec.backup.schedule`. The chart never deletes this PVC.
   enabled: false
   # -- The size of the PVC.
   size: 10Gi

@@ -156,9 +156,14 @@ fn a_backup_is_verified_and_bootstraps_another_cluster() {
 
 /// Serves the buckets in `dir` to the Pods. Returns the server, and the manifest of the Secret `s3` for it.
 pub fn s3(namespace: &TestNamespace, dir: &Path) -> (Cloud, String) {
+    let operator = ["get", "pods", "--all-namespaces", "--selector=app.kubernetes.io/name=quorate"];
+    let addresses = namespace
+        .kubectl
+        .must(&[&operator[..], &["--output=jsonpath={..podIP}"]].concat(), "");
+
     // Find this machine's address in the Pod network. Connecting a UDP socket sends no packet.
     let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
-    socket.connect((namespace.address(&namespace.leader()), 2379)).unwrap();
+    socket.connect((addresses.split_whitespace().next().unwrap(), 2379)).unwrap();
     let cloud = Cloud::versitygw(&socket.local_addr().unwrap().ip().to_string(), dir);
     let settings = Value::from_iter(cloud.settings());
     (cloud, format!("apiVersion: v1\nkind: Secret\nmetadata: {{name: s3}}\nstringData: {settings}\n"))

@@ -9,6 +9,10 @@
 {{- fail "backupVolume.enabled and spec.backup.store both name a backup store; remove one of them" }}
 {{- end }}
 {{- $_ := set $spec.backup "store" (set $store "claimName" (include "etcd-cluster.backupClaim" .)) }}
+{{- $from := ($spec.bootstrap).from }}
+{{- if and $from (not $from.store) }}
+{{- $_ := set $from "store" $store }}
+{{- end }}
 {{- end }}
 apiVersion: quorate.dev/v1alpha1
 kind: EtcdCluster

@@ -220,7 +220,8 @@ pub struct Bootstrap {
     #[x_kube(validation = rules::token_format())]
     pub token: Option<String>,
     /// Adopts the PVCs left by a deleted cluster of the same name, so that the cluster starts with their
-    /// data. On hosts, adopts etcd members that were started manually on those hosts. Defaults to false.
+    /// data. They take precedence over from, unless the cluster's backups are newer, in which case it waits.
+    /// On hosts, adopts etcd members that were started manually on those hosts. Defaults to false.
     #[serde(default, deserialize_with = "scalars::flag", skip_serializing_if = "std::ops::Not::not")]
     #[schemars(extend("nullable" = true))]
     pub adopt: bool,

@@ -2,6 +2,8 @@
 //!
 //! The Pod answers in its termination message. Anyone who may read Pods can see that message, so it is encrypted for
 //! a key that exists only in the operator's memory. A message holds 4 KiB, so large CAs take several Pods.
+//!
+//! The same Pod tells the operator how far the backups reach, before a cluster adopts its former volumes.
 
 #![expect(deprecated, reason = "the header for a post-quantum key would fill half of a message")]
 
@@ -45,8 +47,18 @@ pub struct Request {
     pub source: Source,
     /// That member's choice among timelines.
     pub selection: Selection,
-    /// The part to send.
-    pub part: Part,
+    /// What to send.
+    pub question: Question,
+}
+
+/// What the operator wants to know.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Question {
+    /// A part of the credentials.
+    Credentials(Part),
+    /// The newest revision that can be restored, as a decimal number. It is 0 if there is no backup.
+    NewestRevision,
 }
 
 /// Identifies a part of the credentials, and the public key to encrypt it for.
@@ -57,20 +69,37 @@ pub struct Part {
 }
 
 impl Request {
-    /// Returns the termination message. If there is no backup, or it has no credentials, they are empty.
+    /// Returns the termination message.
     ///
     /// # Errors
     /// Returns an error if the restore would be refused, or the store cannot be read.
     pub async fn answer(&self) -> Result<String, TransferError> {
+        match &self.question {
+            Question::Credentials(part) => self.credentials(part).await,
+            Question::NewestRevision => Ok(self.newest_revision().await?.to_string()),
+        }
+    }
+
+    /// Needs no private key, because revisions are not encrypted.
+    async fn newest_revision(&self) -> Result<i64, SelectError> {
+        let source = Source { at: None, ..self.source.clone() };
+        let selection = Selection { nearest: true, ..self.selection };
+
+        match select_in_pod(&source, &selection).await? {
+            Some(Origin::Backup(_, found, _)) => Ok(found.branch.revision),
+            _ => Ok(0),
+        }
+    }
+
+    /// If there is no backup, or it has no credentials, they are empty.
+    async fn credentials(&self, part: &Part) -> Result<String, TransferError> {
         let mut credentials = None;
         if let Some(origin) = select_in_pod(&self.source, &self.selection).await? {
             let origin = origin.unlock(pod::identities()?).await?;
             credentials = origin.credentials(&Owner::named(&self.source.own).name).await?;
         }
 
-        self.part
-            .encrypt(&credentials.unwrap_or_default())
-            .ok_or(TransferError::Invalid)
+        part.encrypt(&credentials.unwrap_or_default()).ok_or(TransferError::Invalid)
     }
 }
 

@@ -122,6 +122,7 @@ pub fn none(size: i64) -> World {
             options: EtcdOptions::default(),
             tls: Sides::default(),
             awaited_credentials: None,
+            former: Default::default(),
             ca_changes: Default::default(),
             client_plaintext: false,
             server_only: false,

@@ -84,18 +84,21 @@ pub use presence::Presence;
 pub use probe_errors::{MissingRole, OPERATOR, ProbeError};
 pub use quorum::{ClusterSize, SizeError, quorum};
 pub use review::{Review, review};
-pub use rules::{Phase, RULES, Rule, Ruling, apply_rules, auth::changes as auth_changes};
+pub use rules::{
+    Phase, RULES, Rule, Ruling, adopt::outdated_revision, apply_rules, auth::changes as auth_changes,
+};
 pub use space::VOLUME_OVERHEAD;
 pub use step::Step;
 pub use timing::joining;
 pub use transport::{PeerDomain, Scheme, Side, Sides, Transport};
 pub use version::EtcdVersion;
 pub use world::{
-    Admission, Attempts, Blocker, CLOCKS_DIFFER, Change, ClusterState, Configuration, ConfigurationRecord,
-    Contents, Data, Deferral, Desired, Draining, Drift, DriftCause, Eviction, FailedMember, Failure, InPlace,
-    InPlaceChange, Incarnation, Listed, MemberConfig, MemberTemplate, Membership, OldMember, Peer,
-    PlatformKind, PodSettings, ProblemKind, Process, Record, Report, Resources, SecurityRecord, Shortage,
-    Snapshot, SnapshotState, Space, SpecProblem, Stall, Successor, Trial, TrialError, Trials, World, elapsed,
+    Admission, Attempts, BackupReach, Blocker, CLOCKS_DIFFER, Change, ClusterState, Configuration,
+    ConfigurationRecord, Contents, Data, Deferral, Desired, Draining, Drift, DriftCause, Eviction,
+    FailedMember, Failure, FormerCluster, InPlace, InPlaceChange, Incarnation, Listed, MemberConfig,
+    MemberTemplate, Membership, OldMember, Peer, PlatformKind, PodSettings, ProblemKind, Process, Record,
+    Report, Resources, SecurityRecord, Shortage, Snapshot, SnapshotState, Space, SpecProblem, Stall,
+    Successor, Trial, TrialError, Trials, World, elapsed,
 };
 
 /// Returns the next action for a cluster. At most one step of the decision takes a voter down, and only if

@@ -121,6 +121,7 @@ fn count_into(metrics: &Arc<telemetry::metrics::Metrics>) {
         options: EtcdOptions::default(),
         tls: Default::default(),
         awaited_credentials: None,
+        former: Default::default(),
         ca_changes: Default::default(),
         client_plaintext: false,
         server_only: false,

@@ -105,6 +105,7 @@ pub fn check(name: &str, spec: &EtcdClusterSpec) -> Result<Desired, Vec<Problem>
                 tls_source(Tls::requested_source(spec.tls.as_ref(), side), &Listeners::default())
             }),
             awaited_credentials: None,
+            former: Default::default(),
             ca_changes: Default::default(),
             client_plaintext: Tls::client_plaintext(spec.tls.as_ref()),
             server_only,

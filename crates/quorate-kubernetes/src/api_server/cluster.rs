@@ -169,6 +169,11 @@ impl ClusterObjects {
         self.writer.stores.claims.get(&self.namespace, member)
     }
 
+    /// Returns whether a PVC is being deleted, or is about to be garbage collected with a previous cluster.
+    pub(crate) fn is_vanishing(&self, pvc: &PvcView) -> bool {
+        pvc.identity.deleting || (pvc.goes_with_cluster && pvc.is_of_another(&self.uid))
+    }
+
     /// Returns the PVCs labeled with this cluster's name, including those left by a previous cluster.
     pub fn pvcs(&self) -> Vec<Arc<PvcView>> {
         self.writer.stores.claims.of_cluster(&self.namespace, &self.name)

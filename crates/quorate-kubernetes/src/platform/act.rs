@@ -315,6 +315,10 @@ impl Platform for KubernetesPlatform {
     async fn record_formed(&self, cluster_id: ClusterId) -> Result<(), KubernetesError> {
         let parsed = self.parsed()?;
         let cluster = &parsed.cluster;
+        if parsed.record.cluster_id.is_none() {
+            Box::pin(self.release_pvcs(cluster)).await?;
+        }
+
         let formed = formed::annotation(&self.objects.uid, cluster_id);
         let mut annotations = BTreeMap::from([(labels::FORMED, Some(formed))]);
         annotations.insert(evidence::ORIGIN, Some(evidence::origin(cluster)));
@@ -415,6 +419,7 @@ impl Platform for KubernetesPlatform {
 
     async fn end_pass(&self, world: &World, status: &Status) {
         Box::pin(self.withdraw_from_failed_nodes(world)).await;
+        Box::pin(self.mark_outdated_pvcs(world)).await;
 
         *self.observed.lock() = None;
         let now = Timestamp::now();

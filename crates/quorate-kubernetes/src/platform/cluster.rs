@@ -18,7 +18,7 @@ use quorate_plan::{
 use tokio::sync::{Notify, mpsc};
 
 use super::{
-    credentials_fetch::CredentialsFetch,
+    backup_query::{CredentialsFetch, RevisionFetch},
     guards::Guards,
     idle::Idleness,
     nodes::Nodes,
@@ -179,6 +179,8 @@ pub struct KubernetesPlatform {
     pub(super) password: Mutex<Option<Option<Password>>>,
     /// The progress of reading the credentials from the backup that a new cluster starts from.
     pub(super) backup_credentials: Mutex<Option<Box<CredentialsFetch>>>,
+    /// The progress of reading how far the backups reach, before PVCs are adopted.
+    pub(super) backup_revision: Mutex<Option<Box<RevisionFetch>>>,
     /// The passwords of the users that have `spec.password`, as of the last observation.
     pub(super) user_passwords: Mutex<BTreeMap<String, Password>>,
     /// The UID of a Pod whose guard is too old to take a snapshot while authentication is enabled.
@@ -217,6 +219,7 @@ impl KubernetesPlatform {
             credentials: OperatorCredentials::default(),
             password: Mutex::default(),
             backup_credentials: Mutex::default(),
+            backup_revision: Mutex::default(),
             user_passwords: Mutex::default(),
             old_guard: Mutex::default(),
             in_place: InPlaceUpdates::default(),

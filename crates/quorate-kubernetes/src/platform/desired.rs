@@ -142,7 +142,9 @@ pub(crate) fn sources(objects: &ClusterObjects, cluster: &EtcdCluster) -> Sides<
     let members = objects.members();
     let pvcs = objects.pvcs();
 
-    let leftovers = pvcs.iter().filter(|pvc| is_leftover(pvc, &members));
+    let leftovers = pvcs
+        .iter()
+        .filter(|pvc| !objects.is_vanishing(pvc) && is_leftover(pvc, &members));
     let volumes: Vec<_> = leftovers.filter_map(|pvc| recorded_transport(pvc)).collect();
     let record = security_record(cluster);
 
@@ -171,11 +173,6 @@ pub(super) fn security_record(cluster: &EtcdCluster) -> SecurityRecord {
 
 /// Returns whether a PVC has no member, or a member that has adopted its data.
 fn is_leftover(pvc: &PvcView, members: &[Arc<MemberView>]) -> bool {
-    // A PVC that is being deleted is only the remainder of an abandoned bootstrap attempt.
-    if pvc.identity.deleting {
-        return false;
-    }
-
     let member = members.iter().find(|member| member.identity.name == pvc.identity.name);
     member.is_none_or(|member| member.object.spec.admission.as_ref().is_some_and(Admission::is_over_data))
 }

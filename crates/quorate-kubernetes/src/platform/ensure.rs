@@ -7,8 +7,8 @@ use quorate_api::EtcdCluster;
 use quorate_plan::{Desired, Side, transport::Listen};
 
 use super::{
-    cluster::KubernetesPlatform, desired::sources, effective::EffectiveCluster, formed::formed,
-    parsed::ParsedCluster, velero,
+    backup_query::Asker, cluster::KubernetesPlatform, desired::sources, effective::EffectiveCluster,
+    formed::formed, parsed::ParsedCluster, velero,
 };
 use crate::{
     cache::{cached::MemberView, watch::Stores},
@@ -55,7 +55,7 @@ impl KubernetesPlatform {
         let members = [self.objects.members(), self.objects.orphaned_members()].concat();
         let parsed = ParsedCluster::new(&self.objects, effective)?;
         let desired = &parsed.desired;
-        Box::pin(self.ensure_backup_credentials(&cluster, desired)).await;
+        Box::pin(self.ensure_backup_queries(&cluster, desired)).await;
 
         let voters = members.iter().filter(|member| member.votes()).count();
         let budget = if self.must_block_evictions(&parsed, &members) {
@@ -89,6 +89,14 @@ impl KubernetesPlatform {
 
         *self.ensured.lock() = Some(parsed);
         Ok(problems)
+    }
+
+    async fn ensure_backup_queries(&self, cluster: &EtcdCluster, desired: &Desired) {
+        let context = self.shared.render_context(&self.objects.namespace);
+        let asker = Asker { objects: &self.objects, cluster, desired, context };
+
+        self.ensure_backup_credentials(&asker).await;
+        self.ensure_backup_revision(&asker).await;
     }
 
     fn must_block_evictions(&self, parsed: &ParsedCluster, members: &[Arc<MemberView>]) -> bool {

@@ -2,9 +2,9 @@
 
 pub(crate) mod act;
 mod backup_credentials;
+mod backup_query;
 pub mod cluster;
 pub(crate) mod compat;
-mod credentials_fetch;
 mod desired;
 pub(crate) mod effective;
 pub(crate) mod ensure;
@@ -21,6 +21,7 @@ pub(crate) mod parsed;
 mod pod_wait;
 mod prepare;
 mod quota;
+mod recreation;
 mod resources;
 pub(crate) mod restore;
 mod restore_source;

@@ -108,6 +108,7 @@ impl KubernetesPlatform {
             incarnations.extend(orphans);
             Box::pin(self.former_pvcs(&parsed)).await.into_iter().collect()
         } else {
+            desired.former = Box::pin(self.observe_former_cluster(&cluster)).await?;
             self.leftovers_of_earlier_cluster(&owned, &former, &members)
         };
 
@@ -221,7 +222,7 @@ impl KubernetesPlatform {
         former: &[Arc<PvcView>],
         members: &[Arc<MemberView>],
     ) -> BTreeSet<MemberName> {
-        let former_pvcs = former.iter().filter(|pvc| !pvc.identity.deleting);
+        let former_pvcs = former.iter().filter(|pvc| !self.objects.is_vanishing(pvc));
         let mut names = BTreeSet::new();
         for pvc in former_pvcs.chain(without_member(owned, members)) {
             names.insert(MemberName(pvc.identity.name.clone()));

@@ -10,7 +10,7 @@ use quorate_backup::timeline::{Intent, Provenance};
 use quorate_plan::{Blocker, Incarnation, MemberName, Successor, status::RestoreStatus};
 use serde_json::json;
 
-use super::{cluster::KubernetesPlatform, parsed::ParsedCluster};
+use super::{cluster::KubernetesPlatform, parsed::ParsedCluster, recreation::falls_back_on_own_backups};
 use crate::{
     cache::{cached::MemberView, store::Identity},
     error::KubernetesError,
@@ -131,7 +131,14 @@ impl KubernetesPlatform {
             .collect();
         let responses = join_all(pods.iter().map(|pod| self.shared.guards.lineage(pod))).await;
         let lineage = responses.into_iter().find_map(Option::flatten);
-        Ok((None, lineage.map(|lineage| Provenance::from(lineage).declaring(Some(Intent::Independent)))))
+
+        // Volumes that were compared with the backups continue them, as a restore of those backups would.
+        let intent = if falls_back_on_own_backups(&parsed.cluster) {
+            intent(parsed, parsed.added.bootstrap.from.drill)
+        } else {
+            Intent::Independent
+        };
+        Ok((None, lineage.map(|lineage| Provenance::from(lineage).declaring(Some(intent)))))
     }
 
     async fn query_restored_member(

@@ -1,8 +1,8 @@
-//! Renders the Pod that reads the credentials in the backup that a new cluster starts from.
+//! Renders the Pod that reads the credentials or the revision of the backup that a new cluster starts from.
 
 use k8s_openapi::api::core::v1::Pod;
 use quorate_api::EtcdMember;
-use quorate_backup::credentials_pod::{Part, Request};
+use quorate_backup::credentials_pod::{Question, Request};
 use serde_json::{Map, Value, json};
 
 use super::{RenderContext, StoreTask, literal, merge, reserved, restore, store_pod, template};
@@ -15,7 +15,7 @@ use crate::labels;
 /// Returns a message if the member's restore request or its Pod template is invalid.
 pub(crate) fn credentials_pod(
     member: &EtcdMember,
-    part: Part,
+    question: Question,
     context: &RenderContext,
 ) -> Result<(Pod, Value), String> {
     let no_source = || "the cluster does not start from a backup".to_owned();
@@ -23,7 +23,7 @@ pub(crate) fn credentials_pod(
     let selection = restore::selection(member)?.ok_or_else(no_source)?;
     let source = restore::source(member).ok_or_else(no_source)?;
 
-    let request = json!(Request { source, selection, part });
+    let request = json!(Request { source, selection, question });
     let arguments = ["backup".to_owned(), "send-credentials".to_owned(), format!("--request={request}")];
     let task = StoreTask::Run {
         verb: labels::CREDENTIALS_TASK,

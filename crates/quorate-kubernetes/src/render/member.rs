@@ -116,6 +116,15 @@ pub(crate) fn new_member(
     member
 }
 
+/// Returns whether a member forms a new etcd cluster, instead of joining one or adopting a volume.
+pub(crate) fn is_initial_member(member: &EtcdMember) -> bool {
+    member
+        .spec
+        .admission
+        .as_ref()
+        .is_some_and(|admission| admission.state == ClusterState::New)
+}
+
 /// Completes a new EtcdMember with its copy of the cluster's added fields.
 pub fn with_added_fields(
     member: EtcdMember,

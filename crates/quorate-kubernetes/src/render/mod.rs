@@ -41,7 +41,7 @@ pub(crate) use credentials_pod::credentials_pod;
 pub(crate) use in_place::in_place_change;
 pub use in_place::{InPlaceFields, differ_in_place};
 pub(crate) use limit_range::{within_limits_of, without_default_resources};
-pub(crate) use member::{desired_pod, member_pod, new_member, pod_difference};
+pub(crate) use member::{desired_pod, is_initial_member, member_pod, new_member, pod_difference};
 pub use member::{difference, image, member_spec, with_added_fields};
 pub(super) use meta::{blocking_owner, owner};
 pub use meta::{fingerprint, owners_to_wait};

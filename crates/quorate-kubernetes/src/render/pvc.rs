@@ -17,7 +17,7 @@ use crate::labels;
 
 /// Renders a member's PVC, which has the member's name. Returns `None` if the member uses an emptyDir.
 ///
-/// By default the PVC has no owner, so the data survives an accidental deletion of other objects. With
+/// By default the PVC of a formed cluster has no owner, so the data survives an accidental deletion of other objects. With
 /// `deletionPolicy: Delete`, the EtcdCluster owns it, as a StatefulSet can own its PVCs.
 pub fn pvc(member: &EtcdMember) -> Option<PersistentVolumeClaim> {
     let spec = match &member.spec.storage {

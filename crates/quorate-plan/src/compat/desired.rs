@@ -44,6 +44,7 @@ crate::released! {
         pod: None,
         rotation_window: None,
         awaited_credentials: None,
+        former: Default::default(),
         problems: problems(&desired.not_applied, &desired.warnings, &desired.unfit, &[]),
         ca_changes: Default::default(),
     }

@@ -109,6 +109,7 @@ crate::released! {
     }
     to_current(desired) {
         problems: problems(&desired.not_applied, &desired.warnings, &desired.unfit, &desired.rejected),
+        former: Default::default(),
     }
 }
 

@@ -45,8 +45,8 @@ pub(super) fn unfinished(view: &View<'_>, decision: &Decision) -> Option<Fact> {
 /// Compares the members' settings with the spec.
 pub(super) fn spec_applied(view: &View<'_>) -> Fact {
     let world = view.world;
-    if !world.orphaned_volumes.is_empty() && !world.desired.adopt && world.record.cluster_id.is_none() {
-        return Fact::new(SpecApplied, false, Reason::VolumesLeft, adopt::refusal(world));
+    if let Some(message) = adopt::refusal(world, view.now) {
+        return Fact::new(SpecApplied, false, Reason::VolumesLeft, message);
     }
 
     let mut not_applied: Vec<_> = upgrade::refusal(world)

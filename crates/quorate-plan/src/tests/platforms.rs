@@ -2,7 +2,8 @@
 
 use super::builder::*;
 use crate::{
-    Admission, ClusterState, Data, Decision, Incarnation, Policy, ProbeError, Process, Record, Step, World,
+    Admission, BackupReach, ClusterState, Data, Decision, Incarnation, Policy, ProbeError, Process, Record,
+    Report, Step, World,
 };
 
 pub(super) fn supervised(mut world: World) -> World {
@@ -262,6 +263,90 @@ fn volumes_of_a_previous_cluster_are_never_ignored() {
     let late = orphaned_volumes(3, true).with(|world| world.incarnations = initial_members(&[]).incarnations);
     late.waits_for(&format!("new members ({}, ", name(1)));
     late.waits_for("delete the EtcdMembers and PVCs of the new members");
+}
+
+/// Returns the message with which the status blames the leftover volumes, if it does.
+fn volumes_left(world: &World) -> Option<String> {
+    let applied = world.condition("SpecApplied");
+    (applied.reason == "VolumesLeft").then_some(applied.message)
+}
+
+#[test]
+fn volumes_are_adopted_only_if_the_backups_are_not_newer() {
+    let reach = |world: World, backups| world.with(|world| world.desired.former.backups = backups);
+    let serving = |revision| {
+        adopted(&[11, 12, 13], &[11, 12]).with(|world| {
+            for report in world.incarnations.iter_mut().filter_map(|member| member.report.as_mut()) {
+                report.revision = revision;
+            }
+        })
+    };
+    let marked = |world: World| world.with(|world| world.desired.former.outdated_at = Some(99));
+    let unknown = || BackupReach::Unknown("access denied".into());
+    let at_100 = || BackupReach::Revision(100);
+
+    for (case, world, expected, is_refused) in [
+        ("the store is unreadable", reach(orphaned_volumes(3, true), unknown()), "wait", false),
+        ("the same after a restart of the operator", reach(serving(100), unknown()), "wait", false),
+        ("the store was read", reach(orphaned_volumes(1, true), at_100()), "TakeUp 11", false),
+        ("as new as the backups", reach(serving(100), at_100()), "RecordFormed", false),
+        ("older than the backups", reach(serving(99), at_100()), "wait", true),
+        ("leases have expired since", marked(reach(serving(101), at_100())), "wait", true),
+        ("refused before", marked(reach(orphaned_volumes(3, true), at_100())), "wait", true),
+        ("bootstrap.from was removed", serving(99), "RecordFormed", false),
+    ] {
+        assert_eq!(world.decision_summary(), expected, "{case}");
+        assert_eq!(volumes_left(&world).is_some(), is_refused, "{case}");
+    }
+    reach(serving(99), at_100()).waits_for("at revision 99, but its backups reach revision 100");
+    reach(serving(99), unknown()).waits_for("access denied");
+}
+
+#[test]
+fn volumes_that_never_held_a_voter_do_not_count_toward_the_quorum() {
+    let growing = || adopted(&[11, 12, 13], &[11]).emptied(13);
+    let learner = |member: &mut Incarnation| {
+        member.report = Some(Report { learner: true, ready: false, ..report(12, Some(11)) });
+    };
+    check([
+        ("two members were only reserved", growing().emptied(12), "RecordFormed"),
+        ("one was a learner", growing().change(12, learner), "RecordFormed"),
+        ("one may be a voter", growing(), "wait"),
+    ]);
+}
+
+#[test]
+fn too_few_volumes_are_reported_with_the_way_out() {
+    let leaderless = |serials: &[u64], seconds| {
+        adopted(serials, &[]).with(|world| {
+            for member in &mut world.incarnations {
+                member.process = Process::Running { since: ago(seconds) };
+            }
+        })
+    };
+    let of_five = |world: World| world.with(|world| world.desired.size = none(5).desired.size);
+
+    for (case, world, expected) in [
+        ("two of five", of_five(leaderless(&[11, 12], 100)), Some("too few PVCs")),
+        ("they may have been two of three", of_five(leaderless(&[11, 12], 5)), None),
+        ("two of three", leaderless(&[11, 12], 100), None),
+        ("one restarts alone", leaderless(&[11], 100), None),
+        ("two are empty", leaderless(&[11, 12, 13], 100).emptied(12).emptied(13), Some("too few PVCs")),
+        ("the only one is empty", leaderless(&[11], 5).emptied(11), Some("hold no data; to start empty")),
+    ] {
+        assert_eq!(world.decision_summary(), "wait", "{case}");
+        let message = volumes_left(&world);
+        assert_eq!(message.is_some(), expected.is_some(), "{case}: {message:?}");
+        assert!(message.unwrap_or_default().contains(expected.unwrap_or_default()), "{case}");
+    }
+}
+
+#[test]
+fn only_a_new_cluster_waits_for_volumes_that_are_being_deleted() {
+    let vanishing =
+        |world: World| world.with(|world| world.desired.former.vanishing_volumes = vec![name(13)]);
+    vanishing(orphaned_volumes(0, true)).waits_for("force-delete the Pod");
+    check([("a quorum is left", vanishing(orphaned_volumes(2, true)), "TakeUp 11, TakeUp 12")]);
 }
 
 #[test]

@@ -43,6 +43,8 @@ pub struct Desired {
     pub token: Option<String>,
     /// Whether to adopt the volumes that a previous cluster with this name left behind.
     pub adopt: bool,
+    /// What else that cluster has left.
+    pub former: super::FormerCluster,
     /// Whether the first member starts from a backup or a previous member's data, and the others join it.
     pub restores: bool,
     /// Why the credentials in that backup are not in place yet. Until they are, none are generated.

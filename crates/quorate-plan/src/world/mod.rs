@@ -8,6 +8,7 @@ mod configuration;
 mod data;
 mod desired;
 mod facts;
+mod former;
 mod incarnation;
 mod record;
 mod report;
@@ -34,6 +35,7 @@ pub use self::{
     data::{Contents, Data},
     desired::{Desired, ProblemKind, SpecProblem},
     facts::{Blocker, Deferral, Drift, DriftCause, InPlace, InPlaceChange, PlatformKind},
+    former::{BackupReach, FormerCluster},
     incarnation::{Admission, ClusterState, Draining, Incarnation, Peer, Process},
     record::{Record, SecurityRecord},
     report::{Listed, Membership, OldMember, Report},

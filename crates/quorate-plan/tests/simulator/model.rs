@@ -200,6 +200,7 @@ impl Model {
                 pod: None,
                 tls,
                 awaited_credentials: None,
+                former: Default::default(),
                 ca_changes: Default::default(),
                 client_plaintext: false,
                 server_only: false,

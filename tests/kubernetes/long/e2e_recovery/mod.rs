@@ -1,6 +1,7 @@
 //! `quorate recover` and `quorate restore` with stopped survivors and with quotas. Each test follows the given advice.
 
 mod other_site;
+mod recreation;
 mod security;
 
 use std::{fs::File, process::Command, thread};

@@ -66,6 +66,19 @@ fn the_values_in_the_manual_are_valid() {
 }
 
 #[test]
+fn the_backup_volume_is_also_the_default_source_of_a_new_cluster() {
+    let source = |from: Value| {
+        let backup = json!({"schedule": "0 3 * * *", "store": {"path": "etcd"}});
+        let spec = json!({"backup": backup, "bootstrap": {"adopt": true, "from": from}});
+        let objects = render(&json!({"spec": spec, "backupVolume": {"enabled": true}})).unwrap();
+        assert_valid(&objects);
+        only(&objects, "EtcdCluster")["spec"]["bootstrap"]["from"]["store"].clone()
+    };
+    assert_eq!(source(json!({"optional": true})), json!({"claimName": "demo-backups", "path": "etcd"}));
+    assert_eq!(source(json!({"store": {"url": "s3://other"}})), json!({"url": "s3://other"}));
+}
+
+#[test]
 fn a_disabled_release_has_no_objects() {
     let mut values = full();
     values["enabled"] = false.into();

@@ -7,6 +7,7 @@ use std::{
 };
 
 use jiff::Timestamp;
+use k8s_openapi::api::core::v1;
 use kube::ResourceExt;
 use parking_lot::Mutex;
 use quorate_api::{EtcdMember, cluster::requires_initial_check};
@@ -58,6 +59,20 @@ impl MemberObjects {
             return false;
         };
         self.started && cluster.spec.asleep && formed::formed_with(cluster, &self.member.object).is_some()
+    }
+
+    /// A cluster owns the PVCs of its initial members until it has formed, whatever its deletion policy.
+    fn render_pvc(&self) -> Option<v1::PersistentVolumeClaim> {
+        let member = &self.member.object;
+        let mut pvc = render::pvc(member)?;
+
+        if let Ok(cluster) = &self.cluster.object
+            && formed::formed(cluster).is_none()
+            && render::is_initial_member(member)
+        {
+            pvc.metadata.owner_references = Some(vec![render::blocking_owner(cluster.as_ref())]);
+        }
+        Some(pvc)
     }
 }
 
@@ -246,7 +261,7 @@ impl MemberController {
 
             match action {
                 MemberPlan::MakeClaim => {
-                    if let Some(pvc) = render::pvc(&member.object) {
+                    if let Some(pvc) = objects.render_pvc() {
                         let created =
                             self.shared.writer.create_for_member::<PersistentVolumeClaim>(&pvc).await;
                         self.refresh_if_exists(member, created).await?;

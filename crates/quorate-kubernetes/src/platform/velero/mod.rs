@@ -55,7 +55,7 @@ pub(crate) fn is_orphaned_voter(pod: &PodView, formed: bool) -> bool {
 /// Returns the PVCs of the former cluster, adopted or not. Returns `None` if there are also others.
 fn volumes(objects: &ClusterObjects, former: &FormerCluster<'_>) -> Option<Vec<Arc<PvcView>>> {
     let mut pvcs = objects.pvcs();
-    pvcs.retain(|pvc| !pvc.identity.deleting);
+    pvcs.retain(|pvc| !objects.is_vanishing(pvc));
 
     let has_only_own_volumes = pvcs.iter().all(|pvc| {
         pvc.cluster_uid
@@ -102,9 +102,11 @@ impl KubernetesPlatform {
         let Some(former) = former else {
             return Ok(());
         };
+        // Only a member that restarts alone forgets its peers, which may be the members of the original cluster.
+        let restarts_alone = is_adoption_requested && objects.pvcs().len() == 1;
         if let Some(namespace) = former.namespace
             && namespace != objects.namespace
-            && !is_adoption_requested
+            && !restarts_alone
         {
             return Err(blocked_error(format!(
                 "Velero restored the cluster from namespace {namespace}, and its members still have their \

@@ -16,6 +16,7 @@ use quorate_plan::{Admission, Incarnation, Process};
 use serde_json::json;
 
 use self::compare::VolumeChange;
+use super::formed::formed;
 use crate::{
     api_server::writes::ApiWriter,
     cache::{
@@ -200,6 +201,11 @@ async fn apply_deletion_policy(
     pvcs: &[Arc<PvcView>],
 ) -> Vec<String> {
     let goes_with_cluster = render::deletes_pvcs_with(cluster);
+    // The cluster owns its first PVCs until it has formed.
+    if !goes_with_cluster && formed(cluster).is_none() {
+        return Vec::new();
+    }
+
     let outdated = pvcs
         .iter()
         .filter(|pvc| pvc.goes_with_cluster != goes_with_cluster && !pvc.identity.deleting);

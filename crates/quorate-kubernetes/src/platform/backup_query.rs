@@ -1,0 +1,157 @@
+//! Asks a Pod about the backup that a new cluster starts from, because the operator has no access to backup stores.
+//!
+//! The progress is kept only in memory. A restarted operator asks again, and the backup controller deletes the Pod that
+//! was left behind.
+
+use std::time::{Duration, Instant};
+
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::ResourceExt;
+use quorate_api::EtcdCluster;
+use quorate_backup::credentials_pod::{Question, Receiver};
+use quorate_plan::{Desired, MemberName, Transport, configuration};
+use tracing::warn;
+
+use super::formed::formed;
+use crate::{
+    api_server::cluster::ClusterObjects,
+    cache::{
+        partial_types::Pod,
+        pod_progress::{PodProgress, progress},
+    },
+    labels,
+    render::{self, RenderContext},
+};
+
+/// The back-off after a failed attempt.
+const RETRY_INTERVAL: Duration = Duration::from_secs(20);
+
+/// The progress of one question.
+pub(super) struct BackupQuery {
+    /// The fingerprint of the spec and the restore request that the question is about.
+    subject: String,
+    pod: Option<Pod>,
+    failure: Option<(Instant, String)>,
+}
+
+/// The cluster that asks.
+pub(super) struct Asker<'a> {
+    pub objects: &'a ClusterObjects,
+    pub cluster: &'a EtcdCluster,
+    pub desired: &'a Desired,
+    pub context: RenderContext,
+}
+
+/// The progress of reading the credentials in the backup.
+pub(super) struct CredentialsFetch {
+    pub query: BackupQuery,
+    pub receiver: Receiver,
+    /// Why the cluster has to wait, or `None` once the credentials are in place.
+    pub waiting: Option<String>,
+}
+
+/// The progress of reading how far the backups reach.
+pub(super) struct RevisionFetch {
+    pub query: BackupQuery,
+    /// The newest revision, or why it is not known yet.
+    pub answer: Result<i64, String>,
+}
+
+fn subject(cluster: &EtcdCluster) -> String {
+    render::fingerprint(&(render::first_data(cluster), cluster.metadata.generation))
+}
+
+impl BackupQuery {
+    pub fn new(cluster: &EtcdCluster) -> Self {
+        Self { subject: subject(cluster), pod: None, failure: None }
+    }
+
+    /// Returns whether the spec or the restore request has changed since the question was asked.
+    pub fn is_outdated(&self, cluster: &EtcdCluster) -> bool {
+        self.subject != subject(cluster)
+    }
+
+    /// Takes the next step, and returns the Pod's answer. Returns the reason to wait as the error.
+    pub async fn ask(&mut self, asker: &Asker<'_>, question: Question) -> Result<String, String> {
+        if let Some((failed_at, reason)) = &self.failure
+            && failed_at.elapsed() < RETRY_INTERVAL
+        {
+            return Err(reason.clone());
+        }
+
+        if self.pod.is_none() {
+            let created = asker.create_pod(question).await;
+            self.pod = Some(created.map_err(|error| self.fail(&error))?);
+        }
+
+        let objects = asker.objects;
+        let (name, uid) = self.pod.as_ref().map(|pod| (pod.name_any(), pod.uid())).unwrap_or_default();
+        let pod = objects
+            .writer
+            .pod(&objects.namespace, &name)
+            .await
+            .map_err(|error| error.to_string())?;
+
+        let answer = match pod.filter(|pod| pod.uid() == uid).as_ref().map(progress) {
+            Some(PodProgress::Starts(reason)) => return Err(self.describe(&format!("Pod {name}: {reason}"))),
+            Some(PodProgress::Runs) => {
+                return Err(self.describe(&format!("Pod {name} is reading the store")));
+            }
+            Some(PodProgress::Exited { code: 0, message }) => Ok(message),
+            Some(PodProgress::Exited { message, .. } | PodProgress::Lost(message)) => Err(message),
+            None => Err(format!("Pod {name} was deleted")),
+        };
+
+        self.delete_pod(objects).await;
+        answer.map_err(|error| self.fail(&error))
+    }
+
+    pub async fn delete_pod(&mut self, objects: &ClusterObjects) {
+        if let Some(pod) = self.pod.take()
+            && let Err(error) = objects.writer.delete_of_backups(&pod).await
+        {
+            warn!(%error, "failed to delete the Pod that read the backup store");
+        }
+    }
+
+    /// Begins the back-off, and returns the message.
+    pub fn fail(&mut self, error: &impl ToString) -> String {
+        let message = error.to_string();
+        self.failure = Some((Instant::now(), message.clone()));
+        message
+    }
+
+    /// Describes the current attempt, without hiding why the last one failed.
+    fn describe(&self, attempt: &str) -> String {
+        match &self.failure {
+            Some((_, reason)) => format!("{reason}; retrying ({attempt})"),
+            None => attempt.to_owned(),
+        }
+    }
+}
+
+impl Asker<'_> {
+    async fn create_pod(&self, question: Question) -> Result<Pod, String> {
+        let cluster = self.cluster;
+
+        // The Pod runs before any member exists, and needs only the image and the Pod template.
+        let name = MemberName(cluster.name_any());
+        let template = configuration::assumed(self.desired, &Default::default(), Transport::default());
+        let mut member = render::member_spec(cluster, &name, 0, &template, None);
+        member.spec.restores = render::first_data(cluster);
+        member.metadata.creation_timestamp = Some(Time(Timestamp::now()));
+        if let Some(replaced_id) = formed(cluster) {
+            member
+                .annotations_mut()
+                .insert(labels::REPLACES.to_owned(), replaced_id.to_string());
+        }
+
+        let (pod, template) = render::credentials_pod(&member, question, &self.context)?;
+        self.objects
+            .writer
+            .create_backup_pod(&pod, Some(&template))
+            .await
+            .map_err(|error| error.to_string())
+    }
+}
