@@ -187,7 +187,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: 'The change log of etcd cluster {{ $labels.etcd_cluster }}{{ with $labels.etcd_namespace }} in {{ . }}{{ end }} is not being recorded'
-      description: 'spec.backup.continuous is set, but the recorder has not worked for 10 minutes, so point-in-time recovery does not cover recent writes. Check the Recording condition.'
+      description: 'spec.backup.continuous is set, but the recorder has failed or been behind for 10 minutes, so point-in-time recovery does not cover recent writes. Check the Recording condition.'
       runbook_url: docs/runbooks/EtcdChangesNotRecorded.md
   - alert: QuorateNoLeadingAgent
     expr: >-

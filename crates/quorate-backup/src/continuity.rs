@@ -6,7 +6,7 @@ use quorate_etcd::Failure;
 use quorate_plan::ClusterId;
 
 use crate::{
-    history::HistoryReader,
+    history::{Baseline, HistoryReader},
     layout::Owner,
     log::{Digests, SegmentName, digests},
     retry::retry_on_timeout,
@@ -67,6 +67,12 @@ pub(crate) async fn locate<E: From<Failure> + From<StoreError>>(
             oldest.map(|(backup, manifest)| Point { revision: manifest.revision, time: backup.place.time });
         store.load_log(&mut timeline, after, None).await?;
 
+        if timeline.id == newest
+            && let Some(baseline) = baseline(&timeline)
+        {
+            history.advance_baseline(baseline);
+        }
+
         // A cluster that was declared to have ended is back, as after a restore was undone. A new timeline records that.
         let is_revived = is_superseded(&others, &timeline);
         match compare::<E>(store, &timeline, history).await? {
@@ -88,6 +94,11 @@ pub(crate) async fn locate<E: From<Failure> + From<StoreError>>(
 
     let next = TimelineId { number: newest.number.saturating_add(1), ..newest };
     Ok(Position::Branched(next, Lineage { parent: Some(parent), replaces: Some(newest) }))
+}
+
+fn baseline(timeline: &StoredTimeline) -> Option<Baseline> {
+    let (backup, _) = timeline.usable().next_back()?;
+    Some(Baseline { revision: timeline.highest_revision()?, bytes: timeline.details(backup).plain_size })
 }
 
 enum Source<'t> {

@@ -11,10 +11,9 @@ use std::{
 };
 
 use futures::future::join_all;
-use parking_lot::Mutex;
 use quorate_etcd::{Credentials, CredentialsError, Endpoint, MemberClient, http::Http, tls_config};
 use quorate_pki::{Password, SecretKey};
-use quorate_plan::{ClusterId, Side, Sides, backups::Recording};
+use quorate_plan::{ClusterId, Side, Sides};
 use quorate_util::files::{self, FileError};
 use tokio::time::{Instant, sleep};
 use tracing::info;
@@ -28,7 +27,7 @@ use super::{
     recorder_state::{RecorderCheck, RecorderState},
     run_job,
     store::{Store, StoreError},
-    supervise,
+    supervise::{Health, supervise_with},
     timeline::{Lineage, Provenance},
 };
 
@@ -140,7 +139,8 @@ impl PodTask<'_> {
     ///
     /// # Errors
     /// Returns an error, and writes it to the termination message, once recording has failed for
-    /// [`RECORDER_TIMEOUT`].
+    /// [`RECORDER_TIMEOUT`]. A slow store or a refused write is no such failure, because a new process would have to read
+    /// the same changes again.
     pub async fn record(
         self,
         RecorderState { recording: state, meter }: &RecorderState,
@@ -149,6 +149,7 @@ impl PodTask<'_> {
     ) -> Result<(), PodError> {
         let work = self.work;
         let flusher = Flusher::default();
+        let health = Health::new(state);
         let mut stop = pin!(stop);
         let back_up = async || {
             self.back_up(None, true, None, on_progress)
@@ -172,8 +173,8 @@ impl PodTask<'_> {
                 }
             };
             tokio::select! {
-                never = supervise(recorder, async || work.member().await, &back_up, state) => match never {},
-                reason = persistent_failure(state) => {
+                never = supervise_with(&recorder, async || work.member().await, &back_up, &health) => match never {},
+                reason = persistent_failure(&health) => {
                     write_termination_message(&reason)?;
                     return Err(PodError::Recording(reason));
                 }
@@ -288,15 +289,10 @@ async fn changed(settings: &[(String, String)]) {
     }
 }
 
-async fn persistent_failure(state: &Mutex<Option<Recording>>) -> String {
-    let mut last_healthy = Instant::now();
+async fn persistent_failure(health: &Health<'_>) -> String {
     loop {
-        match &*state.lock() {
-            Some(Recording::Fails(reason)) if last_healthy.elapsed() > RECORDER_TIMEOUT => {
-                return reason.clone();
-            }
-            Some(Recording::Fails(_)) => {}
-            _ => last_healthy = Instant::now(),
+        if let Some(reason) = health.failure_for(RECORDER_TIMEOUT) {
+            return reason;
         }
         sleep(POLL_INTERVAL).await;
     }

@@ -85,6 +85,7 @@ pub(super) async fn take(
 
     // A linearizable read ensures that the member has applied every write acknowledged so far.
     let (_, before) = retry_on_timeout(|| member.revision()).await?;
+    let mut history = HistoryReader::new(member, scratch);
     let recent = history.digests(before - RECENT + 1, before).await?;
     history.release().await;
 

@@ -46,7 +46,7 @@ tests:
     - exp_labels: {etcd_namespace: prod, etcd_cluster: demo, severity: warning}
       exp_annotations:
         summary: 'The change log of etcd cluster demo in prod is not being recorded'
-        description: 'spec.backup.continuous is set, but the recorder has not worked for 10 minutes, so point-in-time recovery does not cover recent writes. Check the Recording condition.'
+        description: 'spec.backup.continuous is set, but the recorder has failed or been behind for 10 minutes, so point-in-time recovery does not cover recent writes. Check the Recording condition.'
         runbook_url: docs/runbooks/EtcdChangesNotRecorded.md
 - name: one backup fails, and another failure is followed by a success
   interval: 1m

@@ -25,6 +25,8 @@ const BATCH: usize = 1 << 20;
 pub(crate) struct DatabaseCopy {
     /// The last revision, of which the copy has all changes.
     pub revision: i64,
+    /// The size of the file.
+    pub bytes: u64,
     compacted: i64,
     member: String,
     file: File,
@@ -57,6 +59,7 @@ impl DatabaseCopy {
         let bolt = Bolt::open(file.try_clone().await?.into_std().await)?;
         Ok(Self {
             revision: last_revision(&bolt)?.unwrap_or_default(),
+            bytes: file.metadata().await?.len(),
             compacted: compacted_revision(&bolt)?.unwrap_or_default(),
             member: member.endpoint().client_url.clone(),
             file,

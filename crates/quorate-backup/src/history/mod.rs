@@ -11,7 +11,7 @@ use std::{path::Path, time::Duration};
 use quorate_etcd::{
     Change, Failure, HistoryError, KeyRange, MemberClient, WatchEvent, snapshot::SnapshotError,
 };
-use tokio::time::{Instant, interval};
+use tokio::time::interval;
 use tracing::{info, warn};
 
 pub(crate) use self::copy::DatabaseCopy;
@@ -36,15 +36,39 @@ pub(crate) struct HistoryReader<'r> {
     /// The directory for a copy of the database. Without one, any history is read through a watch.
     scratch: Option<&'r Path>,
     copy: Option<DatabaseCopy>,
-    /// When the last copy was made.
-    pub copied_at: Option<Instant>,
+    baseline: Option<Baseline>,
+}
+
+/// What is known of the database before the part of its history that has not been read.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Baseline {
+    /// The last revision that has been read.
+    pub revision: i64,
+    /// The size of the database in its last snapshot.
+    pub bytes: u64,
+}
+
+impl Baseline {
+    /// Returns whether the database has grown by a long history, and the unread revisions are enough to hold one.
+    fn suggests_long_history(self, revision: i64, bytes_in_use: i64) -> bool {
+        let growth = bytes_in_use.saturating_sub_unsigned(self.bytes);
+        growth > MAX_WATCHED_BYTES && revision - self.revision > FIRST_SAMPLE
+    }
 }
 
 impl<'r> HistoryReader<'r> {
     /// `scratch` is empty if there is no scratch directory.
     pub fn new(member: &'r MemberClient, scratch: &'r Path) -> Self {
         let scratch = (!scratch.as_os_str().is_empty()).then_some(scratch);
-        Self { member, scratch, copy: None, copied_at: None }
+        Self { member, scratch, copy: None, baseline: None }
+    }
+
+    /// Sets the baseline, unless there is a later one.
+    pub fn advance_baseline(&mut self, baseline: Baseline) {
+        if self.baseline.is_none_or(|known| known.revision <= baseline.revision) {
+            let bytes = self.baseline.map_or(0, |known| known.bytes).max(baseline.bytes);
+            self.baseline = Some(Baseline { bytes, ..baseline });
+        }
     }
 
     /// Returns the digests of the revisions from `first` to `last`, except those that have been compacted.
@@ -102,8 +126,8 @@ impl<'r> HistoryReader<'r> {
 
         match DatabaseCopy::download(self.member, scratch).await {
             Ok(copy) => {
+                self.advance_baseline(Baseline { revision: copy.revision, bytes: copy.bytes });
                 self.copy = Some(copy);
-                self.copied_at = Some(Instant::now());
             }
             Err(SnapshotError::Etcd(failure)) => return Err(failure),
             Err(error) => {
@@ -121,7 +145,7 @@ impl<'r> HistoryReader<'r> {
             return Ok(false);
         }
 
-        match Box::pin(is_long(self.member, first)).await {
+        match Box::pin(is_long(self.member, first, self.baseline)).await {
             Ok(is_long) => Ok(is_long),
             Err(HistoryError::Etcd(failure)) if !failure.is_compacted() => Err(failure),
             // etcd refuses such a watch without loading anything.
@@ -138,7 +162,12 @@ impl<'r> HistoryReader<'r> {
 }
 
 /// etcd does not report the size of its history, so this measures growing parts of its end, and extrapolates the last.
-async fn is_long(member: &MemberClient, first: i64) -> Result<bool, HistoryError> {
+/// That misses an import that small writes have followed, which shows in the growth of the database instead.
+async fn is_long(
+    member: &MemberClient,
+    first: i64,
+    baseline: Option<Baseline>,
+) -> Result<bool, HistoryError> {
     let report = retry_on_timeout(|| member.report_of_ready()).await?;
     let revisions = report.revision - first + 1;
     let is_small = report.db_size_in_use <= MAX_WATCHED_BYTES && revisions <= MAX_WATCHED_REVISIONS;
@@ -148,7 +177,9 @@ async fn is_long(member: &MemberClient, first: i64) -> Result<bool, HistoryError
 
     // This fails if the revision has been compacted.
     member.page(&KeyRange::of_key(&[0]), first, 1).await?;
-    if revisions > MAX_WATCHED_REVISIONS {
+    let has_grown = baseline
+        .is_some_and(|baseline| baseline.suggests_long_history(report.revision, report.db_size_in_use));
+    if has_grown || revisions > MAX_WATCHED_REVISIONS {
         return Ok(true);
     }
 

@@ -17,6 +17,8 @@ pub struct Buffer {
     pub done: i64,
     /// The approximate size of the changes.
     pub bytes: usize,
+    /// The segment that ends at `done`, if the store has not accepted it.
+    pub unwritten: Option<Stored>,
     /// The digest of the revision `done`.
     previous: u32,
     revisions: Vec<Revision>,
@@ -34,6 +36,7 @@ impl Buffer {
         Self {
             done,
             bytes: 0,
+            unwritten: None,
             previous: 0,
             revisions: Vec::new(),
             open: true,
@@ -120,8 +123,12 @@ impl Buffer {
         self.leases.insert(id, time);
     }
 
-    /// Removes and returns the complete revisions, if there are any.
+    /// Removes and returns the unwritten segment, or else the complete revisions, if there are any.
     pub fn take(&mut self) -> Option<Stored> {
+        if self.unwritten.is_some() {
+            return self.unwritten.take();
+        }
+
         let open = if self.open { self.revisions.pop() } else { None };
         let revisions = std::mem::replace(&mut self.revisions, open.into_iter().collect());
         self.bytes = 0;

@@ -182,7 +182,7 @@ impl Store {
             }
             Err(error) => return Err(error),
         };
-        let Stored { manifest, facts, recent, encoding, secrets_sha256, .. } = stored;
+        let Stored { manifest, facts, recent, encoding, plain_size, secrets_sha256 } = stored;
 
         let key = location.encoded_snapshot(&encoding);
         let mut damage = match self.size(&key).await? {
@@ -208,7 +208,12 @@ impl Store {
             return Ok(None);
         }
 
-        let details = BackupDetails { facts, revision: Some(manifest.revision), ..BackupDetails::default() };
+        let details = BackupDetails {
+            facts,
+            revision: Some(manifest.revision),
+            plain_size: plain_size.unwrap_or(manifest.size),
+            ..BackupDetails::default()
+        };
         let manifest = match damage {
             Some(damage) if !manifest.bad => Err(damage),
             _ => Ok(manifest),

@@ -68,6 +68,8 @@ pub struct BackupDetails {
     pub failed_audit: bool,
     /// The revision in the manifest, which is known even if the snapshot is damaged.
     pub(crate) revision: Option<i64>,
+    /// The size of the snapshot after decoding.
+    pub(crate) plain_size: u64,
 }
 
 /// Everything that was loaded of one timeline.

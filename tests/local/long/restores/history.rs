@@ -88,6 +88,26 @@ fn a_recorder_catches_up_from_a_snapshot() {
 }
 
 #[test]
+fn an_import_is_found_behind_many_small_writes() {
+    let store = tempfile::tempdir().unwrap();
+    let mut up = recorded(Minor::V3_6, store.path());
+    let urls = client_urls(&up);
+
+    up.kill();
+    with_client(&up, async |client| {
+        write(client, WRITES).await;
+        for _ in 0..800 {
+            client.put("small", "", None).await.unwrap();
+        }
+    });
+    let missed = put(&up, "missed");
+
+    up.run();
+    wait_recorded(store.path(), missed);
+    assert!(watched_events(&urls) < WRITES);
+}
+
+#[test]
 fn a_later_backup_finds_its_timeline_in_a_snapshot() {
     let store = tempfile::tempdir().unwrap();
     let up = Up::start(&binary(Minor::V3_6), 3);

@@ -18,6 +18,8 @@ use crate::cache::partial_types::Pod;
 const TOLERANCE: Duration = Duration::from_secs(10);
 /// How often a recorder is asked that the operator seems unable to reach.
 const UNREACHABLE_INTERVAL: Duration = Duration::from_secs(120);
+/// How long a recorder counts as starting, unless it says so itself.
+const START_TIMEOUT: Duration = RECORDER_TIMEOUT.saturating_add(Duration::from_secs(30));
 
 /// The responses of one recorder process.
 #[derive(Debug, Clone, Default)]
@@ -102,8 +104,15 @@ impl Liveness {
             Some(RecorderReport { error: Some(error), .. }) => Recording::Fails(error.clone()),
             Some(_) if self.silence.is_some() => Recording::Fails(silence_message(pod)),
             None if is_ready(pod) => Recording::Works,
+            None if self.is_overdue(now) => Recording::Fails(unready_message(pod)),
             _ => unconfirmed(pod, now),
         }
+    }
+
+    /// Returns whether the process has run for longer than a recorder that cannot start would.
+    fn is_overdue(&self, now: Timestamp) -> bool {
+        let (_, started_at) = self.process;
+        started_at.is_some_and(|started_at| elapsed(started_at, now) > START_TIMEOUT)
     }
 
     fn is_silent(&self) -> bool {
@@ -117,6 +126,14 @@ pub fn silence_message(pod: &Pod) -> String {
     format!("the recorder {} on node {node} does not respond", pod.name_any())
 }
 
+/// Describes a recorder of which only the failed readiness probe is known.
+fn unready_message(pod: &Pod) -> String {
+    format!(
+        "the recorder {} is not ready, and the operator cannot reach it to ask why; see the log of that Pod",
+        pod.name_any()
+    )
+}
+
 fn is_ready(pod: &Pod) -> bool {
     container(pod).is_some_and(|status| status.ready)
 }
@@ -125,7 +142,7 @@ fn is_ready(pod: &Pod) -> bool {
 fn unconfirmed(pod: &Pod, now: Timestamp) -> Recording {
     let is_overdue = pod
         .creation_timestamp()
-        .is_some_and(|created| elapsed(created.0, now) > RECORDER_TIMEOUT * 3 / 2);
+        .is_some_and(|created| elapsed(created.0, now) > START_TIMEOUT);
     let last_exit = container(pod).and_then(|status| status.last_state.terminated.as_ref());
 
     match (progress(pod), last_exit) {
@@ -183,7 +200,9 @@ mod tests {
     #[test]
     fn an_unreachable_recorder_is_judged_by_its_kubelet() {
         assert_eq!(after(&pod(0, true, true), &[None; 9]), Some(Recording::Works));
-        assert_eq!(after(&pod(0, false, false), &[None; 9]), Some(Recording::Starts));
+        assert_eq!(after(&pod(1000, false, false), &[None; 9]), Some(Recording::Starts));
+        let unready = pod(0, false, false);
+        assert_eq!(after(&unready, &[None; 9]), Some(Recording::Fails(unready_message(&unready))));
         assert_eq!(after(&pod(0, true, false), &[None; 9]), None);
     }
 
