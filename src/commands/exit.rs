@@ -123,9 +123,12 @@ pub fn note(text: &str) {
     let _ = writeln!(io::stderr(), "quorate: {text}");
 }
 
+/// The start of a note that is a warning.
+pub(super) const WARNING: &str = "warning: ";
+
 /// Prints a warning to standard error.
 pub(super) fn warn(text: &str) {
-    note(&format!("warning: {text}"));
+    note(&format!("{WARNING}{text}"));
 }
 
 /// Prints to standard output. A closed pipe, as with `| head`, is not an error.

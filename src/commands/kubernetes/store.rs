@@ -38,7 +38,14 @@ pub(in crate::commands) async fn list_backups(args: &ListArgs) -> Result<(), Com
     let store = args.store(backup_policy(&cluster).as_ref())?;
 
     let task = StoreTask::List { of: args.of.as_deref() };
-    relay_tables(&server, &cluster, task, &store, args.output, Deadline::after(None), Listing::tables).await
+    let pod = PodCommand {
+        server: &server,
+        cluster: &cluster,
+        task,
+        store: &store,
+        deadline: Deadline::after(None),
+    };
+    pod.relay_tables(args.output, Listing::tables).await
 }
 
 /// Runs `quorate backup verify`.
@@ -58,7 +65,8 @@ pub(in crate::commands) async fn verify_backups(args: &VerifyArgs) -> Result<(),
         identity: identity.as_ref(),
         status: cluster.status.as_deref(),
     };
-    relay_tables(&server, &cluster, task, &store, args.output, deadline, Findings::tables).await
+    let pod = PodCommand { server: &server, cluster: &cluster, task, store: &store, deadline };
+    pod.relay_tables(args.output, Findings::tables).await
 }
 
 /// Runs `quorate backup keep` or `quorate backup release`.
@@ -72,7 +80,14 @@ pub(in crate::commands) async fn set_hold(
 
     let arguments = &args.in_pod(hold, &store, &format!("{}/{}", server.namespace, cluster.name_any()));
     let task = StoreTask::Run { verb: "keep", arguments, identity: None, status: None };
-    relay(&server, &cluster, task, &store, Format::Table, Deadline::after(None)).await
+    let pod = PodCommand {
+        server: &server,
+        cluster: &cluster,
+        task,
+        store: &store,
+        deadline: Deadline::after(None),
+    };
+    pod.relay(Format::Table).await
 }
 
 /// Runs `quorate backup choose`.
@@ -83,7 +98,14 @@ pub(in crate::commands) async fn choose_timeline(args: &ChooseArgs) -> Result<()
 
     let arguments = &args.in_pod(&store, &format!("{}/{}", server.namespace, cluster.name_any()));
     let task = StoreTask::Run { verb: "choose", arguments, identity: None, status: None };
-    relay(&server, &cluster, task, &store, Format::Table, Deadline::after(None)).await?;
+    let pod = PodCommand {
+        server: &server,
+        cluster: &cluster,
+        task,
+        store: &store,
+        deadline: Deadline::after(None),
+    };
+    pod.relay(Format::Table).await?;
 
     if let Err(error) = server.request_store_check(&cluster).await {
         exit::warn(&format!("BackedUp shows the choice only after the next check of the store: {error}"));
@@ -118,93 +140,88 @@ pub(super) async fn preview_restore(
 
     let arguments = &["backup".to_owned(), preview::VERB.to_owned(), serde_json::to_string(&query)?];
     let task = StoreTask::Run { verb: preview::VERB, arguments, identity: identity.as_ref(), status: None };
-    relay(server, cluster, task, &store, Format::Table, deadline).await
+    let pod = PodCommand { server, cluster, task, store: &store, deadline };
+    pod.relay(Format::Table).await
 }
 
-/// Like [`relay`], but fits the tables to a terminal. The Pod has none, so it prints JSON for `tables` to format.
-async fn relay_tables<T: DeserializeOwned>(
-    server: &Server,
-    cluster: &Cluster,
-    task: StoreTask<'_>,
-    store: &BackupStore,
-    format: Format,
+/// A command that a Pod runs on a cluster's store.
+struct PodCommand<'c> {
+    server: &'c Server,
+    cluster: &'c Cluster,
+    task: StoreTask<'c>,
+    store: &'c BackupStore,
     deadline: Deadline,
-    tables: fn(&T, Layout) -> String,
-) -> Result<(), CommandError> {
-    let layout = format.layout();
-    if layout == Layout::Full {
-        return relay(server, cluster, task, store, format, deadline).await;
-    }
-
-    let finished = run_pod(server, cluster, task, store, Format::Json, deadline).await?;
-    let (output, _) = split(&finished.log);
-    if let Ok(value) = serde_json::from_str(&output) {
-        return finished.report(task, &tables(&value, layout));
-    }
-    if output.is_empty() && finished.code != USAGE_ERROR {
-        return finished.report(task, "");
-    }
-
-    // The operator's image is of another version, and prints no JSON or different JSON.
-    relay(server, cluster, task, store, format, deadline).await
 }
 
-async fn relay(
-    server: &Server,
-    cluster: &Cluster,
-    task: StoreTask<'_>,
-    store: &BackupStore,
-    format: Format,
-    deadline: Deadline,
-) -> Result<(), CommandError> {
-    let finished = run_pod(server, cluster, task, store, format, deadline).await?;
-    if finished.code == USAGE_ERROR {
-        let feature = if format == Format::Json {
-            "-o json"
-        } else {
-            "this command"
+impl PodCommand<'_> {
+    /// Like [`Self::relay`], but fits the tables to a terminal. The Pod has none, so it prints JSON for `tables` to format.
+    async fn relay_tables<T: DeserializeOwned>(
+        &self,
+        format: Format,
+        tables: fn(&T, Layout) -> String,
+    ) -> Result<(), CommandError> {
+        let layout = format.layout();
+        if layout == Layout::Full {
+            return self.relay(format).await;
+        }
+
+        let finished = self.run(Format::Json).await?;
+        let (output, _) = split(&finished.log);
+        if let Ok(value) = serde_json::from_str(&output) {
+            return finished.report(self.task, &tables(&value, layout));
+        }
+        if output.is_empty() && finished.code != USAGE_ERROR {
+            return finished.report(self.task, "");
+        }
+
+        // The operator's image is of another version, and prints no JSON or different JSON.
+        self.relay(format).await
+    }
+
+    async fn relay(&self, format: Format) -> Result<(), CommandError> {
+        let finished = self.run(format).await?;
+        if finished.code == USAGE_ERROR {
+            let feature = if format == Format::Json {
+                "-o json"
+            } else {
+                "this command"
+            };
+            return Err(CommandError::failed(format!(
+                "the operator's image is too old for {feature}; upgrade the operator"
+            )));
+        }
+
+        let (output, _) = split(&finished.log);
+        finished.report(self.task, &output)
+    }
+
+    /// Runs the task in a Pod, and deletes the Pod.
+    async fn run(&self, format: Format) -> Result<FinishedPod, CommandError> {
+        let Self { server, cluster, task, store, deadline } = *self;
+        let template = backup_policy(cluster).and_then(|policy| policy.pod_template);
+        let mut pod = StorePod::new(server);
+        pod.options = TaskOptions {
+            arguments: match format {
+                Format::Json => vec!["--output=json".to_owned()],
+                Format::Table | Format::Wide => Vec::new(),
+            },
+            cluster_id: cluster.status.as_ref().and_then(|status| status.cluster_id.clone()),
+            writes: matches!(task, StoreTask::Run { verb, .. } if verb != preview::VERB),
         };
-        return Err(CommandError::failed(format!(
-            "the operator's image is too old for {feature}; upgrade the operator"
-        )));
+
+        let result = stoppable_until(deadline, async {
+            let progress = Progress::new();
+            let on_progress = |text| progress.set_message(text);
+            let name = pod.start(cluster, task, store, template.as_ref(), &on_progress).await?;
+            let finished = pod.wait_for_exit(&on_progress).await?;
+            Ok((server.log(&name, labels::BACKUP_CONTAINER).await?, finished))
+        })
+        .await;
+        pod.delete(&exit::warn).await;
+
+        let (log, (code, message)) = result?;
+        Ok(FinishedPod { log, code, message })
     }
-
-    let (output, _) = split(&finished.log);
-    finished.report(task, &output)
-}
-
-/// Runs a task in a Pod, and deletes the Pod.
-async fn run_pod(
-    server: &Server,
-    cluster: &Cluster,
-    task: StoreTask<'_>,
-    store: &BackupStore,
-    format: Format,
-    deadline: Deadline,
-) -> Result<FinishedPod, CommandError> {
-    let template = backup_policy(cluster).and_then(|policy| policy.pod_template);
-    let mut pod = StorePod::new(server);
-    pod.options = TaskOptions {
-        arguments: match format {
-            Format::Json => vec!["--output=json".to_owned()],
-            Format::Table | Format::Wide => Vec::new(),
-        },
-        cluster_id: cluster.status.as_ref().and_then(|status| status.cluster_id.clone()),
-        writes: matches!(task, StoreTask::Run { verb, .. } if verb != preview::VERB),
-    };
-
-    let result = stoppable_until(deadline, async {
-        let progress = Progress::new();
-        let on_progress = |text| progress.set_message(text);
-        let name = pod.start(cluster, task, store, template.as_ref(), &on_progress).await?;
-        let finished = pod.wait_for_exit(&on_progress).await?;
-        Ok((server.log(&name, labels::BACKUP_CONTAINER).await?, finished))
-    })
-    .await;
-    pod.delete(&exit::warn).await;
-
-    let (log, (code, message)) = result?;
-    Ok(FinishedPod { log, code, message })
 }
 
 /// The log, the exit code and the termination message of a Pod.
@@ -222,7 +239,12 @@ impl FinishedPod {
 
         let (_, mut notes) = split(&log);
         if matches!(task, StoreTask::Run { .. }) {
-            // All notes but an error were progress, which has been shown.
+            notes
+                .iter()
+                .filter_map(|note| note.strip_prefix(exit::WARNING))
+                .for_each(exit::warn);
+
+            // All other notes but an error were progress, which has been shown.
             let ends_with_error = (1..=5).contains(&code);
             notes = match notes.last() {
                 Some(&error) if ends_with_error => vec![error],
