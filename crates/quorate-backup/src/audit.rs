@@ -79,11 +79,27 @@ impl From<VerifyError> for Verdict {
     }
 }
 
+/// What a check shows about a restore of a timeline's latest data. That restore passes over a damaged backup.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum LatestData {
+    /// Everything that the restore would use has passed the check.
+    Restorable,
+    /// The restore would be refused, or would return other data than the cluster had.
+    #[default]
+    Lost,
+    /// The check has failed for a reason that says nothing about the data, such as a denied read.
+    Unchecked,
+}
+
 /// The result of checking one timeline.
 #[derive(Debug, Default)]
 pub struct Report {
     /// The findings, oldest first. Archived backups have none.
     pub findings: Vec<Finding>,
+    /// What the findings mean for the latest data.
+    pub latest_data: LatestData,
+    /// The number of archived backups, which cannot be checked.
+    pub archived: usize,
     /// The backups whose [recorded result](Store::record_audit) is outdated, and whether they have now failed.
     pub changed: Vec<(BackupLocation, bool)>,
     /// The same for the keys of single snapshots and segments.
@@ -135,6 +151,9 @@ impl Audit<'_> {
         let mut report = Report::default();
         report.findings.extend(unreachable_end(timeline));
 
+        // The timeline as a restore sees it, once it has found the same damaged snapshots.
+        let mut remaining = timeline.clone();
+        let mut latest_data = None;
         let mut next = None::<NextBackup>;
         for backup in timeline.backups.iter().rev() {
             let location = &backup.place;
@@ -149,7 +168,10 @@ impl Audit<'_> {
                     ));
                     continue;
                 }
-                Err(_) if details.archived => continue,
+                Err(_) if details.archived => {
+                    report.archived += 1;
+                    continue;
+                }
                 Err(damage) => {
                     report
                         .findings
@@ -180,6 +202,7 @@ impl Audit<'_> {
                 ) => {
                     check.objects.push((location.snapshot(), true));
                     check.is_damaged = Some(true);
+                    check.is_passed_over = matches!(error, VerifyError::Store(_));
                     error.into()
                 }
                 Err(error) => error.into(),
@@ -200,6 +223,12 @@ impl Audit<'_> {
                 }
             }
 
+            if check.is_passed_over {
+                remaining.exclude(&[location.snapshot()].into());
+            } else if latest_data.is_none() {
+                latest_data = Some(check.latest_data(&remaining));
+            }
+
             // Only the markers that have to change are reported.
             check
                 .objects
@@ -212,11 +241,12 @@ impl Audit<'_> {
                 report.changed.push((location.clone(), is_damaged));
             }
 
-            if self.latest {
+            if self.latest && latest_data.is_some() {
                 break;
             }
         }
 
+        report.latest_data = latest_data.unwrap_or(LatestData::Lost);
         report.findings.reverse();
         report
     }
@@ -293,9 +323,24 @@ struct BackupCheck {
     objects: Vec<(String, bool)>,
     /// `None` after a failure that says nothing about the store, such as a full disk or a wrong key.
     is_damaged: Option<bool>,
+    /// Whether a restore would notice the damage in the backup too, and turn to an earlier one.
+    is_passed_over: bool,
 }
 
 impl BackupCheck {
+    /// Judges the latest data of a timeline, of which this is the backup that a restore would use.
+    fn latest_data(&self, timeline: &StoredTimeline) -> LatestData {
+        if unreachable_end(timeline).is_some() {
+            return LatestData::Lost;
+        }
+
+        match self.is_damaged {
+            Some(false) => LatestData::Restorable,
+            Some(true) => LatestData::Lost,
+            None => LatestData::Unchecked,
+        }
+    }
+
     fn has_failure(&self) -> bool {
         self.findings.iter().any(|finding| matches!(finding.verdict, Verdict::Fails(_)))
     }

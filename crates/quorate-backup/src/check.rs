@@ -13,7 +13,7 @@ use crate::{
     announce::announce,
     layout::{BackupLocation, Owner, RecoveryTarget, owner_directory},
     schedule::is_future,
-    store::{Store, StoreError},
+    store::{Store, StoreError, load_end},
     timeline::{
         Intent, Provenance, Range, Refusal, Selection, StoredTimeline, head, is_superseded, select, unrelated,
     },
@@ -163,7 +163,7 @@ fn newest_verified(
 }
 
 fn restorable_range(timelines: &[StoredTimeline], own: &StoredTimeline) -> Option<Restorable> {
-    let Range { from, until } = own.ranges().pop()?;
+    let Range { from, until } = own.complete_ranges().pop()?;
     Some(Restorable {
         timeline: own.id.to_string(),
         from: format!("{:.3}", from.time),
@@ -287,6 +287,9 @@ async fn load(
     let newest = own.backups.len().saturating_sub(1);
     store.inspect(&mut own, newest..).await?;
     store.sample_log(&mut own).await?;
+    if let Some(range) = own.ranges().pop() {
+        load_end(store, &mut own, range).await?;
+    }
 
     // A cluster without a backup of its own is restored from any point of its parent.
     let parent = match own.header {
@@ -312,13 +315,14 @@ async fn load(
 }
 
 /// Loads the timelines of one cluster, or of all clusters, completely. Each cluster's timelines are oldest first.
+/// The store is searched only if it has no directory for `owner`.
 ///
 /// # Errors
 /// Returns an error if the backup store cannot be read.
 pub async fn catalog(
     store: &Store,
     owner: Option<&Owner>,
-) -> Result<BTreeMap<Owner, Vec<StoredTimeline>>, StoreError> {
+) -> Result<Result<BTreeMap<Owner, Vec<StoredTimeline>>, Refusal>, StoreError> {
     let mut clusters = BTreeMap::new();
     if let Some(owner) = owner {
         clusters.insert(owner.clone(), store.timelines_of(owner).await?);
@@ -330,7 +334,10 @@ pub async fn catalog(
             if let Some(first) = group.first()
                 && owner.is_none_or(|owner| *owner == first.owner)
             {
-                clusters.insert(first.owner.clone(), store.timelines_beside(group).await?);
+                match store.timelines_beside(group).await? {
+                    Ok(directories) => clusters.insert(first.owner.clone(), directories),
+                    Err(refusal) => return Ok(Err(refusal)),
+                };
             }
         }
     }
@@ -351,7 +358,7 @@ pub async fn catalog(
         }
     }
 
-    Ok(inventory)
+    Ok(Ok(inventory))
 }
 
 #[test]

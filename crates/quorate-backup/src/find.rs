@@ -305,5 +305,5 @@ async fn directories(
     };
 
     locations.retain(|location| location.owner == owner);
-    Ok(store.timelines_beside(&locations).await?)
+    Ok(store.timelines_beside(&locations).await??)
 }

@@ -42,7 +42,7 @@ pub struct Restorable {
     pub timeline: String,
     /// The first point in time of the range.
     pub from: String,
-    /// The last point in time of the range.
+    /// The last point in time of the range. A restore returns every write that was acknowledged before it.
     pub until: String,
     /// The first revision of the range.
     pub from_revision: i64,
@@ -141,8 +141,8 @@ impl VerifiedBackup {
 pub enum Recording {
     /// The recorder has just started, and its state is not known yet.
     Starts,
-    /// Changes are being written to the backup store.
+    /// Changes are being written to the backup store, and the change log is current.
     Works,
-    /// Changes are not being written. Holds the error message.
+    /// Changes are not being written, or the change log is behind. Holds the error message.
     Fails(String),
 }

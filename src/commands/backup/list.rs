@@ -8,8 +8,8 @@ use quorate_backup::{
     SelectError, catalog,
     layout::{Owner, RecoveryTarget},
     pod, retained,
-    store::Store,
-    timeline::{Backup, Point, Selection, StoredTimeline, route},
+    store::{Store, load_end},
+    timeline::{Backup, Point, Refusal, Selection, StoredTimeline, route},
 };
 use quorate_hosts::{access::ClusterAccess, backups::reachable_url};
 use quorate_plan::status::amount;
@@ -87,7 +87,14 @@ pub async fn for_cluster(cluster: &impl ClusterAccess, args: &ListArgs) -> Resul
 pub async fn for_store(url: &str, owner: Option<&str>, output: Format) -> Result<(), CommandError> {
     let store = Store::open(url, &pod::settings()?)?;
     let mut clusters = clusters_in(&store, url, owner).await?;
-    clusters.values_mut().flatten().for_each(StoredTimeline::exclude_damaged);
+    for timeline in clusters.values_mut().flatten() {
+        timeline.exclude_damaged();
+        for range in timeline.ranges() {
+            load_end(&store, timeline, range).await?;
+        }
+        // Those reads may have found more damage.
+        timeline.exclude_damaged();
+    }
 
     let mut backups = Vec::new();
     let mut ranges = Vec::new();
@@ -173,7 +180,9 @@ pub(super) async fn clusters_in(
     url: &str,
     owner: Option<&str>,
 ) -> Result<BTreeMap<Owner, Vec<StoredTimeline>>, CommandError> {
-    let clusters = catalog(store, owner.map(Owner::named).as_ref()).await?;
+    let clusters = catalog(store, owner.map(Owner::named).as_ref())
+        .await?
+        .map_err(|refusal| refused(url, refusal))?;
     if clusters.is_empty() {
         let scope = owner.map(|owner| format!(" of cluster {owner}")).unwrap_or_default();
         let reason = if store.is_missing() {
@@ -194,14 +203,18 @@ pub(super) fn latest(
     timelines: &[StoredTimeline],
     selection: &Selection,
 ) -> Result<StoredTimeline, CommandError> {
-    let (timeline, end) = route(timelines, None, selection)
-        .map_err(|refusal| select_error(SelectError::Refused(url.to_owned(), refusal)))?;
+    let (timeline, end) = route(timelines, None, selection).map_err(|refusal| refused(url, refusal))?;
 
     let mut timeline = timeline.clone();
     if let Some(RecoveryTarget::Revision(end)) = end {
         timeline.end_at(end);
     }
     Ok(timeline)
+}
+
+/// Returns the error with which a restore from `url` reports a refusal.
+pub(super) fn refused(url: &str, refusal: Refusal) -> CommandError {
+    select_error(SelectError::Refused(url.to_owned(), refusal))
 }
 
 /// A backup in the output. A damaged backup has no revision, size or version.
@@ -331,7 +344,7 @@ impl ListedRange {
 
         let mut ranges = Vec::new();
         let mut end: Option<Point> = None;
-        for restorable in timeline.ranges() {
+        for restorable in timeline.complete_ranges() {
             let from = restorable.from;
             let until = restorable.until;
             if let Some(end) = end {

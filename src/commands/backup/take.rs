@@ -118,8 +118,9 @@ pub enum BackupCommand {
     List(ListArgs),
     /// Check stored backups and the change log with a test restore.
     ///
-    /// Exits with 1 if a restore would fail, and with 3 if a private key is missing or wrong. Changes no data, but
-    /// notes damage in the store for the cluster's status. Needs about three times the size of the database in TMPDIR.
+    /// Exits with 1 if a part is damaged, missing or unreadable, and with 3 if a private key is missing or wrong.
+    /// Changes no data, but notes damage in the store for the cluster's status. Needs about three times the size of the
+    /// database in TMPDIR.
     ///
     /// On Kubernetes, a short-lived Pod does the work. With --store alone, the store is read directly, with the
     /// settings in the environment, and no cluster is needed.

@@ -6,8 +6,8 @@ use clap::Args;
 use parking_lot::Mutex;
 use quorate_api::{BackupPolicy, BackupStore};
 use quorate_backup::{
-    EtcdBinaries, SelectError,
-    audit::{Audit, Finding, Verdict},
+    EtcdBinaries,
+    audit::{Audit, Finding, LatestData, Verdict},
     layout::BackupLocation,
     pod, progress_text,
     store::Store,
@@ -22,8 +22,7 @@ use serde_json::json;
 
 use super::{
     identity::IdentityArgs,
-    list::{clusters_in, latest, revision_span},
-    restore::select_error,
+    list::{clusters_in, latest, refused, revision_span},
     store::StoreArgs,
 };
 use crate::commands::{
@@ -177,12 +176,13 @@ async fn check(
         progress.set_message(format!("{}: {}", current.lock(), progress_text(stage, done, total)));
     };
 
-    let checked = stoppable_until(deadline, async {
+    let (checked, ends) = stoppable_until(deadline, async {
         let work = scratch::temporary()?;
         let audit =
             Audit { store, programs: binaries, scratch: &work.path().join("backup"), latest: args.latest };
 
         let mut parts = Vec::new();
+        let mut ends = Vec::new();
         for (owner, timeline) in &timelines {
             let report = audit.run(timeline, &on_backup, &on_progress).await;
             if report.lacks_scratch_space {
@@ -196,16 +196,21 @@ async fn check(
             if let Err(error) = report.record(store).await {
                 exit::warn(&format!("the cluster's status will not show this result: {error}"));
             }
+            if report.archived > 0 {
+                warn_of_archived(timeline.id, report.archived);
+            }
+
+            ends.push((timeline.id, report.latest_data));
             for finding in report.findings {
                 parts.push(CheckedPart { owner: owner.clone(), timeline: timeline.id.to_string(), finding });
             }
         }
-        Ok(parts)
+        Ok((parts, ends))
     })
     .await?;
     drop(progress);
 
-    report(&checked, args.output)?;
+    report(&checked, &ends, args.output)?;
     if has_keys && !has_checked_encrypted_backup(&timelines, &checked) {
         let message = "the key was not tested, because no checked backup is encrypted; check spec.backup.encryption, \
                        and take a new backup";
@@ -233,7 +238,11 @@ async fn select_timelines(
         } else if let Some(id) = args.timeline {
             timelines.retain(|timeline| timeline.id == id);
         } else {
-            timelines.retain(StoredTimeline::has_online_data);
+            for offline in timelines.extract_if(.., |timeline| !timeline.has_online_data()) {
+                if !offline.is_empty() {
+                    warn_of_archived(offline.id, offline.backups.len());
+                }
+            }
         }
         selected.extend(timelines.into_iter().map(|timeline| (owner.to_string(), timeline)));
     }
@@ -249,6 +258,10 @@ async fn select_timelines(
     Err(CommandError::failed("a restore would fail, because every backup is archived"))
 }
 
+fn warn_of_archived(timeline: TimelineId, count: usize) {
+    exit::warn(&format!("the archived backups of timeline {timeline} were not checked ({count} in all)"));
+}
+
 /// Like [`latest`], but also refuses a backup that the selected etcd version cannot open.
 fn latest_restorable(
     url: &str,
@@ -259,8 +272,7 @@ fn latest_restorable(
     if let Some((_, manifest)) = timeline.usable().next_back()
         && let Some(version) = selection.version
     {
-        check_version(&manifest.etcd_version, version)
-            .map_err(|refusal| select_error(SelectError::Refused(url.to_owned(), refusal)))?;
+        check_version(&manifest.etcd_version, version).map_err(|refusal| refused(url, refusal))?;
     }
     Ok(timeline)
 }
@@ -289,8 +301,12 @@ async fn etcd_binaries(
     Ok(EtcdBinaries::locate(etcd)?)
 }
 
-/// Prints the findings, each with its cluster and timeline, and fails if a restore would.
-fn report(checked: &[CheckedPart], output: Format) -> Result<(), CommandError> {
+/// Prints the findings, each with its cluster and timeline, and fails if a part has.
+fn report(
+    checked: &[CheckedPart],
+    ends: &[(TimelineId, LatestData)],
+    output: Format,
+) -> Result<(), CommandError> {
     let findings = Findings { parts: checked.iter().map(ListedPart::new).collect() };
     match output {
         Format::Json => print_json(&json!(findings))?,
@@ -299,16 +315,35 @@ fn report(checked: &[CheckedPart], output: Format) -> Result<(), CommandError> {
 
     let has = |result| findings.parts.iter().any(|part| part.result == result);
     if has(PartResult::Failed) {
-        return Err(CommandError::failed(
-            "a restore would fail; `quorate backup list` shows what is left, and `quorate restore --nearest` restores \
-             it; if the cluster still runs, take a new backup with `quorate backup`",
-        ));
+        return Err(CommandError::failed(describe_failure(ends)));
     }
     if has(PartResult::NoKey) {
         let message = "a restore would fail, because a private key is missing or wrong";
         return Err(CommandError::new(ExitCode::Refused, message));
     }
     Ok(())
+}
+
+/// Says what the failed parts mean for the latest data of the timelines.
+fn describe_failure(ends: &[(TimelineId, LatestData)]) -> String {
+    let last_with = |wanted| ends.iter().rfind(|(_, latest)| *latest == wanted).map(|(id, _)| id);
+
+    if let Some(id) = last_with(LatestData::Lost) {
+        return format!(
+            "a restore of the latest data of timeline {id} would fail; `quorate backup list` shows what is left, and \
+             `quorate restore --nearest` restores it; if the cluster still runs, take a new backup with `quorate backup`"
+        );
+    }
+    if let Some(id) = last_with(LatestData::Unchecked) {
+        return format!(
+            "cannot tell whether the latest data of timeline {id} can be restored; remove the cause that is shown above, \
+             and run this command again"
+        );
+    }
+
+    "the latest data can still be restored, but the parts that are shown as FAILED did not pass the check; if the \
+     cluster still runs, take a new backup with `quorate backup`"
+        .to_owned()
 }
 
 /// The result of a check. On Kubernetes, a Pod prints it as JSON.

@@ -23,8 +23,13 @@ pub async fn inventory(
     store: &Store,
     owner: Option<&Owner>,
 ) -> Result<BTreeMap<Owner, Vec<Timeline>>, StoreError> {
+    let stored = catalog(store, owner).await?.map_err(|refusal| StoreError::Settings {
+        url: store.url_for(store.prefix()),
+        why: refusal.to_string(),
+    })?;
+
     let mut clusters = BTreeMap::new();
-    for (owner, timelines) in catalog(store, owner).await? {
+    for (owner, timelines) in stored {
         let timelines = timelines
             .into_iter()
             .map(|stored| stored.timeline)

@@ -5,13 +5,14 @@ use std::{collections::BTreeSet, fs, io::ErrorKind};
 use futures::{StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
 use object_store::ObjectStoreExt;
+use percent_encoding::percent_decode_str;
 
 use super::{DISK, READS, Store, StoreError, path};
 use crate::{
     layout::{BackupLocation, Owner, drill_key, header_key, owner_directory},
     log::Log,
     schedule::is_future,
-    timeline::{StoredHeader, StoredTimeline, Timeline, TimelineId},
+    timeline::{Refusal, StoredHeader, StoredTimeline, Timeline, TimelineId},
 };
 
 /// How many directories may lie between the URL of a store and a timeline.
@@ -46,8 +47,7 @@ impl Store {
         while let Some((dir, depth)) = pending.pop() {
             let children = match self.directories(&dir).await {
                 Ok(children) => children,
-                // A directory of another user, such as lost+found, is not a backup.
-                Err(_) if depth > 0 && self.is_foreign(&dir) => continue,
+                Err(_) if depth > 0 && self.is_reserved(&dir) => continue,
                 Err(error) => return Err(error),
             };
 
@@ -62,12 +62,19 @@ impl Store {
         Ok(locations)
     }
 
-    fn is_foreign(&self, dir: &str) -> bool {
+    /// Returns whether a directory belongs to the file system, such as `lost+found` or the `#recycle` of a NAS, and is
+    /// closed to this user. Any other unreadable directory may hold backups.
+    fn is_reserved(&self, dir: &str) -> bool {
+        let name = percent_decode_str(dir.rsplit('/').next().unwrap_or(dir)).decode_utf8_lossy();
+        let has_reserved_name = name == "lost+found" || name.starts_with(['.', '#', '@']);
+
         self.base == DISK
+            && has_reserved_name
             && fs::read_dir(self.url_for(dir)).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
     }
 
-    /// Returns the directories of a cluster's timelines, as new backups would be written.
+    /// Returns the directories of a cluster's timelines, as new backups would be written. Whatever writes or deletes goes
+    /// by these, and so never meets a copy elsewhere in the store.
     pub(crate) async fn timelines_of(&self, owner: &Owner) -> Result<Vec<(TimelineId, String)>, StoreError> {
         let directories = self.directories(&owner_directory(self.prefix(), owner)).await?;
         Ok(with_ids(directories))
@@ -81,11 +88,12 @@ impl Store {
         with_ids(directories)
     }
 
-    /// Like [`Self::timelines_around`], and adds the timelines without a backup that are under the store's URL.
+    /// Like [`Self::timelines_around`], and adds the timelines without a backup that are under the store's URL. Refuses
+    /// a timeline that is in several places, because either may be the outdated copy.
     pub(crate) async fn timelines_beside(
         &self,
         locations: &[BackupLocation],
-    ) -> Result<Vec<(TimelineId, String)>, StoreError> {
+    ) -> Result<Result<Vec<(TimelineId, String)>, Refusal>, StoreError> {
         let mut directories: BTreeSet<_> =
             locations.iter().map(|location| location.timeline_dir().to_owned()).collect();
         let parents: BTreeSet<_> = directories
@@ -99,7 +107,16 @@ impl Store {
             directories.extend(self.directories(&parent).await?);
         }
 
-        Ok(with_ids(directories))
+        let timelines = with_ids(directories);
+        for copies in timelines.chunk_by(|(left, _), (right, _)| left == right) {
+            if let [(id, _), _, ..] = copies {
+                let parents = copies.iter().filter_map(|(_, dir)| dir.rsplit_once('/'));
+                let places = parents.map(|(parent, _)| self.url_for(parent)).collect();
+                return Ok(Err(Refusal::Copies(*id, places)));
+            }
+        }
+
+        Ok(Ok(timelines))
     }
 
     /// Loads a timeline's header and its newest backups, until `usable` of them can be restored.
@@ -200,6 +217,10 @@ impl Store {
         let listed = self
             .with_deadline(super::LISTING, dir, self.inner.list_with_delimiter(Some(&path(dir))))
             .await?;
+        if listed.common_prefixes.is_empty() {
+            self.check_mounted(dir).await?;
+        }
+
         Ok(listed.common_prefixes.iter().map(ToString::to_string).collect())
     }
 
@@ -220,6 +241,5 @@ fn with_ids(directories: impl IntoIterator<Item = String>) -> Vec<(TimelineId, S
         .collect();
 
     timelines.sort();
-    timelines.dedup_by_key(|(id, _)| *id);
     timelines
 }

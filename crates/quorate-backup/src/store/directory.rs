@@ -15,7 +15,7 @@ use object_store::ObjectStoreExt;
 use quorate_util::files::{self, FileError};
 use tokio::{task::spawn_blocking, time::timeout};
 
-use super::{DISK, REQUEST_TIMEOUT, Store, StoreError, mounts, open::detached, owner, path};
+use super::{DISK, LISTING, REQUEST_TIMEOUT, Store, StoreError, mounts, open::detached, owner, path};
 use crate::{cloud::is_full, layout::BackupLocation};
 
 /// The file with the ID of a directory.
@@ -34,6 +34,15 @@ impl Store {
             })
         };
         self.on_disk("creating", dir, work).await
+    }
+
+    /// Fails if a directory is on a file system that is not mounted, where it would pass for empty.
+    pub(super) async fn check_mounted(&self, dir: &str) -> Result<(), StoreError> {
+        let check = |store: &Self, dir: &str| {
+            require_mount(store.url_for(dir).as_ref())
+                .map_err(|error| store.failed(LISTING, dir, error.to_string()))
+        };
+        self.on_disk(LISTING, dir, check).await
     }
 
     /// Returns when a file was written, which on a network share is the time of another machine. An object store needs
@@ -139,11 +148,16 @@ pub async fn directory_id(directory: &str, new: Option<String>) -> Result<Option
     .await
 }
 
+fn require_mount(path: &Path) -> io::Result<()> {
+    match mounts::unmounted_above(path) {
+        Some(point) => Err(io::Error::other(format!("{} is not mounted; mount it", point.display()))),
+        None => Ok(()),
+    }
+}
+
 /// Creates a directory with its parents. Every write to a store begins with this.
 fn create(path: &Path) -> io::Result<()> {
-    if let Some(point) = mounts::unmounted_above(path) {
-        return Err(io::Error::other(format!("{} is not mounted; mount it", point.display())));
-    }
+    require_mount(path)?;
 
     let missing: Vec<_> = path.ancestors().take_while(|dir| !dir.exists()).collect();
     // Restrict access, because backups contain all of a cluster's keys and its users' password hashes.

@@ -20,7 +20,7 @@ use object_store::{ObjectStore, ObjectStoreExt, path::Path};
 use quorate_util::files::FileError;
 use serde::Serialize;
 
-pub use self::{directory::directory_id, open::environment, trial::try_access};
+pub use self::{directory::directory_id, open::environment, segments::load_end, trial::try_access};
 use super::{
     cloud::{is_archived, is_full, reason},
     encoding::{AGE, DecodeError, ZSTD, decode, worker},
@@ -177,7 +177,7 @@ impl Store {
 
     /// Returns whether the store is a directory that does not exist.
     pub fn is_missing(&self) -> bool {
-        self.base == DISK && !File::new(&self.url_for(self.prefix())).exists()
+        self.base == DISK && matches!(File::new(&self.url_for(self.prefix())).try_exists(), Ok(false))
     }
 
     /// Reads a small object, or returns `None` if it does not exist.

@@ -6,7 +6,35 @@ use super::{Store, StoreError};
 use crate::{
     encoding::worker,
     log::{Digests, Mark, Payload, Segment, SegmentName, Stored, digests::first_difference},
+    timeline::{Range, StoredTimeline},
 };
+
+/// Reads what [`StoredTimeline::complete_ranges`] needs to know of the end of a range. If the cluster was idle by then, that
+/// is nothing. A segment that turns out to be damaged is noted in `timeline`.
+///
+/// # Errors
+/// Returns an error if the store cannot be read.
+pub async fn load_end(store: &Store, timeline: &mut StoredTimeline, range: Range) -> Result<(), StoreError> {
+    for name in timeline.segments_to_date(range) {
+        let revisions = match store.segment_outline(&name).await {
+            Ok(stored) => stored.outline().segment.revisions,
+            Err(StoreError::Damaged { .. }) => {
+                timeline.damaged.insert(name.key());
+                continue;
+            }
+            // The segments before it are older still.
+            Err(error) if error.is_archived() => break,
+            Err(error) => return Err(error),
+        };
+
+        if let Some(prompt) = revisions.into_iter().rfind(|revision| !revision.late) {
+            timeline.outline.push(prompt);
+            break;
+        }
+    }
+
+    Ok(())
+}
 
 impl Store {
     pub(crate) async fn put_segment(&self, name: &SegmentName, segment: &Stored) -> Result<(), StoreError> {

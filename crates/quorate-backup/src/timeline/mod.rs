@@ -7,6 +7,7 @@
 #![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
 
 mod compat;
+mod complete;
 mod declaration;
 #[cfg(test)]
 pub(crate) mod fixtures;

@@ -44,6 +44,9 @@ pub enum Refusal {
         "several timelines could be meant; choose one with --timeline or spec.bootstrap.from.timeline: {0}"
     )]
     Ambiguous(String),
+    /// The store has a timeline more than once. Holds the URLs of the cluster's directories that have it.
+    #[error("timeline {} is stored more than once, in {}; specify one of these as the backup store", .0, .1.join(" and in "))]
+    Copies(TimelineId, Vec<String>),
     /// The store cannot reproduce the requested state.
     #[error("{why}; to restore {nearest} instead, pass --nearest or set spec.bootstrap.from.nearest")]
     Unreachable {
