@@ -23,7 +23,7 @@ has_root() {
 }
 
 needs[ordinary_user]='binary(repository) & test(/^workstation::/)
-  | binary(local) & test(/^(long::scenarios::)?scenario::|^long::isolation::a_read_only_store/)'
+  | binary(local) & test(/^(long::scenarios::)?scenario::|^long::isolation::a_read_only_store_is_reported/)'
 has_ordinary_user() { [ "$(id -u)" != 0 ] || unshare --mount unshare --user --map-user=65534 true; }
 
 needs[docker]='binary(registrator) & test(/^(long::clients::)?real::/) | binary(kubernetes) & test(/^long::e2e_first_hour::/)'

@@ -15,6 +15,7 @@
 
 pub mod age;
 pub mod bench;
+pub mod bucket;
 pub mod cases;
 pub mod cgroup;
 pub mod clients;

@@ -13,6 +13,7 @@ use quorate_test::{
 };
 
 quorate_test::test_isolation!(hosts());
+quorate_test::test_stores!(hosts());
 
 #[test]
 fn a_new_cluster_enables_authentication_despite_a_password_that_is_too_long() {

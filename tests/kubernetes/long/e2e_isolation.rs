@@ -10,6 +10,7 @@ use quorate_test::{
 use crate::isolation::kubernetes;
 
 quorate_test::test_isolation!(kubernetes());
+quorate_test::test_stores!(kubernetes());
 
 #[test]
 fn a_new_cluster_enables_authentication_despite_a_password_that_is_too_long() {

@@ -1,6 +1,5 @@
 //! Backup and restore in local mode, with real etcd and real backup stores.
 
-pub mod bucket;
 pub mod continuous;
 pub mod encryption;
 mod member;

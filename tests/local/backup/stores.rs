@@ -3,7 +3,7 @@
 use std::{
     fs,
     io::{Read, Write},
-    net::{TcpListener, TcpStream},
+    net::TcpStream,
     path::Path,
     process::Command,
     sync::{
@@ -11,13 +11,13 @@ use std::{
         atomic::{AtomicUsize, Ordering},
         mpsc,
     },
-    thread,
     time::Duration,
 };
 
 use quorate_backup::store::{Store, StoreError};
 use quorate_plan::version::Minor;
 use quorate_test::{
+    bucket::{listen, request},
     cloud::{LOOPBACK, settings},
     etcd::binary,
     in_process::runtime,
@@ -30,15 +30,7 @@ use crate::bad_input::Mounted;
 
 /// Listens on a free port and serves each connection in a thread. Returns its `AWS_ENDPOINT` setting.
 pub fn endpoint(serve: impl Fn(TcpStream) + Clone + Send + 'static) -> (String, String) {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    thread::spawn(move || {
-        for client in listener.incoming().flatten() {
-            let serve = serve.clone();
-            thread::spawn(move || serve(client));
-        }
-    });
-    ("AWS_ENDPOINT".into(), url)
+    ("AWS_ENDPOINT".into(), listen(LOOPBACK.parse().unwrap(), serve))
 }
 
 /// Opens the S3 store at a loopback URL, with additional settings.
@@ -52,15 +44,6 @@ pub fn open(url: &str, more: &[(&str, &str)]) -> Result<Store, StoreError> {
 pub fn count(url: &str, more: &[(&str, &str)]) -> Result<usize, String> {
     let listed = open(url, more).and_then(|store| runtime().block_on(store.list()));
     listed.map(|locations| locations.len()).map_err(|error| error.to_string())
-}
-
-/// Reads a request without a body.
-pub fn request(mut client: &TcpStream) -> String {
-    let (mut head, mut byte) = (Vec::new(), [0]);
-    while !head.ends_with(b"\r\n\r\n") && client.read_exact(&mut byte).is_ok() {
-        head.extend(byte);
-    }
-    String::from_utf8(head).unwrap()
 }
 
 const EMPTY_BUCKET: &str =

@@ -11,6 +11,7 @@ use quorate_backup::store::Store;
 use quorate_plan::version::Minor;
 use quorate_test::{
     SECONDS,
+    bucket::Bucket,
     cloud::settings,
     contents,
     etcd::binary,
@@ -21,7 +22,7 @@ use quorate_test::{
 };
 use tokio::time::Instant;
 
-use super::{bucket::Bucket, fill, restore, restored, with_client};
+use super::{fill, restore, restored, with_client};
 
 const URL: &str = "s3://backups/etcd";
 
@@ -80,7 +81,7 @@ fn foreign_keys_in_a_bucket_are_ignored() {
 }
 
 #[test]
-fn an_unreadable_directory_in_a_store_is_ignored() {
+fn an_unreadable_directory_is_ignored_only_if_the_file_system_reserves_it() {
     const NOBODY: u32 = 65534;
     let history = History::begin(Minor::V3_6, &[], vec![put("first", 0)]);
     let (dir, new) = (history.dir.path(), Up::prepare(&binary(Minor::V3_6), 3));
@@ -112,10 +113,10 @@ fn an_unreadable_directory_in_a_store_is_ignored() {
         if is_root {
             command.uid(NOBODY).gid(NOBODY);
         }
-        succeeds(&command.output().unwrap())
+        command.output().unwrap()
     };
-    assert_contains_all(&run(&["backup", "list"]), &["demo", "yes"]);
-    run(&[
+    assert_contains_all(&succeeds(&run(&["backup", "list"])), &["demo", "yes"]);
+    succeeds(&run(&[
         "restore",
         "--dir",
         "new",
@@ -125,8 +126,18 @@ fn an_unreadable_directory_in_a_store_is_ignored() {
         "./etcd",
         "--port",
         &new.port.to_string(),
-    ]);
-    fs::remove_dir(unreadable).unwrap();
+    ]));
+
+    let other_namespace = history.store().join("prod");
+    fs::rename(unreadable, &other_namespace).unwrap();
+    for verb in ["list", "verify"] {
+        assert_contains_all(
+            &assert_exit_code(&run(&["backup", verb]), 1),
+            &["store/prod", "Permission denied"],
+        );
+    }
+    succeeds(&run(&["backup", "list", "--of", "demo"]));
+    fs::remove_dir(other_namespace).unwrap();
 }
 
 #[test]

@@ -16,6 +16,7 @@ use quorate_test::{
 use crate::isolation::local;
 
 quorate_test::test_isolation!(local());
+quorate_test::test_stores!(local());
 
 #[test]
 fn a_manifest_that_cannot_be_parsed() {

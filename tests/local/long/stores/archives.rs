@@ -10,6 +10,7 @@ use std::{
 use quorate_backup::log::SegmentName;
 use quorate_plan::version::Minor;
 use quorate_test::{
+    bucket::Bucket,
     cloud::{Cloud, settings},
     contents,
     etcd::binary,
@@ -18,7 +19,6 @@ use quorate_test::{
 };
 
 use crate::backup::{
-    bucket::Bucket,
     continuous::{recorded, wait_recorded},
     listed, put, restore, restored, with_client,
 };

@@ -11,6 +11,7 @@ use std::{
 
 use quorate_plan::version::Minor;
 use quorate_test::{
+    bucket::Bucket,
     cloud::settings,
     etcd::binary,
     history::{self, History, files_below},
@@ -21,7 +22,6 @@ use serde_json::Value;
 
 use crate::{
     backup::{
-        bucket::Bucket,
         continuous::{log, policy, wait_recorded},
         manifests, put, restore,
         retention::backdated_copy,

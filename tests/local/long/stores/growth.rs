@@ -14,6 +14,7 @@ use quorate_backup::{
 };
 use quorate_plan::version::Minor;
 use quorate_test::{
+    bucket::Bucket,
     cloud::settings,
     etcd::{binary, wait_until},
     history::{self, History},
@@ -24,7 +25,7 @@ use quorate_test::{
 use serde_json::Value;
 
 use crate::{
-    backup::{bucket::Bucket, put, restore, serve, with},
+    backup::{put, restore, serve, with},
     bad_input::wait_for,
 };
 

@@ -1,6 +1,7 @@
 //! The long suite `stores`.
 
 mod archives;
+mod copies;
 mod damage;
 mod delays;
 mod deletions;

@@ -47,21 +47,29 @@ fn every_damaged_or_missing_object_fails_the_check() {
 
     let (backups, mut segments) = (manifests(store.path()), log(store.path()));
     segments.sort_by_key(|name| name.last);
-    for (file, needed_for_latest) in [
-        (backups[0].0.snapshot(), false),
-        (segments[0].key(), false),
-        (segments[1].key(), false),
-        (backups[1].0.snapshot(), true),
-        (segments[2].key(), true),
+    let survives = "the latest data can still be restored";
+    for (file, needed_for_latest, conclusion) in [
+        (backups[0].0.snapshot(), false, survives),
+        (segments[0].key(), false, survives),
+        (segments[1].key(), false, survives),
+        // The change log leads there from the older backup too.
+        (backups[1].0.snapshot(), true, survives),
+        (segments[2].key(), true, "would fail"),
     ] {
         let intact = fs::read(&file).unwrap();
         let mut damaged = intact.clone();
         damaged[intact.len() / 2] ^= 1;
         fs::write(&file, damaged).unwrap();
-        assert_contains_all(&verify(&[], 1).1, &["FAILED", &format!("{file} is damaged")]);
-        verify(&["--latest"], i32::from(needed_for_latest));
+        let (error, report) = verify(&[], 1);
+        assert_contains_all(&report, &["FAILED", &format!("{file} is damaged")]);
+        assert_contains_all(&error, &[conclusion]);
+        let (error, _) = verify(&["--latest"], i32::from(needed_for_latest));
+        assert_eq!(error.contains(conclusion), needed_for_latest, "{error}");
+
         fs::remove_file(&file).unwrap();
-        assert_contains_all(&verify(&[], 1).1, &["FAILED"]);
+        let (error, report) = verify(&[], 1);
+        assert_contains_all(&report, &["FAILED"]);
+        assert_contains_all(&error, &[conclusion]);
         fs::write(&file, intact).unwrap();
     }
     assert_eq!(manifests(store.path()), backups, "no backup was marked as bad");

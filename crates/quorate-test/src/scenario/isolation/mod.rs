@@ -7,6 +7,7 @@
 pub mod hosts;
 pub mod kubernetes;
 pub mod local;
+pub mod stores;
 
 use std::process::Command;
 

@@ -1,15 +1,15 @@
-//! An in-memory S3 bucket on loopback, whose responses a test can override. It checks no signatures.
+//! An in-memory S3 bucket on this machine, whose responses a test can override. It checks no signatures.
 
 use std::{
     collections::BTreeMap,
     io::{Read, Write},
-    net::TcpStream,
+    net::{IpAddr, Ipv4Addr, TcpListener, TcpStream},
     sync::{Arc, Mutex, MutexGuard},
+    thread,
+    time::Duration,
 };
 
 use percent_encoding::percent_decode_str;
-
-use super::stores::{endpoint, request};
 
 /// The number of entries in one page of a listing, as in S3.
 const PAGE: usize = 1000;
@@ -28,6 +28,8 @@ pub struct State {
     pub objects: BTreeMap<String, Vec<u8>>,
     /// The number of list requests so far.
     pub listings: usize,
+    /// The speed of each upload, in bytes per second, if it is limited.
+    pub upload_rate: Option<u32>,
     parts: BTreeMap<String, BTreeMap<u32, Vec<u8>>>,
 }
 
@@ -41,15 +43,28 @@ pub struct Bucket {
 }
 
 impl Bucket {
-    /// Serves the requests that `reject` lets through.
+    /// Serves the requests that `reject` lets through, on loopback.
     pub fn start(reject: impl Fn(&Request, &State) -> Option<Rejection> + Send + Sync + 'static) -> Self {
+        Self::start_at(Ipv4Addr::LOCALHOST.into(), reject)
+    }
+
+    /// Like [`Self::start`], at an address that test hosts or Pods can reach.
+    pub fn start_at(
+        address: IpAddr,
+        reject: impl Fn(&Request, &State) -> Option<Rejection> + Send + Sync + 'static,
+    ) -> Self {
         let state = Arc::new(Mutex::new(State::default()));
         let reject = Arc::new(reject);
         let shared = state.clone();
-        let (_, url) = endpoint(move |mut client| {
+        let url = listen(address, move |mut client| {
             let Some(request) = Request::read(&client) else {
                 return;
             };
+
+            let upload_rate = shared.lock().unwrap().upload_rate;
+            if let Some(rate) = upload_rate {
+                thread::sleep(Duration::from_secs(request.body.len() as u64) / rate);
+            }
 
             let mut state = shared.lock().unwrap();
             let (status, headers, body) =
@@ -71,6 +86,29 @@ impl Bucket {
     pub fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap()
     }
+}
+
+/// Listens on a free port and serves each connection in a thread. Returns the URL.
+pub fn listen(address: IpAddr, serve: impl Fn(TcpStream) + Clone + Send + 'static) -> String {
+    let listener = TcpListener::bind((address, 0)).unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    thread::spawn(move || {
+        for client in listener.incoming().flatten() {
+            let serve = serve.clone();
+            thread::spawn(move || serve(client));
+        }
+    });
+    url
+}
+
+/// Reads a request up to its body.
+pub fn request(mut client: &TcpStream) -> String {
+    let mut head = Vec::new();
+    let mut byte = [0];
+    while !head.ends_with(b"\r\n\r\n") && client.read_exact(&mut byte).is_ok() {
+        head.extend(byte);
+    }
+    String::from_utf8(head).unwrap()
 }
 
 impl Request {
