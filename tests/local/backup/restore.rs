@@ -91,6 +91,7 @@ fn the_data_of_a_cluster_under_tls_with_authentication_is_replaced() {
     let output = succeeds(&restore(&up, &url, &["--yes", "--at", "latest"]));
     assert_contains_all(&output, &["old data  moved to", "done: "]);
     up.wait_ready(3);
+    assert!(!output.contains("firewalls"), "{output}");
     let endpoints = output.lines().find_map(|line| line.strip_prefix("endpoints ")).unwrap();
     let urls = Vec::from_iter(up.status().members.into_iter().map(|member| member.client_url));
     assert!(endpoints.split(',').all(|url| urls.iter().any(|known| known == url)), "{output}");

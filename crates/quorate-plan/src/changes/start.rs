@@ -126,9 +126,8 @@ pub fn network_advice(world: &World) -> &'static str {
         PlatformKind::Kubernetes => {
             "check that NetworkPolicies let the members reach each other's peer ports"
         }
-        PlatformKind::Hosts | PlatformKind::Local => {
-            "check that firewalls let the members reach each other's peer ports"
-        }
+        PlatformKind::Hosts => "check that firewalls let the members reach each other's peer ports",
+        PlatformKind::Local => "check the members' logs",
     }
 }
 

@@ -13,7 +13,7 @@ use crate::{
     quorum::quorum,
     restore, space,
     view::View,
-    world::{Incarnation, Listed, Membership, World},
+    world::{Incarnation, Listed, Membership, PlatformKind, World},
 };
 
 /// Waits for quorum, with a reason that explains the outage.
@@ -132,6 +132,12 @@ fn describe(world: &World, kind: Outage, voters: &Voters<'_>, reason: &str) -> S
             .concat();
             format!("quorum lost: {known} and {needed} are needed{details}")
         }
+        Outage::Unreachable if world.platform == PlatformKind::Local => {
+            format!(
+                "{known}, but none responds yet: {reason}; if this lasts, {}",
+                start::network_advice(world)
+            )
+        }
         Outage::Unreachable => format!(
             "cannot tell whether the cluster is serving: {reason}; if this lasts, check that the members' machines \
              are up, and that NetworkPolicies and firewalls let Quorate and the members reach each other{}",
@@ -139,7 +145,7 @@ fn describe(world: &World, kind: Outage, voters: &Voters<'_>, reason: &str) -> S
         ),
         Outage::NoLeader => {
             let mut details = unreachable_voters(world, voters) + &silent_machines(world, voters);
-            if details.is_empty() {
+            if details.is_empty() && voters.count > 1 {
                 details = format!("; if this lasts, {}", start::network_advice(world));
             }
 
