@@ -3,7 +3,7 @@
 //! root, `scripts/testbed/manage-hosts` and `scripts/testbed/manage-systemd-hosts`.
 //!
 //! The hosts share this machine's CPUs and keep their disks in memory. `QUORATE_BENCH_PROGRAM` selects the
-//! binary to measure. The argument `reboot` selects only the reboots under systemd.
+//! binary to measure. The argument `reboot` selects only the reboots under systemd, and `recover` only the recoveries.
 
 #![allow(
     clippy::unwrap_used,
@@ -14,6 +14,7 @@
 )]
 
 mod reboot;
+mod recover;
 
 use std::{
     fs,
@@ -43,10 +44,16 @@ fn main() {
     // `cargo test --all-targets` also runs benchmarks, but without `--bench`.
     if std::env::args().any(|arg| arg == "--bench") {
         let mut report = Report::open();
-        if std::env::args().all(|arg| arg != "reboot") {
-            measure(&mut report);
+        let section = std::env::args().find(|arg| arg == "reboot" || arg == "recover");
+        match section.as_deref() {
+            Some("reboot") => reboot::measure(&mut report),
+            Some(_) => recover::measure(&mut report),
+            None => {
+                measure(&mut report);
+                recover::measure(&mut report);
+                reboot::measure(&mut report);
+            }
         }
-        reboot::measure(&mut report);
     }
 }
 

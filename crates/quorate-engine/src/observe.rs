@@ -236,7 +236,7 @@ pub async fn observe_world(
 
     let membership = match (list, observed.record.cluster_id) {
         (Some(list), _) => Membership::Known(list),
-        (None, Some(id)) => membership(clients, &incarnations, &silent, id).await,
+        (None, Some(id)) => membership(clients, &incarnations, &observed.hosts, &silent, id).await,
         (None, None) => {
             Membership::Unknown { why: "the cluster has not formed yet".into(), hearsay: Vec::new() }
         }
@@ -387,6 +387,7 @@ async fn report(
 async fn membership(
     clients: &Clients,
     incarnations: &[Incarnation],
+    hosts: &[Host],
     silent: &BTreeMap<MemberName, ProbeError>,
     expected: ClusterId,
 ) -> Membership {
@@ -425,7 +426,7 @@ async fn membership(
         }
     }
 
-    Membership::Unknown { why: reason, hearsay: unconfirmed_members(clients, incarnations).await }
+    Membership::Unknown { why: reason, hearsay: unconfirmed_members(clients, incarnations, hosts).await }
 }
 
 /// Builds a member list from the admitted members and their reports. This is the fallback when etcd serves
@@ -468,13 +469,19 @@ fn voters_to_query(incarnations: &[Incarnation]) -> Vec<&Incarnation> {
 
 /// Returns the longest member list that a running member serves on its peer URL. This needs no quorum, so the
 /// list may be stale.
-async fn unconfirmed_members(clients: &Clients, incarnations: &[Incarnation]) -> Vec<Listed> {
+async fn unconfirmed_members(clients: &Clients, incarnations: &[Incarnation], hosts: &[Host]) -> Vec<Listed> {
     let queries = incarnations
         .iter()
-        .filter(|member| member.running())
+        .filter(|member| member.running() && !is_machine_silent(member, hosts))
         .filter_map(|member| clients.get(&member.name));
     let responses = join_all(queries.map(MemberClient::unconfirmed_members)).await;
     responses.into_iter().flatten().max_by_key(Vec::len).unwrap_or_default()
+}
+
+/// Returns whether nothing on a member's machine has responded in this pass, so that another call would only time out.
+fn is_machine_silent(member: &Incarnation, hosts: &[Host]) -> bool {
+    let has_trouble = hosts.iter().any(|host| host.name == member.node && host.trouble.is_some());
+    has_trouble && !member.supervisor_responded && member.report.is_none()
 }
 
 /// Returns the client of a ready member other than `excluded`. Prefers the leader, because the member that

@@ -212,13 +212,20 @@ impl Agents {
 
         async move {
             let start = Instant::now();
-            let response = match timeout(deadline, exchange).await {
+            let result = timeout(deadline, exchange).await;
+
+            // All connections to a host that is off fail when its ARP request does, however late they began.
+            let is_off =
+                matches!(&result, Ok(Err(error)) if has_kind(&**error, io::ErrorKind::HostUnreachable));
+            let response = match result {
                 Ok(response) => response.map_err(|error| explain(&*error)),
                 Err(_) => Err(no_response(deadline)),
             };
 
             match &response {
-                Err(why) if start.elapsed() >= BRIEF_WAIT => silent.lock().insert(socket, why.clone()),
+                Err(why) if is_off || start.elapsed() >= BRIEF_WAIT => {
+                    silent.lock().insert(socket, why.clone())
+                }
                 _ => silent.lock().remove(&socket),
             };
             response
@@ -239,12 +246,14 @@ fn no_response(deadline: Duration) -> String {
     format!("timed out after {deadline:?}, as with a hung disk or a network that drops packets")
 }
 
-fn explain(error: &(dyn Error + 'static)) -> String {
-    let is_timeout = std::iter::successors(Some(error), |error| (*error).source())
+fn has_kind(error: &(dyn Error + 'static), kind: io::ErrorKind) -> bool {
+    std::iter::successors(Some(error), |error| (*error).source())
         .filter_map(|cause| cause.downcast_ref::<io::Error>())
-        .any(|cause| cause.kind() == io::ErrorKind::TimedOut);
+        .any(|cause| cause.kind() == kind)
+}
 
-    if is_timeout {
+fn explain(error: &(dyn Error + 'static)) -> String {
+    if has_kind(error, io::ErrorKind::TimedOut) {
         "the connection timed out, so the host is down or a firewall blocks the port".into()
     } else {
         chain(error)
