@@ -1,8 +1,10 @@
 //! `quorate restore`: replaces a cluster's data with a backup, a snapshot file or a data directory.
 
 use std::{
-    io::{IsTerminal, stdin},
-    path::PathBuf,
+    fs,
+    io::{ErrorKind, IsTerminal, stdin},
+    iter,
+    path::{Path, PathBuf},
     time::Duration,
 };
 
@@ -17,6 +19,7 @@ use quorate_backup::{
 };
 use quorate_hosts::restorer::Purpose;
 use quorate_plan::{ClusterId, EtcdVersion};
+use quorate_util::subprocess::quoted;
 
 use super::{
     identity::{self, IdentityArgs},
@@ -280,7 +283,7 @@ pub async fn select(
     let (source, selection) = request(from, name, version, current)?;
     let origin = Origin::select(&source, &selection, &pod::settings()?)
         .await
-        .map_err(select_error)?;
+        .map_err(|error| with_access_advice(select_error(error), &source.url))?;
     let Some(origin) = origin else {
         exit::note(&format!("starting empty, because {} has no backup of this cluster", source.url));
         return Ok(None);
@@ -289,6 +292,30 @@ pub async fn select(
     let keys = identity::load(from.identity.as_ref())?;
     let origin = origin.unlock(keys).await.map_err(identity::store_error)?;
     Ok(Some(origin))
+}
+
+/// Adds advice to the error of a store in a directory that this user may not read.
+fn with_access_advice(error: CommandError, url: &str) -> CommandError {
+    let directory = Path::new(url.strip_prefix("file://").unwrap_or(url));
+
+    // Each directory that a backup creates is private, so the first or the second level denies access.
+    let inside = fs::read_dir(directory)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| entry.path());
+    let is_denied = iter::once(directory.to_owned())
+        .chain(inside.filter(|path| !path.ends_with("lost+found")))
+        .any(|path| fs::read_dir(path).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied));
+    if error.code != ExitCode::Failed || !is_denied {
+        return error;
+    }
+
+    CommandError::failed(format!(
+        "{error}\nonly the user who wrote the backups may read them, which on hosts is `quorate`; copy the store with \
+         `mkdir -m 700 store-copy && sudo tar -C {} -cf - . | tar -C store-copy -xf -`, and use that copy as the store",
+        quoted(directory.display())
+    ))
 }
 
 /// Converts the source of a restore into a request to the store.
