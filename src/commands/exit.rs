@@ -8,7 +8,7 @@ use std::{
 use quorate_hosts::{hosts::HostsError, restorer::RestorerError, supervisor::cluster_dir::ClusterDir};
 use quorate_join::JoinError;
 use quorate_kubernetes::admin::AdminError;
-use quorate_plan::{TrialError, restore::Refusal};
+use quorate_plan::{TrialError, recovery::ChoiceError, restore::Refusal};
 
 /// The exit codes, for `--help` and the manual page.
 pub(super) const HELP: &str = "\
@@ -75,6 +75,14 @@ fn exit_code(error: &(dyn std::error::Error + 'static)) -> ExitCode {
             AdminError::NotFound(_) => ExitCode::NotFound,
             AdminError::TimedOut(_) => ExitCode::TimedOut,
             _ => ExitCode::Failed,
+        };
+    }
+
+    if let Some(error) = error.downcast_ref::<ChoiceError>() {
+        return match error {
+            ChoiceError::Incomparable(..) => ExitCode::Refused,
+            ChoiceError::NoPositions(_) => ExitCode::NotFound,
+            ChoiceError::AllDamaged | ChoiceError::Unread(..) => ExitCode::Failed,
         };
     }
 

@@ -49,7 +49,6 @@ mod salvage;
 pub mod schedule;
 pub mod store;
 mod supervise;
-pub mod survivors;
 mod take;
 pub mod target;
 mod temporary_etcd;

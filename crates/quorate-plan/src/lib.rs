@@ -48,6 +48,7 @@ mod quorum;
 pub mod quota;
 pub mod reading;
 mod reason;
+pub mod recovery;
 pub mod restore;
 pub mod retries;
 mod review;

@@ -207,9 +207,9 @@ fn loss_without_crash(world: &World, member: &Incarnation) -> Option<String> {
 
 /// Returns the problem with a member's host if that host is silent. No rule treats this as data loss, but by
 /// requesting a recovery an administrator declares such hosts lost. A Kubernetes node is declared lost by deleting
-/// it, because its volumes may be usable elsewhere.
+/// it, because its volumes may be usable elsewhere. A host whose etcd responds is not lost.
 fn unreachable_host(world: &World, member: &Incarnation) -> Option<String> {
-    let is_silent = world.assigns_hosts() && world.silence(member).is_some();
+    let is_silent = world.assigns_hosts() && world.silence(member).is_some() && member.report.is_none();
     is_silent.then(|| format!("its host {} is silent", member.node))
 }
 

@@ -3,7 +3,7 @@
 use std::{ops::ControlFlow, path::Path, time::Duration};
 
 use quorate_api::{BackupSource, manifest::Manifest};
-use quorate_backup::{Origin, Restored, survivors::Survivors};
+use quorate_backup::{Origin, Restored};
 use quorate_hosts::{
     access::ClusterAccess,
     local::{handover::Answer, manifest::follow_in},
@@ -13,7 +13,7 @@ use quorate_hosts::{
     },
     supervisor::{ProcessError, cluster_dir::ClusterDir, lock::Lock, state::RecordFile, work_dir::WorkDir},
 };
-use quorate_plan::status::ConditionType;
+use quorate_plan::{recovery::Remains, status::ConditionType};
 use quorate_util::{files, subprocess::quoted};
 
 use super::{
@@ -24,9 +24,7 @@ use crate::commands::{
     client::{
         Client,
         local::check_running,
-        restorer::{
-            AVAILABLE_TIMEOUT, Bootstrap, Restorer, Subject, check_not_paused, note_unusable, serves_clients,
-        },
+        restorer::{AVAILABLE_TIMEOUT, Bootstrap, Restorer, Subject, check_not_paused, serves_clients},
         wait,
     },
     cluster_dir,
@@ -125,19 +123,17 @@ impl Restorer for LocalRestorer<'_> {
         print_notes(note.as_slice())
     }
 
-    async fn survivors(&mut self, named: Option<&str>) -> Result<Survivors<Data>, CommandError> {
+    async fn remains(&mut self, named: Option<&str>) -> Result<Remains<Data>, CommandError> {
         let (lock, record) = cluster_dir::open(&self.dir, &self.desired, None, &self.args.etcd).await?;
 
         let work = WorkDir::begin(self.dir.verifying())?;
         let progress = Progress::new();
         let on_progress = |stage, done, total| progress.show(stage, done, total);
         let cluster = cluster(&self.dir, &record, self.args);
-        let survivors =
-            stoppable(async { Ok(cluster.survivors(named, &work, &on_progress, &note_unusable).await?) })
-                .await?;
+        let remains = stoppable(async { Ok(cluster.remains(named, &work, &on_progress).await?) }).await?;
 
         self.recovery = Some((lock, record, work));
-        Ok(survivors)
+        Ok(remains)
     }
 
     async fn replace(self, data: Data, purpose: Purpose, deadline: Deadline) -> Result<(), CommandError> {

@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use clap::Args;
-use quorate_backup::survivors::{Candidate, Survivors, most_recent};
 use quorate_hosts::restorer::Purpose;
-use quorate_plan::backups::VerifiedBackup;
+use quorate_plan::{
+    reading::Reading,
+    recovery::{Choice, Finding, Remains, StoreEnd, StoreReading, choose},
+};
 
 use super::restore::{PlaceArgs, confirm, confirm_async};
 use crate::commands::{
@@ -41,14 +43,13 @@ pub(in crate::commands) async fn run<R: Restorer>(
     mut cluster: R,
     args: &RecoverArgs,
 ) -> Result<(), CommandError> {
-    let Survivors { candidates, lost, revision, backup } = cluster.survivors(args.member.as_deref()).await?;
-    let described: Vec<_> = candidates.iter().map(ToString::to_string).collect();
-    let Candidate { name, data, revision: own_revision, .. } = most_recent(candidates).ok_or_else(|| {
-        CommandError::failed(
-            "cannot recover: no candidate member has usable data, and no data was changed; restore a backup with \
-             `quorate restore --store URL`",
-        )
-    })?;
+    let Remains { survivors, lost, revision, store } = cluster.remains(args.member.as_deref()).await?;
+    for survivor in &survivors {
+        if let Reading::Current(Finding::Damaged(damage)) = &survivor.finding {
+            exit::note(&format!("cannot use the data of member {}: {damage}", survivor.name));
+        }
+    }
+    let Choice { name, revision: own_revision, data, candidates, undecided } = choose(survivors)?;
 
     let subject = cluster.describe().await?;
     let lost_members = if lost.is_empty() {
@@ -59,10 +60,21 @@ pub(in crate::commands) async fn run<R: Restorer>(
     let mut lines = vec![
         format!("{} will be recovered from the data of member {name}", subject.label),
         format!("  lost members: {lost_members}"),
-        format!("  candidate members: {}", described.join(", ")),
+        format!("  candidate members: {}", candidates.join(", ")),
     ];
-    lines.extend(revision.map(|revision| format!("  last observed revision: {revision}")));
-    lines.extend(backup.map(|backup| alternative(&backup, own_revision)));
+    for other in undecided {
+        lines.push(format!(
+            "  {other} has the same revision, and its raft index is unknown: it may have later changes to users, \
+             roles or leases"
+        ));
+    }
+    if let Some(revision) = revision {
+        lines.push(format!("  last observed revision: {revision} (later writes may not have been observed)"));
+    }
+    if let Some(store) = store {
+        lines.extend(describe_store(store, own_revision));
+    }
+
     let after = own_revision
         .map(|revision| format!(" by revision {revision}"))
         .unwrap_or_default();
@@ -94,24 +106,36 @@ pub(in crate::commands) async fn run<R: Restorer>(
 }
 
 /// Describes what `quorate restore` would return instead of a member whose data has `own_revision`.
-fn alternative(backup: &VerifiedBackup, own_revision: Option<i64>) -> String {
-    let (revision, time) = match &backup.restorable {
-        Some(range) => (range.until_revision, &range.until),
-        None => (backup.revision, &backup.time),
+fn describe_store(store: StoreReading, own_revision: Option<i64>) -> Vec<String> {
+    let unknown = |error| format!("  backup store: UNKNOWN, so it may be ahead of the member: {error}");
+
+    match store {
+        Reading::Current(None) => vec!["  backup store: no verified backup of this cluster".to_owned()],
+        Reading::Current(Some(StoreEnd { revision, time })) => {
+            let advice = advice(revision, own_revision)
+                .unwrap_or_else(|| "to use it, run `quorate restore`".to_owned());
+            vec![format!("  backup store: up to revision {revision}, as of {time} ({advice})")]
+        }
+        Reading::Earlier { value: Some(StoreEnd { revision, .. }), at, error } => {
+            let advice = advice(revision, own_revision)
+                .map(|advice| format!(" ({advice})"))
+                .unwrap_or_default();
+            vec![unknown(error), format!("  at {at}, the store had at least revision {revision}{advice}")]
+        }
+        Reading::Earlier { value: None, error, .. } | Reading::Failed(error) => vec![unknown(error)],
+    }
+}
+
+/// Returns advice, unless the member is known to have the store's `revision`.
+fn advice(revision: i64, own_revision: Option<i64>) -> Option<String> {
+    let Some(own_revision) = own_revision else {
+        return Some(
+            "this may be AHEAD of the member, whose revision is unknown; to use it, run `quorate restore`"
+                .to_owned(),
+        );
     };
 
-    let advice = match own_revision {
-        Some(survivor_revision) if survivor_revision < revision => {
-            format!(
-                "this is {} revisions AHEAD of the member, so run `quorate restore` instead",
-                revision - survivor_revision
-            )
-        }
-        None => {
-            "this may be AHEAD of the member, whose revision is unknown; to use it, run `quorate restore`"
-                .to_owned()
-        }
-        Some(_) => "to use it, run `quorate restore`".to_owned(),
-    };
-    format!("  backup store: up to revision {revision}, as of {time} ({advice})")
+    let lead = revision - own_revision;
+    (lead > 0)
+        .then(|| format!("this is {lead} revisions AHEAD of the member, so run `quorate restore` instead"))
 }

@@ -5,18 +5,13 @@
 use std::{path::Path, time::Duration};
 
 use quorate_api::{BackupPolicy, BackupSource, manifest::Manifest};
-use quorate_backup::survivors::Survivors;
-use quorate_hosts::restorer::{Purpose, RestorerError};
+use quorate_hosts::restorer::Purpose;
 use quorate_plan::{
-    MemberName,
+    recovery::Remains,
     status::{ClusterStatus, ConditionType, Reason},
 };
 
-use crate::commands::{
-    exit::{self, CommandError},
-    manifest::added_fields,
-    timeout::Deadline,
-};
+use crate::commands::{exit::CommandError, manifest::added_fields, timeout::Deadline};
 
 /// How long a command without `--timeout` waits for a restored cluster in local mode or on hosts to become available.
 pub(in crate::commands) const AVAILABLE_TIMEOUT: Duration = Duration::from_secs(600);
@@ -42,7 +37,7 @@ pub(in crate::commands) trait Restorer {
     /// Data that can replace the cluster's data.
     type Data;
 
-    /// Whether [`Self::survivors`] leaves snapshots on this machine, which an interrupted command has to delete.
+    /// Whether [`Self::remains`] leaves snapshots on this machine, which an interrupted command has to delete.
     const KEEPS_SNAPSHOTS: bool = false;
 
     /// Describes the cluster, without changing it.
@@ -59,8 +54,8 @@ pub(in crate::commands) trait Restorer {
     /// Makes the checks that precede the loading of `data`, and prints what a restore would do. Changes nothing.
     async fn preview(&self, data: Self::Data, deadline: Deadline) -> Result<(), CommandError>;
 
-    /// Returns the members that a recovery can start from, or only the member `named`.
-    async fn survivors(&mut self, named: Option<&str>) -> Result<Survivors<Self::Data>, CommandError>;
+    /// Observes the survivors, or only the member `named`, and the backup store.
+    async fn remains(&mut self, named: Option<&str>) -> Result<Remains<Self::Data>, CommandError>;
 
     /// Replaces the cluster's data and prints the result. The deadline never interrupts the switch to the new data.
     async fn replace(
@@ -83,11 +78,6 @@ pub(in crate::commands) struct Subject {
     pub current_data: Option<&'static str>,
     /// A warning that is printed even if the prompt is skipped.
     pub warning: Option<String>,
-}
-
-/// Warns about a survivor that is not a candidate.
-pub(in crate::commands) fn note_unusable(name: &MemberName, error: &RestorerError) {
-    exit::note(&format!("cannot use the data of member {name}: {error}"));
 }
 
 /// The `spec.bootstrap.from` of a manifest.

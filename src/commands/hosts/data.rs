@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 
 use quorate_api::BackupSource;
-use quorate_backup::survivors::Survivors;
 use quorate_hosts::{
     hosts::admin::Admin,
     restorer::{
@@ -12,6 +11,7 @@ use quorate_hosts::{
     },
     supervisor::state::RecordFile,
 };
+use quorate_plan::recovery::Remains;
 
 use crate::commands::{
     backup::{
@@ -20,7 +20,7 @@ use crate::commands::{
     },
     client::{
         hosts::until,
-        restorer::{AVAILABLE_TIMEOUT, Bootstrap, Restorer, Subject, note_unusable, serves_clients},
+        restorer::{AVAILABLE_TIMEOUT, Bootstrap, Restorer, Subject, serves_clients},
     },
     exit::{self, CommandError},
     progress::{Progress, detachable, stoppable_until},
@@ -94,8 +94,8 @@ impl Restorer for HostsRestorer<'_> {
         restore::print_notes(note.as_slice())
     }
 
-    async fn survivors(&mut self, named: Option<&str>) -> Result<Survivors<Data>, CommandError> {
-        Ok(self.cluster.survivors(named, &note_unusable).await?)
+    async fn remains(&mut self, named: Option<&str>) -> Result<Remains<Data>, CommandError> {
+        Ok(self.cluster.remains(named).await?)
     }
 
     async fn replace(self, data: Data, purpose: Purpose, deadline: Deadline) -> Result<(), CommandError> {

@@ -5,11 +5,10 @@ use std::{ops::ControlFlow, time::Duration};
 use jiff::Timestamp;
 use kube::ResourceExt;
 use quorate_api::{BackupSource, validate};
-use quorate_backup::survivors::Survivors;
 use quorate_hosts::restorer::Purpose;
 use quorate_kubernetes::{
     admin::{
-        Cluster, Server, announce_restore, backup_policy, has_empty_dirs, newest_backup,
+        Cluster, Server, announce_restore, backup_policy, has_empty_dirs, read_store_end,
         replace_data::{self, Stage},
     },
     compat::restore_notes,
@@ -18,6 +17,7 @@ use quorate_kubernetes::{
 };
 use quorate_plan::{
     OperationKind,
+    recovery::{Remains, choose},
     status::{ClusterStatus, ConditionType},
 };
 use serde_json::Value;
@@ -207,7 +207,7 @@ impl Restorer for KubernetesRestorer {
         };
 
         // The operator takes this request for a recovery.
-        for survivor in replace_data::survivors(&self.cluster, Some(member))?.candidates {
+        for survivor in choose(replace_data::remains(&self.cluster, Some(member))?.survivors)?.candidates {
             exit::print(&format!("backup    the volume of member {survivor}\n"))?;
         }
         exit::print(
@@ -215,12 +215,13 @@ impl Restorer for KubernetesRestorer {
         )
     }
 
-    async fn survivors(&mut self, named: Option<&str>) -> Result<Survivors<BackupSource>, CommandError> {
-        let survivors = replace_data::survivors(&self.cluster, named)?;
+    async fn remains(&mut self, named: Option<&str>) -> Result<Remains<BackupSource>, CommandError> {
+        let remains = replace_data::remains(&self.cluster, named)?;
         let progress = Progress::new();
-        let backup =
-            newest_backup(&self.server, &self.cluster, &|text| progress.set_message(text), &exit::warn).await;
-        Ok(Survivors { backup, ..survivors })
+        let store =
+            read_store_end(&self.server, &self.cluster, &|text| progress.set_message(text), &exit::warn)
+                .await;
+        Ok(Remains { store, ..remains })
     }
 
     async fn replace(

@@ -2,7 +2,7 @@
 
 use quorate_test::{
     hosts::Hosts,
-    scenario::{Setup, hosts::HOSTS, rejected_edit, run},
+    scenario::{Setup, hosts::HOSTS, rejected_edit, run, unread},
 };
 
 #[test]
@@ -23,4 +23,9 @@ fn tls_without_authentication() {
 #[test]
 fn a_rejected_edit_reaches_no_member() {
     rejected_edit::run(&mut Hosts::prepare(HOSTS));
+}
+
+#[test]
+fn a_recovery_takes_nothing_unread_for_empty() {
+    unread::run(&mut Hosts::prepare(HOSTS));
 }

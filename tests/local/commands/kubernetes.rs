@@ -139,7 +139,12 @@ fn explain_and_recover_show_the_decision_of_the_operator() {
     let prompt = assert_exit_code(&server.run("recover"), 3);
     assert_contains_all(
         &prompt,
-        &["demo-a (revision 40)", "demo-b (no data)", "this is 10 revisions AHEAD of the member"],
+        &[
+            "demo-a (revision 40)",
+            "demo-b (no data)",
+            "backup store: UNKNOWN",
+            "this is 10 revisions AHEAD of the member",
+        ],
     );
 }
 

@@ -2,6 +2,7 @@
 
 mod attempts;
 pub(crate) mod policy;
+pub(crate) mod query;
 pub(crate) mod secrets;
 
 use std::{sync::Arc, time::Duration};

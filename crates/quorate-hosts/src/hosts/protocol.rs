@@ -22,7 +22,7 @@ use super::{
     own_ca::NewCas,
     stored_state::{AgentId, Replica},
 };
-use crate::supervisor::network::Network;
+use crate::{backups::query::StoreQuery, supervisor::network::Network};
 
 /// The path of a [`Request`].
 pub(super) const REQUESTS: &str = "/v1";
@@ -73,6 +73,11 @@ pub(super) enum Request {
     TryStore(String, Box<BackupStore>),
     /// Creates the snapshot for [`Self::Seed`] from the member's data directory. Returns the revision.
     Salvage(MemberName),
+    /// Like [`Self::Salvage`], but returns a reading of the data's [`Finding`](quorate_plan::recovery::Finding). Only an
+    /// agent that reports [`Report::reads_for_recovery`] knows this request and the next.
+    Examine(MemberName),
+    /// Reads the backup store. Returns a [`StoreCheck`](quorate_plan::backups::StoreCheck).
+    CheckStore(Box<StoreQuery>),
     /// Creates the data of a seed member from the snapshot. Returns a description of the restored data.
     Seed(SeedOrder),
 }
@@ -151,8 +156,11 @@ impl Request {
             | Self::Wipe => Duration::from_secs(30),
             // Longer than the trial's own deadlines.
             Self::TryStore(..) => Duration::from_secs(60),
+            Self::CheckStore(_) => StoreQuery::TIMEOUT + PATIENCE,
             // These copy the whole database, or wait for etcd to start. TCP detects a host that fails in the meantime.
-            Self::Salvage(_) | Self::Seed(_) | Self::TryFirstMember(_) => Duration::from_secs(3600),
+            Self::Salvage(_) | Self::Examine(_) | Self::Seed(_) | Self::TryFirstMember(_) => {
+                Duration::from_secs(3600)
+            }
         }
     }
 }
@@ -214,6 +222,9 @@ pub(super) struct Report {
     /// Whether the agent knows [`Request::TryStore`].
     #[serde(default)]
     pub tries_stores: bool,
+    /// Whether the agent knows [`Request::Examine`] and [`Request::CheckStore`].
+    #[serde(default)]
+    pub reads_for_recovery: bool,
     /// The generation of the agent's spec, if no leader has committed that spec.
     #[serde(default)]
     pub uncommitted_generation: Option<i64>,

@@ -201,6 +201,7 @@ fn unreachable_members_are_not_lost_and_timestamps_use_the_local_clock() {
                     has_skipped_trial: false,
                     tracks_configurations: false,
                     tries_stores: false,
+                    reads_for_recovery: false,
                     uncommitted_generation: None,
                     is_down: false,
                     instance: None,

@@ -5,28 +5,32 @@
 
 use std::{fs, path::PathBuf};
 
-use quorate_backup::{
-    EtcdBinaries, OnProgress, Origin, Restored, SalvageError, Salvaged, salvage,
-    survivors::{Candidate, Survivors, narrow},
-};
-use quorate_etcd::snapshot::SnapshotError;
+use quorate_backup::{EtcdBinaries, OnProgress, Origin, Restored, Salvaged, salvage};
 use quorate_member::{damage::Inspection, newest_member_list};
 use quorate_plan::{
-    Contents, EtcdVersion, MemberName, Membership, World, restore::losses, seed::Seed, status::ClusterStatus,
+    Contents, EtcdVersion, Incarnation, MemberName, Membership, World,
+    backups::StoreCheck,
+    reading::Reading,
+    recovery::{Finding, Position, Remains, Survivor, narrow},
+    restore::losses,
+    seed::Seed,
+    status::ClusterStatus,
 };
 use quorate_util::files::{self, FileError};
 
 use super::{
-    Announcement, Purpose, RestorerError, Result, etcd_binaries, expected_version, load_until_switch, locate,
-    newest_backup,
+    Announcement, Purpose, Result, etcd_binaries, expected_version, load_until_switch, locate, store_end,
 };
 use crate::{
+    access::ClusterAccess,
+    backups::query::StoreQuery,
     local::{handover::Handover, restore},
     supervisor::{
         Members, ProcessError,
         binaries::Binaries,
         cluster_dir::ClusterDir,
         state::{RecordFile, StoredRecord},
+        survivor,
         work_dir::WorkDir,
     },
 };
@@ -75,57 +79,62 @@ impl Cluster<'_> {
             .unwrap_or(DEFAULT_PORT)
     }
 
-    /// Returns the members that a recovery can start from, or only the member `named`. Their snapshots are in `work`.
-    /// `on_unusable` receives each survivor whose data etcd rejects.
-    pub async fn survivors(
+    /// Observes the survivors, or only the member `named`, and the backup store. The survivors' snapshots are in `work`.
+    pub async fn remains(
         &self,
         named: Option<&str>,
         work: &WorkDir,
         on_progress: OnProgress<'_>,
-        on_unusable: &dyn Fn(&MemberName, &RestorerError),
-    ) -> Result<Survivors<Data>> {
+    ) -> Result<Remains<Data>> {
         on_progress("inspecting", 0, 0);
         let world = Box::pin(inspect(self.dir)).await?;
         let losses = narrow(losses(&world)?, named)?;
 
-        let mut candidates = Vec::new();
-        for name in losses.survivors {
-            match self.candidate(&world, &name, work, on_progress).await {
-                Ok(candidate) => candidates.push(candidate),
-                // The data may be intact, and the most recent.
-                Err(RestorerError::Salvage(error)) if named.is_none() && is_external(&error) => {
-                    return Err(RestorerError::Unread(name, error));
-                }
-                Err(error @ RestorerError::Salvage(_)) => on_unusable(&name, &error),
-                Err(error) => return Err(error),
+        let mut survivors = Vec::new();
+        for name in &losses.survivors {
+            if let Some(member) = world.incarnations.iter().find(|member| member.name == *name) {
+                survivors.push(Box::pin(self.survivor(member, work, on_progress)).await);
             }
         }
 
-        let backup = newest_backup(self.dir, world).await;
-        Ok(Survivors { candidates, lost: losses.lost, revision: last_revision(self.dir), backup })
+        let store = store_end(&world, self.check_store(&world).await);
+        Ok(Remains { survivors, lost: losses.lost, revision: last_revision(self.dir), store })
     }
 
-    async fn candidate(
+    async fn survivor(
         &self,
-        world: &World,
-        name: &MemberName,
+        member: &Incarnation,
         work: &WorkDir,
         on_progress: OnProgress<'_>,
-    ) -> Result<Candidate<Data>> {
+    ) -> Survivor<Data> {
+        let name = member.name.clone();
+
         // A killed `quorate up` leaves its members running.
-        if let Some(member) = world
-            .incarnations
-            .iter()
-            .find(|member| member.name == *name && member.running())
-        {
-            let revision = member.report.as_ref().map(|report| report.revision);
-            let data = Data::Running(name.clone());
-            return Ok(Candidate { name: name.clone(), revision, raft_index: None, data });
+        if member.running() {
+            let finding = match &member.report {
+                Some(report) => Reading::Current(Finding::Usable(Position::from_report(report))),
+                None => Reading::Failed("does not report its revision".to_owned()),
+            };
+            return Survivor { data: Some(Data::Running(name.clone())), name, finding };
         }
 
-        let Salvaged { file, revision } = self.snapshot(name, work, on_progress).await?;
-        let data = Data::Ready(Origin::Survivor(name.clone(), file));
-        Ok(Candidate { name: name.clone(), revision: Some(revision), raft_index: None, data })
+        let snapshot = self.snapshot(&name, work, on_progress).await;
+        let revision = snapshot.as_ref().map(|salvaged| salvaged.revision);
+        let finding =
+            survivor::assess(&self.dir.member(&name).data(), member.version.minor(), revision).await;
+
+        let data = match snapshot {
+            Ok(Salvaged { file, .. }) => Some(Data::Ready(Origin::Survivor(name.clone(), file))),
+            Err(_) => None,
+        };
+        Survivor { name, finding, data }
+    }
+
+    async fn check_store(&self, world: &World) -> Option<StoreCheck> {
+        match self.dir.read_stored_record().await {
+            Ok(record) => Some(StoreQuery::new(&record, world)?.run().await),
+            Err(error) => Some(StoreCheck::failed(None, &error)),
+        }
     }
 
     /// Stops all members, and creates a snapshot of the member `name` in `work`.
@@ -203,7 +212,7 @@ impl Cluster<'_> {
         purpose: Purpose,
         on_progress: OnProgress<'_>,
     ) -> Result<Loaded> {
-        let observe_recovery = async || match origin {
+        let observe_recovery = async |_| match origin {
             Origin::Survivor(..) => Ok(Some(observe_again(self.dir).await?)),
             _ => Ok(None),
         };
@@ -314,15 +323,6 @@ async fn observe_again(dir: &ClusterDir) -> Result<World> {
 #[expect(clippy::disallowed_methods, reason = "a restore must work without a status")]
 pub fn last_revision(dir: &ClusterDir) -> Option<i64> {
     files::read_yaml::<ClusterStatus>(&dir.status()).ok()??.revision
-}
-
-/// Returns whether an error comes from the machine, and says nothing about the data.
-fn is_external(error: &SalvageError) -> bool {
-    match error {
-        SalvageError::File(FileError::Io { source, .. }) => source.raw_os_error().is_some(),
-        SalvageError::Runs(_) | SalvageError::Snapshot(SnapshotError::NoRoom { .. }) => true,
-        _ => false,
-    }
 }
 
 fn members(dir: &ClusterDir) -> Members {

@@ -9,20 +9,18 @@ pub mod on_hosts;
 
 use quorate_api::validate;
 use quorate_backup::{
-    EtcdBinaries, Origin, RestoreError, SalvageError, ToolError, store::StoreError,
-    survivors::NoSuchSurvivor, timeline::Intent,
+    EtcdBinaries, Origin, RestoreError, SalvageError, ToolError, store::StoreError, timeline::Intent,
 };
 use quorate_plan::{
-    EtcdVersion, MemberName, TrialError, World,
-    backups::VerifiedBackup,
+    EtcdVersion, TrialError, World,
+    backups::StoreCheck,
+    recovery::{self, NoSuchSurvivor, StoreReading},
     restore::{self, Next, Refusal},
 };
 use quorate_util::files::FileError;
 
 pub use self::announcement::Announcement;
 use crate::{
-    access::ClusterAccess,
-    backups::check,
     hosts::HostsError,
     local::restore::LoadError,
     supervisor::{
@@ -112,11 +110,6 @@ pub enum RestorerError {
     /// A survivor's data is unusable.
     #[error(transparent)]
     Salvage(#[from] SalvageError),
-    /// A survivor's data cannot be compared with that of the others.
-    #[error(
-        "cannot read member {0}, which may have the most recent data: {1}; or choose another member with --member"
-    )]
-    Unread(MemberName, #[source] SalvageError),
     /// The new member cannot be created.
     #[error(transparent)]
     Load(#[from] LoadError),
@@ -152,26 +145,22 @@ fn expected_version(world: &World, binaries: &Binaries) -> Option<EtcdVersion> {
     versions.find(|version| binaries.get(*version).is_some())
 }
 
-/// Returns the newest backup of a cluster in local mode or on hosts, with what its store can restore now.
-async fn newest_backup(cluster: &impl ClusterAccess, world: World) -> Option<VerifiedBackup> {
-    let policy = cluster.read_record().await.ok().and_then(|record| record.spec.backup);
-    let store_check = match policy {
-        Some(policy) => check(cluster, &policy.store).await.ok(),
-        None => None,
-    };
-
-    world.backups?.checked(world.record.cluster_id, store_check.as_ref()).newest
+/// Returns how far the store of a cluster reaches. `check` is `None` if the cluster has no `spec.backup`.
+fn store_end(world: &World, check: Option<StoreCheck>) -> Option<StoreReading> {
+    let known = world.backups.as_ref().and_then(|backups| backups.newest.clone());
+    recovery::store_end(check, known)
 }
 
 /// Runs `load` when the planner asks for it, and returns the loaded data once the planner allows the switch.
-/// `observe_recovery` observes the cluster for a recovery, and returns `None` for a restore.
+/// `observe_recovery` observes the cluster for a recovery, and returns `None` for a restore. It is told whether the data is
+/// loaded, because only the switch needs a new observation.
 async fn load_until_switch<T>(
-    observe_recovery: impl AsyncFn() -> Result<Option<World>>,
+    observe_recovery: impl AsyncFn(bool) -> Result<Option<World>>,
     mut load: impl AsyncFnMut() -> Result<T>,
 ) -> Result<T> {
     let mut loaded = None;
     loop {
-        let world = observe_recovery().await?;
+        let world = observe_recovery(loaded.is_some()).await?;
         let next = restore::next(world.as_ref(), loaded.is_some())?;
         match (next, loaded) {
             (Next::Switch, Some(data)) => return Ok(data),

@@ -1,22 +1,28 @@
 //! Restore and recovery on hosts. One host loads the data into a new member next to its current member, and a cluster
 //! state that supersedes all others then switches to that member.
 //!
-//! The backup store is read on the machine that runs the command, with the settings in its environment.
+//! A restore reads the backup store on the machine that runs the command, with the settings in its environment.
+//!
+//! Each observation waits several seconds for a dead host. The command therefore observes the cluster once at its start,
+//! and again only where an outdated observation would be unsafe.
 
 use std::{cell::Cell, path::PathBuf};
 
 use futures::future::join_all;
 use quorate_api::BackupStore;
-use quorate_backup::{
-    EtcdBinaries, Fetched, OnProgress, Origin, Restored,
-    survivors::{Candidate, Survivors, narrow},
+use quorate_backup::{EtcdBinaries, Fetched, OnProgress, Origin, Restored};
+use quorate_plan::{
+    EtcdVersion, MemberName, World,
+    reading::Reading,
+    recovery::{Finding, Remains, Survivor, narrow},
+    restore,
+    seed::Seed,
 };
-use quorate_plan::{EtcdVersion, MemberName, World, restore, seed::Seed};
+use tokio::sync::OnceCell;
 
-use super::{
-    Announcement, Purpose, RestorerError, Result, expected_version, load_until_switch, locate, newest_backup,
-};
+use super::{Announcement, Purpose, Result, expected_version, load_until_switch, locate, store_end};
 use crate::{
+    backups::query::StoreQuery,
     hosts::{
         admin::{self, Admin, History, losses},
         stored_state::{HostEntry, Replica},
@@ -33,6 +39,7 @@ pub struct Cluster<'a> {
     /// The cluster state before the restore.
     pub replica: Replica,
     etcd: &'a [PathBuf],
+    first_observation: OnceCell<Box<World>>,
     has_uploaded: Cell<bool>,
 }
 
@@ -57,7 +64,13 @@ pub struct Loaded {
 impl<'a> Cluster<'a> {
     /// Creates a handle without contacting any agent. `etcd` holds the binaries from `--etcd`.
     pub fn new(admin: &'a Admin, replica: Replica, etcd: &'a [PathBuf]) -> Self {
-        Self { admin, replica, etcd, has_uploaded: Cell::new(false) }
+        Self { admin, replica, etcd, first_observation: OnceCell::new(), has_uploaded: Cell::new(false) }
+    }
+
+    /// Returns the cluster as the command first observed it.
+    async fn world(&self) -> Result<&World> {
+        let observe = async || Box::pin(admin::observe(self.admin, &self.replica)).await.map(Box::new);
+        Ok(self.first_observation.get_or_try_init(observe).await?)
     }
 
     /// Refuses a store that only the hosts have. Returns a warning if they do not share it.
@@ -69,56 +82,51 @@ impl<'a> Cluster<'a> {
 
     /// Returns the highest revision that a member reports.
     pub async fn revision(&self) -> Result<Option<i64>> {
-        Ok(highest_revision(&admin::observe(self.admin, &self.replica).await?))
+        Ok(highest_revision(self.world().await?))
     }
 
     /// Returns the hosts of members whose agents do not respond. They do not learn about the new data, and could still
     /// form a quorum with the old data.
     pub async fn unreachable_hosts(&self) -> Result<Vec<String>> {
-        let members = admin::observe(self.admin, &self.replica).await?.incarnations;
+        let members = &self.world().await?.incarnations;
         Ok(members
-            .into_iter()
+            .iter()
             .filter(|member| !member.supervisor_responded)
-            .map(|member| member.node)
+            .map(|member| member.node.clone())
             .collect())
     }
 
-    /// Returns the members that a recovery can start from, or only the member `named`. `on_unusable` receives each
-    /// survivor whose data cannot be read.
-    pub async fn survivors(
-        &self,
-        named: Option<&str>,
-        on_unusable: &dyn Fn(&MemberName, &RestorerError),
-    ) -> Result<Survivors<Data>> {
-        let world = admin::observe(self.admin, &self.replica).await?;
-        let losses = narrow(losses(&world)?, named)?;
+    /// Observes the survivors, or only the member `named`, and the backup store. Each survivor's host keeps a snapshot.
+    pub async fn remains(&self, named: Option<&str>) -> Result<Remains<Data>> {
+        let state = &self.replica.register;
+        let world = self.world().await?;
+        let losses = narrow(losses(world)?, named)?;
 
         let placed = losses
             .survivors
             .iter()
-            .filter_map(|name| self.replica.register.placed().find(|(member, _)| member.name == *name));
-        let salvaged = join_all(placed.map(async |(member, host)| {
-            let name = member.name.clone();
-            let revision = match self.admin.salvage(host, &name).await {
-                Ok(revision) => revision,
-                Err(error) => {
-                    on_unusable(&name, &error.into());
-                    return None;
-                }
-            };
-            let data = Data::Survivor(name.clone(), host.clone());
-            Some(Candidate { name, revision: Some(revision), raft_index: None, data })
-        }));
-        let candidates = salvaged.await.into_iter().flatten().collect();
+            .filter_map(|name| state.placed().find(|(member, _)| member.name == *name));
+        let survivors = join_all(placed.map(|(member, host)| self.survivor(&member.name, host)));
+        let check = async {
+            let query = StoreQuery::new(&state.stored_record(), world)?;
+            Some(self.admin.query_store(state, &query).await)
+        };
+        let (survivors, check) = tokio::join!(survivors, Box::pin(check));
 
-        let backup = newest_backup(self.admin, world).await;
-        Ok(Survivors { candidates, lost: losses.lost, revision: None, backup })
+        Ok(Remains { survivors, lost: losses.lost, revision: None, store: store_end(world, check) })
+    }
+
+    async fn survivor(&self, name: &MemberName, host: &HostEntry) -> Survivor<Data> {
+        let finding = self.admin.examine(host, name).await;
+        let has_snapshot = matches!(finding, Reading::Current(Finding::Usable(_)));
+
+        let data = has_snapshot.then(|| Data::Survivor(name.clone(), host.clone()));
+        Survivor { name: name.clone(), finding, data }
     }
 
     /// Returns the etcd version that is expected to open a backup.
     pub async fn version(&self) -> Result<Option<EtcdVersion>> {
-        let world = admin::observe(self.admin, &self.replica).await?;
-        Ok(expected_version(&world, &binaries(self.admin, self.etcd).await?))
+        Ok(expected_version(self.world().await?, &binaries(self.admin, self.etcd).await?))
     }
 
     /// Checks that [`Self::load`] can create a member from a backup. Returns a note if the spec is not used.
@@ -133,7 +141,7 @@ impl<'a> Cluster<'a> {
     async fn choose(&self, replica: &Replica) -> Result<(HostEntry, Seed, EtcdBinaries)> {
         let binaries = binaries(self.admin, self.etcd).await?;
         let host = self.admin.receiver(replica).await?;
-        let seed = self.admin.try_seed(replica, host, Some(&binaries)).await??;
+        let seed = self.admin.try_seed(self.world().await?, host, Some(&binaries)).await?;
         let programs = locate(seed.config.version, &binaries)?;
         Ok((host.clone(), seed, programs))
     }
@@ -141,10 +149,14 @@ impl<'a> Cluster<'a> {
     /// Loads the data into a new member. The cluster is not affected. If this fails or is canceled, call
     /// [`Self::discard_upload`].
     pub async fn load(&self, data: &Data, purpose: Purpose, on_progress: OnProgress<'_>) -> Result<Loaded> {
-        let observe_recovery = async || match data {
+        let observe_recovery = async |is_loaded| match data {
             // The planner knows only lost members as a reason to recover, and not a change of addresses.
             Data::Survivor(..) => {
-                let world = admin::observe(self.admin, &self.replica).await?;
+                let world = if is_loaded {
+                    admin::observe(self.admin, &self.replica).await?
+                } else {
+                    self.world().await?.clone()
+                };
                 losses(&world)?;
                 let has_lost_members = restore::losses(&world).is_ok();
                 Ok(has_lost_members.then_some(world))
@@ -162,21 +174,9 @@ impl<'a> Cluster<'a> {
         purpose: Purpose,
         on_progress: OnProgress<'_>,
     ) -> Result<Loaded> {
-        let admin = self.admin;
-        let mut replica = self.replica.clone();
-        admin.renew_agents(&mut replica).await;
-
-        let (host, seed, history) = match data {
-            Data::Survivor(name, host) => {
-                let seed = admin.try_seed(&replica, host, None).await??;
-                let notes = vec![("restored".into(), format!("the data of member {name}"))];
-                (host.clone(), seed, History { notes, ..History::default() })
-            }
-            Data::Backup(origin) => self.upload_backup(&mut replica, origin, on_progress).await?,
-        };
-
-        on_progress("restoring", 0, 0);
-        let (mut replica, restored) = admin.create_seed(replica, &host, &seed, history).await?;
+        let (seed, has_own_store) =
+            tokio::join!(Box::pin(self.create_seed(data, on_progress)), self.has_own_store());
+        let (host, mut replica, restored) = seed?;
 
         let mut record = replica.register.stored_record();
         let previous = self.replica.register.extras.lineage.and_then(|old| old.intent);
@@ -185,14 +185,55 @@ impl<'a> Cluster<'a> {
             Data::Survivor(..) => None,
         };
         let mut announcement = purpose.declare(&mut record, previous, origin);
-        if let Some(policy) = &record.spec.backup
-            && admin.check_share(&self.replica.register, &policy.store).await.is_err()
-        {
+        if !has_own_store {
             announcement.skip_own_store();
         }
         replica.register.extras.lineage = record.lineage;
 
         Ok(Loaded { host, replica, restored, announcement })
+    }
+
+    /// Returns `false` if only the hosts have the store in `spec.backup`.
+    async fn has_own_store(&self) -> bool {
+        let state = &self.replica.register;
+        match &state.cluster.spec.backup {
+            Some(policy) => self.admin.check_share(state, &policy.store).await.is_ok(),
+            None => true,
+        }
+    }
+
+    /// Returns the host that has loaded the data, and the cluster state that switches to it.
+    async fn create_seed(
+        &self,
+        data: &Data,
+        on_progress: OnProgress<'_>,
+    ) -> Result<(HostEntry, Replica, Restored)> {
+        let admin = self.admin;
+        let mut replica = self.replica.clone();
+
+        let (host, seed, history, world) = match data {
+            Data::Survivor(name, host) => {
+                let world = self.world().await?;
+                let (seed, ()) =
+                    tokio::join!(admin.try_seed(world, host, None), admin.renew_agents(&mut replica));
+
+                let notes = vec![("restored".into(), format!("the data of member {name}"))];
+                (host.clone(), seed?, History { notes, ..History::default() }, Box::new(world.clone()))
+            }
+            Data::Backup(origin) => {
+                admin.renew_agents(&mut replica).await;
+                let (host, seed, mut history) = self.upload_backup(&mut replica, origin, on_progress).await?;
+
+                // The cluster may have kept serving.
+                let world = Box::new(Box::pin(admin::observe(admin, &replica)).await?);
+                history.seen = history.seen.max(highest_revision(&world));
+                (host, seed, history, world)
+            }
+        };
+
+        on_progress("restoring", 0, 0);
+        let (replica, restored) = admin.create_seed(replica, &world, &host, &seed, history).await?;
+        Ok((host, replica, restored))
     }
 
     /// Fetches a backup and sends it to a host. A cluster that has never formed gets the credentials in the backup.
@@ -218,8 +259,7 @@ impl<'a> Cluster<'a> {
         self.has_uploaded.set(true);
         admin.upload(&host, &file, on_progress).await?;
 
-        let seen = highest_revision(&admin::observe(admin, replica).await?).max(newest);
-        Ok((host, seed, History { seen, notes, parent, raft_index }))
+        Ok((host, seed, History { seen: newest, notes, parent, raft_index }))
     }
 
     /// Deletes what an unfinished [`Self::load`] has uploaded.
@@ -235,8 +275,7 @@ impl<'a> Cluster<'a> {
         Loaded { host, replica, mut restored, announcement }: Loaded,
     ) -> Result<Restored> {
         self.admin.found(&replica, &host).await?;
-        // Clear an earlier `quorate down`. Hosts that are offline miss this request, so errors are ignored.
-        let _ = self.admin.down(&replica.register, false).await;
+        self.admin.clear_down(&replica.register).await;
 
         restored.notes.extend(announcement.send().await);
         Ok(restored)

@@ -31,6 +31,7 @@ mod process_state;
 pub mod requests;
 pub mod spec;
 pub mod state;
+pub(crate) mod survivor;
 pub mod tls;
 pub mod work_dir;
 

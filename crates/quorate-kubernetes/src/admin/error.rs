@@ -1,8 +1,7 @@
 //! The errors of the commands, with advice for the user.
 
-use quorate_backup::survivors::NoSuchSurvivor;
 use quorate_etcd::{CredentialsError, chain};
-use quorate_plan::restore::Refusal;
+use quorate_plan::{recovery::NoSuchSurvivor, restore::Refusal};
 
 use crate::{api_server::client::ConnectError, error::CallError};
 

@@ -25,5 +25,5 @@ pub use self::{
     operator::{OperatorHealth, OperatorState},
     restart::Restarts,
     server::{Server, is_name},
-    store_pod::{NOTE, StorePod, announce_restore, newest_backup},
+    store_pod::{NOTE, StorePod, announce_restore, read_store_end},
 };

@@ -1,13 +1,12 @@
 //! Restore and recovery. A command annotates the EtcdCluster with the source of the new data, and the operator
 //! carries the request out or refuses it. The command follows the request in `status.restore`.
 
-use std::collections::BTreeMap;
-
 use kube::ResourceExt;
 use quorate_api::{BackupSource, BackupStore};
-use quorate_backup::survivors::{Candidate, Survivors, narrow};
 use quorate_plan::{
     MemberName,
+    reading::Reading,
+    recovery::{Finding, Position, Remains, Survivor, narrow},
     restore::{Losses, Refusal},
     status::{ClusterStatus, ConditionType, LossesStatus, RestorePhase, quorum_serves},
 };
@@ -18,81 +17,42 @@ use super::{
     error::AdminError,
 };
 
-/// Returns the members that the planner counts as survivors, or only the member `named`. The backup is the one in
-/// the status.
+/// Returns the members that the planner counts as survivors, or only the member `named`. The backup store is not read.
 ///
 /// # Errors
-/// Returns an error if the cluster must not be recovered, or if no survivor can be chosen.
-pub fn survivors(cluster: &Cluster, named: Option<&str>) -> Result<Survivors<BackupSource>, AdminError> {
+/// Returns an error if the cluster must not be recovered, or if the named member is not a survivor.
+pub fn remains(cluster: &Cluster, named: Option<&str>) -> Result<Remains<BackupSource>, AdminError> {
     let status = cluster.status.clone().unwrap_or_default().released;
-    let LossesStatus { survivors, lost } = check_recovery(cluster, &status, named)?;
+    let LossesStatus { survivors: published, lost } = check_recovery(cluster, &status, named)?;
 
-    let revisions: BTreeMap<_, _> =
-        survivors.into_iter().map(|member| (member.name, member.revision)).collect();
-    let Losses { survivors, lost } =
-        narrow(Losses { survivors: revisions.keys().cloned().collect(), lost }, named)?;
+    let names = published.iter().map(|member| member.name.clone()).collect();
+    let Losses { survivors: names, lost } = narrow(Losses { survivors: names, lost }, named)?;
 
-    let candidates: Vec<_> = survivors
+    let survivors = published
         .into_iter()
-        .map(|name| {
-            let revision = revisions.get(&name).copied().flatten();
-            candidate(name, revision, &status)
-        })
+        .filter(|member| names.contains(&member.name))
+        .map(|member| survivor(member.name, member.revision, &status))
         .collect();
-    check_comparable(&candidates, &revisions, &status)?;
-
-    Ok(Survivors { candidates, lost, revision: status.revision, backup: status.backup })
+    Ok(Remains { survivors, lost, revision: status.revision, store: None })
 }
 
-fn candidate(name: MemberName, revision: Option<i64>, status: &ClusterStatus) -> Candidate<BackupSource> {
+/// The volume is read only after the choice, by the Pod of the new member.
+fn survivor(name: MemberName, revision: Option<i64>, status: &ClusterStatus) -> Survivor<BackupSource> {
     let member = status.members.iter().find(|member| member.name == name.0);
+    // The index is 0 if etcd's authentication hides it.
+    let raft_index = member
+        .and_then(|member| member.raft_index)
+        .map(i64::unsigned_abs)
+        .filter(|index| *index > 0);
+
+    let finding = if revision.is_some() || raft_index.is_some() {
+        Reading::Current(Finding::Usable(Position { revision, raft_index }))
+    } else {
+        Reading::Failed("does not report its revision".to_owned())
+    };
+
     let store = BackupStore { claim_name: Some(name.0.clone()), ..BackupStore::default() };
-
-    Candidate {
-        revision,
-        raft_index: member.and_then(|member| member.raft_index),
-        data: BackupSource { store, ..BackupSource::default() },
-        name,
-    }
-}
-
-/// Fails if it is unknown which candidate has the most recent writes.
-fn check_comparable(
-    candidates: &[Candidate<BackupSource>],
-    revisions: &BTreeMap<MemberName, Option<i64>>,
-    status: &ClusterStatus,
-) -> Result<(), AdminError> {
-    if candidates.len() == 1 {
-        return Ok(());
-    }
-
-    if !candidates.iter().any(reports_progress) {
-        let names: Vec<_> = status
-            .members
-            .iter()
-            .map(|member| member.name.as_str())
-            .filter(|name| revisions.is_empty() || revisions.keys().any(|survivor| survivor.0 == *name))
-            .collect();
-        return Err(AdminError::NotFound(format!(
-            "cannot choose a member to recover from: no member reports its revision; use --member with one of {}",
-            names.join(", ")
-        )));
-    }
-
-    if let Some(Candidate { name, .. }) = candidates.iter().find(|candidate| !reports_progress(candidate)) {
-        let all: Vec<_> = candidates.iter().map(ToString::to_string).collect();
-        return Err(AdminError::Refused(format!(
-            "cannot choose a member to recover from: {name} has its data but does not report its revision, so it may \
-             have the most recent writes; get its Pod running, or use --member with one of {}",
-            all.join(", ")
-        )));
-    }
-
-    Ok(())
-}
-
-fn reports_progress(candidate: &Candidate<BackupSource>) -> bool {
-    candidate.revision.is_some() || candidate.raft_index.is_some()
+    Survivor { name, finding, data: Some(BackupSource { store, ..BackupSource::default() }) }
 }
 
 /// Returns the losses, unless the status already shows a recovery to be wrong. The status can be out of date, so the
@@ -176,6 +136,7 @@ pub fn stage(asked: &str, before: &Cluster, now: &Cluster) -> Result<Stage, Admi
 
 #[cfg(test)]
 mod tests {
+    use quorate_plan::recovery::choose;
     use serde_json::{Value, json};
 
     use super::*;
@@ -203,8 +164,8 @@ mod tests {
     }
 
     fn candidates(cluster: &Cluster, named: Option<&str>) -> Result<Vec<String>, String> {
-        let found = survivors(cluster, named).map_err(|error| error.to_string())?;
-        Ok(found.candidates.iter().map(ToString::to_string).collect())
+        let found = remains(cluster, named).map_err(|error| error.to_string())?;
+        Ok(choose(found.survivors).map_err(|error| error.to_string())?.candidates)
     }
 
     #[test]
@@ -213,14 +174,18 @@ mod tests {
             cluster("", Some(json!({"operation": "Restore", "losses": {"survivors": survivors}})))
         };
         let both = with(json!({"a": 7, "b": null}));
-        assert!(candidates(&both, None).unwrap_err().ends_with("one of a (revision 7), b"));
+        assert!(
+            candidates(&both, None)
+                .unwrap_err()
+                .ends_with("one of a (revision 7), b (revision unknown)")
+        );
         assert_eq!(
             candidates(&with(json!({"a": 7, "b": 8})), None).unwrap(),
             ["a (revision 7)", "b (revision 8)"]
         );
-        assert_eq!(candidates(&both, Some("b")).unwrap(), ["b"]);
+        assert_eq!(candidates(&both, Some("b")).unwrap(), ["b (revision unknown)"]);
         assert!(candidates(&both, Some("c")).unwrap_err().contains("no member with that name"));
-        assert_eq!(candidates(&with(json!({"b": null})), None).unwrap(), ["b"]);
+        assert_eq!(candidates(&with(json!({"b": null})), None).unwrap(), ["b (revision unknown)"]);
         assert!(
             candidates(&with(json!({"b": null, "c": null})), None)
                 .unwrap_err()
@@ -232,7 +197,7 @@ mod tests {
     fn an_older_operator_is_understood_through_its_status() {
         let old = cluster("demo-d cannot start: the restore is refused: no backup", None);
         assert_eq!(candidates(&old, None).unwrap(), ["a (raft index 20)"]);
-        assert_eq!(candidates(&old, Some("c")).unwrap(), ["c"]);
+        assert_eq!(candidates(&old, Some("c")).unwrap(), ["c (revision unknown)"]);
         assert!(matches!(stage("now", &old, &old).unwrap(), Stage::Refused(_)));
     }
 

@@ -6,7 +6,10 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use quorate_api::{BackupStore, EtcdMember};
 use quorate_backup::timeline::TimelineId;
-use quorate_plan::backups::{Backups, StoreCheck, VerifiedBackup};
+use quorate_plan::{
+    backups::StoreCheck,
+    recovery::{StoreReading, store_end},
+};
 use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -32,42 +35,27 @@ const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(150);
 /// The start of each line that the binary writes to standard error. A Pod's log has both streams.
 pub const NOTE: &str = "quorate: ";
 
-/// Returns the cluster's newest backup with what the store can restore now. Falls back to the status, whose range
-/// may end minutes before the change log does.
-pub async fn newest_backup(
+/// Returns how far the store in `spec.backup` reaches. The range in the status may end minutes before the change log does.
+pub async fn read_store_end(
     server: &Server,
     cluster: &Cluster,
     on_progress: &dyn Fn(String),
     warn: &dyn Fn(&str),
-) -> Option<VerifiedBackup> {
+) -> Option<StoreReading> {
     let status = cluster.status.as_ref()?;
-    let in_status = status.backup.clone();
-    let Some(policy) = backup_policy(cluster) else {
-        return in_status;
-    };
+    let known = status.backup.clone();
     let id = status.cluster_id.as_ref().and_then(|id| id.parse::<TimelineId>().ok());
-    let Some(TimelineId { cluster_id, .. }) = id else {
-        return in_status;
+    let (Some(policy), Some(TimelineId { cluster_id, .. })) = (backup_policy(cluster), id) else {
+        return store_end(None, known);
     };
 
-    let expected = in_status.as_ref().map(|backup| backup.place.as_str());
+    let expected = known.as_ref().map(|backup| backup.place.as_str());
     let task = StoreTask::Check { cluster_id, expected };
     let pod = StorePod::new(server);
 
-    match check_store(pod, cluster, task, &policy.store, CHECK_TIMEOUT, on_progress, warn).await {
-        Ok(check) => {
-            let backups =
-                Backups { newest: in_status, ..Backups::default() }.checked(Some(cluster_id), Some(&check));
-            if let Some(problem) = &backups.failure {
-                warn(problem);
-            }
-            backups.newest
-        }
-        Err(error) => {
-            warn(&format!("cannot check the backup store, which may have more than is shown: {error}"));
-            in_status
-        }
-    }
+    let result = check_store(pod, cluster, task, &policy.store, CHECK_TIMEOUT, on_progress, warn).await;
+    let check = result.unwrap_or_else(|error| StoreCheck::failed(None, &error));
+    store_end(Some(check), known)
 }
 
 /// Tells the store that a cluster was just restored from about that restore. The operator does so only for the store

@@ -25,6 +25,7 @@ use std::{
 use quorate_plan::{Contents, evidence::Integrity, version::Minor};
 
 use self::{reader::InspectionError, verdict::Listing};
+use crate::data::DATABASE;
 
 /// How long an inspection may delay the next start. This is enough to read 8 GiB twice at 10 MiB/s.
 const TIMEOUT: Duration = Duration::from_mins(30);
@@ -96,6 +97,26 @@ impl Inspection {
             Ok(now) => now != *before,
             Err(_) => true,
         }
+    }
+}
+
+/// Returns the index of the last committed entry that a recovery gets from a stopped member, or `None` if it cannot be read.
+pub async fn committed_index(data: &Path, minor: Minor) -> Option<u64> {
+    let applied_index = quorate_backup::raft_index(&data.join(DATABASE)).await;
+    if applied_index == 0 {
+        return None;
+    }
+
+    let data = data.to_owned();
+    let read_log = move || {
+        verdict::check_log(&data, &Listing::read(&data)?, minor, applied_index, &AtomicBool::new(false))
+    };
+    match tokio::task::spawn_blocking(read_log).await {
+        // etcd does not flush the log for a new commit index alone, so the database may be ahead.
+        Ok(Ok(commit)) => Some(commit.max(applied_index)),
+        // The recovery then uses only the database.
+        Ok(Err(InspectionError::Damage(..))) => Some(applied_index),
+        Ok(Err(InspectionError::Unreadable(_) | InspectionError::Inconclusive)) | Err(_) => None,
     }
 }
 

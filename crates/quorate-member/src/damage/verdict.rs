@@ -81,7 +81,17 @@ fn find_damage(
     canceled: &AtomicBool,
 ) -> Result<(), InspectionError> {
     let applied_index = check_database(&data.join(DATABASE), canceled)?;
+    check_log(data, listing, minor, applied_index, canceled).map(drop)
+}
 
+/// Checks that the log continues a database that is at `applied_index`, and returns the log's commit index.
+pub(super) fn check_log(
+    data: &Path,
+    listing: &Listing,
+    minor: Minor,
+    applied_index: u64,
+    canceled: &AtomicBool,
+) -> Result<u64, InspectionError> {
     let mut log = Log::default();
     let dir = data.join(LOG);
     let mut segments = listing
@@ -105,7 +115,7 @@ fn find_damage(
             format!("the database is at entry {applied_index}, and the last raft snapshot at {start}");
         return Err(InspectionError::Damage(Integrity::StaleDatabase, finding));
     }
-    Ok(())
+    Ok(log.commit)
 }
 
 /// Checks every page and record, and returns the index of the last raft entry that was applied.

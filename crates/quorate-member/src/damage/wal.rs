@@ -26,7 +26,7 @@ pub(super) struct Log {
     /// The log has every entry after this index, up to `last`.
     base: u64,
     last: u64,
-    commit: u64,
+    pub commit: u64,
     snapshots: Vec<Snapshot>,
 }
 

@@ -107,6 +107,26 @@ fn an_operator_that_reaches_no_member_does_not_claim_an_outage() {
 }
 
 #[test]
+fn a_local_member_that_is_starting_needs_no_firewall_check() {
+    let starting = cluster(1, 3).no_quorum().change(1, |member| member.supervised = true);
+    let electing = starting.clone().change(1, |member| member.report = Some(report(1, None)));
+
+    for world in [starting, electing] {
+        let message = world.condition("Available").message;
+        assert!(message.contains("yet") && !message.contains("firewalls"), "{message}");
+    }
+}
+
+#[test]
+fn a_member_that_responds_survives_although_its_agent_is_silent() {
+    let leaderless = Some(Report { ready: false, ..report(1, None) });
+    let world = (3..=5).fold(supervised(cluster(5, 5), "abcde").no_quorum(), off);
+    let world = off(world, 1).change(1, |member| member.report = leaderless);
+
+    assert_eq!(crate::restore::losses(&world).unwrap().survivors, [name(1), name(2)]);
+}
+
+#[test]
 fn a_new_member_is_not_waited_for_if_it_cannot_start() {
     let reserved = || {
         let both = cluster(3, 3).unplaced().with(|world| {

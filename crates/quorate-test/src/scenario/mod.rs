@@ -13,6 +13,7 @@ pub mod noise;
 pub mod observer;
 mod process;
 pub mod rejected_edit;
+pub mod unread;
 mod watch;
 
 use std::{

@@ -24,4 +24,5 @@ mod services;
 mod setup;
 mod systems;
 mod unmanaged;
+mod unread_store;
 mod workstation;

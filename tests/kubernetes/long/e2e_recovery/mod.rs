@@ -11,6 +11,7 @@ use quorate_test::{
     corruption::corrupt_log,
     kubectl::TIMEOUT_FLAG,
     kubernetes::{PVC, namespace::TestNamespace},
+    scenario::unread,
 };
 
 use crate::{
@@ -160,4 +161,9 @@ fn the_advice_completes_a_restore_and_a_recovery_under_a_pvc_quota() {
     follow_advice(&namespace, "`kubectl delete pod");
     namespace.wait_ready("demo", 3);
     assert_eq!(etcdctl(&namespace, &["get", "key", "--print-value-only"]), "kept");
+}
+
+#[test]
+fn a_recovery_takes_nothing_unread_for_empty() {
+    unread::run(&mut TestNamespace::new("quorate-unread"));
 }

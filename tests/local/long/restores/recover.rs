@@ -1,5 +1,7 @@
 //! The cases of [`crate::backup::recover`] that run in the suite `restores`.
 
+use std::{fs, process::Command};
+
 use quorate_plan::version::Minor;
 use quorate_test::{
     SECONDS, contents,
@@ -21,15 +23,15 @@ fn the_newest_database_is_recovered_if_no_wal_is_usable() {
         let dirs: Vec<_> = names.iter().map(|name| up.member_dir(name).join("data")).collect();
         put(&up, "in-a-damaged-record");
         assert_eq!(up.interrupt(), Some(0));
-        let older = std::fs::read(dirs[0].join("member/snap/db")).unwrap();
+        let older = fs::read(dirs[0].join("member/snap/db")).unwrap();
 
         serve(&mut up);
         let revision = put(&up, "last");
         let before = with_client(&up, contents::all);
         assert_eq!(up.interrupt(), Some(0));
-        std::fs::write(dirs[0].join("member/snap/db"), older).unwrap();
+        fs::write(dirs[0].join("member/snap/db"), older).unwrap();
         dirs[..2].iter().for_each(|dir| corrupt_log(dir, "in-a-damaged-record"));
-        std::fs::remove_dir_all(dirs[2].join("member/wal")).unwrap();
+        fs::remove_dir_all(dirs[2].join("member/wal")).unwrap();
 
         let loss = format!("any write after revision {revision}");
         let prompt = assert_exit_code(&recover(&up, &[]), 3);
@@ -83,4 +85,51 @@ fn a_pending_scale_out_does_not_make_a_quorum_look_lost() {
 
     let refusal = assert_exit_code(&recover(&up, &["--yes"]), 3);
     assert_contains_all(&refusal, &["2 of 3 members still have their data"]);
+}
+
+#[test]
+fn of_two_survivors_with_the_same_revision_the_one_with_a_later_user_is_chosen() {
+    let mut up = Up::start(&binary(Minor::V3_6), 5);
+    up.wait_ready(5);
+    let names = up.names();
+    put(&up, "key");
+    assert_eq!(up.interrupt(), Some(0));
+
+    let data = |up: &Up, name: &str| up.member_dir(name).join("data");
+    let aside = |up: &Up, name: &str| up.member_dir(name).join("aside");
+    for name in &names[..2] {
+        succeeds(
+            &Command::new("cp")
+                .arg("-a")
+                .args([data(&up, name), aside(&up, name)])
+                .output()
+                .unwrap(),
+        );
+    }
+
+    up.run();
+    up.wait_ready(5);
+    with_client(&up, async |client| client.user_add("late", "password", None).await.unwrap());
+    assert_eq!(up.interrupt(), Some(0));
+    names[2..].iter().for_each(|name| up.delete_data(name));
+
+    let swap = |name: &str| {
+        let temporary = up.member_dir(name).join("temporary");
+        fs::rename(data(&up, name), &temporary).unwrap();
+        fs::rename(aside(&up, name), data(&up, name)).unwrap();
+        fs::rename(temporary, aside(&up, name)).unwrap();
+    };
+    for (stale, current) in [(&names[0], &names[1]), (&names[1], &names[0])] {
+        swap(stale);
+        let prompt = assert_exit_code(&recover(&up, &[]), 3);
+        assert_contains_all(
+            &prompt,
+            &[
+                &format!("{stale} (revision 2)"),
+                &format!("{current} (revision 2)"),
+                &format!("data of member {current}"),
+            ],
+        );
+        swap(stale);
+    }
 }

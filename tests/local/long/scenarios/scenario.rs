@@ -3,7 +3,7 @@
 use quorate_plan::version::Minor;
 use quorate_test::{
     etcd::binary,
-    scenario::{Setup, rejected_edit, run},
+    scenario::{Setup, rejected_edit, run, unread},
     up::Up,
 };
 
@@ -25,4 +25,9 @@ fn tls_without_authentication() {
 #[test]
 fn a_rejected_edit_reaches_no_member() {
     rejected_edit::run(&mut Up::prepare(&binary(Minor::V3_6), 3).without_root());
+}
+
+#[test]
+fn a_recovery_takes_nothing_unread_for_empty() {
+    unread::run(&mut Up::prepare(&binary(Minor::V3_6), 3).without_root());
 }

@@ -16,6 +16,8 @@ use quorate_backup::{
 use quorate_plan::{
     Admission, ClusterState, DriftCause, Incarnation, MemberConfig, MemberName, Peer, Side, Transport, World,
     quorum,
+    reading::Reading,
+    recovery::{Finding, Position},
     restore::{self, Losses, Refusal},
     security,
     seed::Seed,
@@ -70,7 +72,7 @@ pub fn losses(world: &World) -> std::result::Result<Losses, Refusal> {
         Err(Refusal::QuorumHasData { .. }) if staying < quorum(members.len()) => {
             let (intact, lost): (Vec<_>, Vec<_>) = members
                 .iter()
-                .partition(|member| member.supervisor_responded && member.data.is_present());
+                .partition(|member| member.supervisor_responded && !member.data.is_absent());
             Ok(Losses {
                 survivors: intact.into_iter().map(|member| member.name.clone()).collect(),
                 lost: lost.into_iter().map(|member| member.name.to_string()).collect(),
@@ -203,9 +205,32 @@ impl Admin {
         self.agents.request(&host.spec, &Request::Salvage(member.clone())).await
     }
 
+    /// Like [`Self::salvage`], and describes the member's data.
+    pub(crate) async fn examine(&self, host: &HostEntry, member: &MemberName) -> Reading<Finding> {
+        match self.request_finding(host, member).await {
+            Ok(finding) => finding,
+            Err(error) => Reading::Failed(error.to_string()),
+        }
+    }
+
+    async fn request_finding(&self, host: &HostEntry, member: &MemberName) -> Result<Reading<Finding>> {
+        let (report, _) = self.agents.request_report(host, &Request::Report).await?;
+        if report.reads_for_recovery {
+            return self.agents.request(&host.spec, &Request::Examine(member.clone())).await;
+        }
+
+        let revision = self.salvage(host, member).await?;
+        Ok(Reading::Current(Finding::Usable(Position { revision: Some(revision), raft_index: None })))
+    }
+
+    /// Clears an earlier `quorate down` on the hosts that respond. The others do not have the new data either.
+    pub(crate) async fn clear_down(&self, state: &StoredState) {
+        let hosts = state.hosts.iter().filter(|host| !self.agents.is_silent(&host.spec));
+        join_all(hosts.map(|host| self.agents.request::<()>(&host.spec, &Request::Down(false)))).await;
+    }
+
     /// Describes how clients log in, with the admin password that [`Self::found`] gives to the agents.
-    async fn client_access(&self, replica: &Replica) -> Result<ClientAccess> {
-        let world = super::observe(self, replica).await?;
+    fn client_access(&self, replica: &Replica, world: &World) -> Result<ClientAccess> {
         let reports = world.incarnations.iter().filter_map(|member| member.report.as_ref());
         let admin_password = match &replica.password {
             Some(password) => password.clone(),
@@ -238,15 +263,18 @@ impl Admin {
         parent: Option<Branch>,
         raft_index: u64,
     ) -> Result<(Replica, Restored)> {
-        let seed = self.try_seed(&replica, host, None).await??;
-        self.create_seed(replica, host, &seed, History { seen, notes, parent, raft_index })
+        let world = Box::pin(super::observe(self, &replica)).await?;
+        let seed = self.try_seed(&world, host, None).await?;
+        self.create_seed(replica, &world, host, &seed, History { seen, notes, parent, raft_index })
             .await
     }
 
-    /// Like [`Self::seed_with_parent`], with a configuration that has passed its trial.
+    /// Like [`Self::seed_with_parent`], with a configuration that has passed its trial. `world` must be from after the
+    /// former cluster's last write, or as recent as possible.
     pub(crate) async fn create_seed(
         &self,
         mut replica: Replica,
+        world: &World,
         host: &HostEntry,
         seed: &Seed,
         History { seen, notes, parent, raft_index }: History,
@@ -258,7 +286,7 @@ impl Admin {
             return Err(HostsError::Refused(reason.into()));
         }
 
-        let clients = self.client_access(&replica).await?.with_index(raft_index);
+        let clients = self.client_access(&replica, world)?.with_index(raft_index);
         let config = seed.config_with(first_transport(&mut replica)?);
 
         let state = &mut replica.register;

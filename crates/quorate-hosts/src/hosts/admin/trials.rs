@@ -3,14 +3,14 @@
 use std::path::Path;
 
 use futures::future::{join_all, try_join_all};
-use quorate_plan::{MemberTemplate, TrialError, quorum, seed::Seed};
+use quorate_plan::{MemberTemplate, TrialError, World, quorum, seed::Seed};
 
 use super::Admin;
 use crate::{
-    error::{HostsError, Result},
+    error::HostsError,
     hosts::{
         protocol::Request,
-        stored_state::{HostEntry, Replica, StoredState},
+        stored_state::{HostEntry, StoredState},
     },
     supervisor::{binaries::Binaries, first_member},
 };
@@ -19,7 +19,7 @@ use crate::{
 ///
 /// # Errors
 /// Returns why etcd does not serve.
-pub async fn try_spec(admin: &Admin, state: &StoredState) -> std::result::Result<(), TrialError> {
+pub async fn try_spec(admin: &Admin, state: &StoredState) -> Result<(), TrialError> {
     let template = first_member::initial_template(&state.cluster)?;
     try_join_all(state.hosts.iter().map(|host| admin.try_first_member(host, &template)))
         .await
@@ -51,10 +51,7 @@ pub async fn rejection(admin: &Admin, state: &StoredState) -> Option<String> {
 ///
 /// # Errors
 /// Returns why an agent cannot use the store.
-pub async fn try_new_store(
-    admin: &Admin,
-    state: &StoredState,
-) -> std::result::Result<Option<String>, TrialError> {
+pub async fn try_new_store(admin: &Admin, state: &StoredState) -> Result<Option<String>, TrialError> {
     let Some(policy) = &state.cluster.spec.backup else {
         return Ok(None);
     };
@@ -93,12 +90,11 @@ impl Admin {
     /// version must be among its `binaries`.
     pub(crate) async fn try_seed(
         &self,
-        replica: &Replica,
+        world: &World,
         host: &HostEntry,
         binaries: Option<&Binaries>,
-    ) -> Result<std::result::Result<Seed, TrialError>> {
-        let world = Box::pin(super::observe(self, replica)).await?;
-        let seed = first_member::try_seed(&world, async |config| {
+    ) -> Result<Seed, TrialError> {
+        let seed = first_member::try_seed(world, async |config| {
             if let Some(binaries) = binaries
                 && binaries.get(config.version).is_none()
             {
@@ -106,14 +102,10 @@ impl Admin {
             }
             self.try_first_member(host, config).await
         });
-        Ok(Box::pin(seed).await)
+        Box::pin(seed).await
     }
 
-    async fn try_first_member(
-        &self,
-        host: &HostEntry,
-        template: &MemberTemplate,
-    ) -> std::result::Result<(), TrialError> {
+    async fn try_first_member(&self, host: &HostEntry, template: &MemberTemplate) -> Result<(), TrialError> {
         let on_host = |error: HostsError| error.to_trial_error(&host.spec.name);
         let (report, _) = self
             .agents

@@ -70,6 +70,8 @@ impl Agent {
             Request::TryFirstMember(template) => to_value(self.try_first_member(&template).await?),
             Request::TryStore(name, store) => to_value(Box::pin(self.try_store(&name, &store)).await?),
             Request::Salvage(name) => to_value(self.salvage(&name).await?),
+            Request::Examine(name) => to_value(Box::pin(self.examine(&name)).await?),
+            Request::CheckStore(query) => to_value(query.run().await),
             Request::Seed(order) => to_value(self.seed(&order).await?),
         };
 

@@ -60,6 +60,7 @@ impl Agent {
             has_skipped_trial: false,
             tracks_configurations: true,
             tries_stores: true,
+            reads_for_recovery: true,
             uncommitted_generation: self
                 .replica()
                 .filter(|replica| replica.register.extras.uncommitted.edited_from.is_some())

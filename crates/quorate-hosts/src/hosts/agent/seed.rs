@@ -7,7 +7,7 @@ use std::{
 };
 
 use quorate_backup::{self as backup, EtcdBinaries, Restored, Seed};
-use quorate_plan::{EtcdVersion, MemberName};
+use quorate_plan::{EtcdVersion, MemberName, reading::Reading, recovery::Finding};
 use quorate_util::files::{self, FileError};
 use tokio::{
     fs::OpenOptions,
@@ -18,7 +18,7 @@ use super::Agent;
 use crate::{
     error::{HostsError, Result},
     hosts::protocol::SeedOrder,
-    supervisor::{binaries::Binaries, work_dir::WorkDir},
+    supervisor::{binaries::Binaries, survivor, work_dir::WorkDir},
 };
 
 impl Agent {
@@ -58,6 +58,19 @@ impl Agent {
     /// during the operation.
     pub(super) async fn salvage(&self, name: &MemberName) -> Result<i64> {
         let _working = self.working.lock().await;
+        self.take_snapshot(name).await
+    }
+
+    /// Like [`Self::salvage`], and describes the data.
+    pub(super) async fn examine(&self, name: &MemberName) -> Result<Reading<Finding>> {
+        let _working = self.working.lock().await;
+        let (dir, file) = self.members.member(self.check_own_member(name)?)?;
+
+        let snapshot = self.take_snapshot(name).await;
+        Ok(survivor::assess(&dir.data(), file.version.minor(), snapshot).await)
+    }
+
+    async fn take_snapshot(&self, name: &MemberName) -> Result<i64> {
         let (dir, file) = self.members.member(self.check_own_member(name)?)?;
         let binaries = self.etcd_binaries(file.version)?;
         let work = WorkDir::begin(self.dir.seeds())?;
