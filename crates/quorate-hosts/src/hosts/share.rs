@@ -76,8 +76,7 @@ impl Share {
 
         let host = self.hosts.values().flatten().min().map_or("one of the hosts", String::as_str);
         Err(HostsError::Refused(format!(
-            "this machine cannot use the hosts' backup store {} ({reason}); run the command as root on {host}, or name \
-             another store with --store",
+            "this machine cannot use the hosts' backup store {} ({reason}); run the command as root on {host}",
             self.path
         )))
     }

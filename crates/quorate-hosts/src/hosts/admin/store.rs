@@ -9,7 +9,7 @@ use quorate_plan::backups::StoreCheck;
 use super::Admin;
 use crate::{
     backups::query::StoreQuery,
-    error::Result,
+    error::{HostsError, Result},
     hosts::{
         protocol::Request,
         share::{self, Share},
@@ -30,8 +30,9 @@ impl Admin {
     pub(crate) async fn check_share(&self, state: &StoredState, store: &BackupStore) -> Result<()> {
         if !self.folder.is_of_agent()
             && let Some(share) = self.share(state, store).await
+            && let Err(error) = share.check_this_machine().await
         {
-            share.check_this_machine().await?;
+            return Err(HostsError::Refused(format!("{error}, or name another store with --store")));
         }
         Ok(())
     }
