@@ -7,6 +7,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use jiff::Timestamp;
 use quorate_plan::{
+    Policy, Side,
     certificates::{self, Certificates},
     transport::AuthorityId,
 };
@@ -257,6 +258,21 @@ impl Authorities {
     }
 }
 
+/// Returns the entries that add a CA to the peer or client CAs of `cluster`. The first CA signs immediately. A further
+/// CA is only trusted at first, and none is added while such a CA waits.
+///
+/// # Errors
+/// Returns an error if the key or the certificate cannot be generated.
+pub fn create_authority(
+    existing: &Authorities,
+    cluster: &str,
+    side: Side,
+    policy: &Policy,
+    now: Timestamp,
+) -> Result<Entries, PkiError> {
+    existing.with_another(&format!("{cluster} {side} authority"), now, policy.authority_life)
+}
+
 fn certificate(id: &str) -> String {
     format!("{id}.crt")
 }
@@ -278,6 +294,26 @@ mod tests {
             };
         }
         Authorities::of(stored)
+    }
+
+    #[test]
+    fn a_cluster_gets_one_new_ca_at_a_time() {
+        let policy = Policy { authority_life: YEAR, ..Policy::default() };
+        let mut stored = BTreeMap::new();
+        let mut known = Authorities::default();
+
+        for (case, trusted, newest_signs) in
+            [("the first CA", 1, true), ("a rotation begins", 2, false), ("the step is repeated", 2, false)]
+        {
+            let entries = create_authority(&known, "demo", Side::Peer, &policy, now()).unwrap();
+            known = applied(&mut stored, entries);
+
+            let certificates = known.certificates();
+            let newest = certificates.last().unwrap();
+            assert_eq!(certificates.len(), trusted, "{case}");
+            assert_eq!(known.is_issuer(&newest.id), newest_signs, "{case}");
+            assert_eq!(newest.until, now() + YEAR, "{case}");
+        }
     }
 
     #[test]

@@ -29,7 +29,7 @@ mod stored_certificate;
 mod user;
 mod verify;
 
-pub use authorities::{Authorities, Entries};
+pub use authorities::{Authorities, Entries, create_authority};
 pub use authority::{Authority, Issued, Request};
 pub use external::ExternalCertificate;
 pub use password::Password;

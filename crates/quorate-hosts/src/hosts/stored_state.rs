@@ -14,7 +14,7 @@ use quorate_api::{
     manifest::hosts::{DEFAULT_PORT, HostSpec, is_dns_name},
 };
 use quorate_backup::timeline::Provenance;
-use quorate_pki::{Authorities, Entries, Password};
+use quorate_pki::{Authorities, Entries, Password, create_authority};
 use quorate_plan::{
     Admission, MemberName, MemberTemplate, Policy, Side, Sides,
     auth::UserState,
@@ -491,10 +491,8 @@ impl Replica {
     }
 
     pub(super) fn add_authority(&mut self, side: Side, now: Timestamp) -> Result<()> {
-        let name = format!("{} {side} authority", self.register.cluster.name);
-        let entries = self
-            .authorities(side)
-            .with_another(&name, now, Policy::default().authority_life)?;
+        let cluster = &self.register.cluster.name;
+        let entries = create_authority(&self.authorities(side), cluster, side, &Policy::default(), now)?;
         self.change_authorities(side, entries);
         Ok(())
     }

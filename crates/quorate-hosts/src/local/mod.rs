@@ -32,7 +32,7 @@ use parking_lot::Mutex;
 use quorate_api::cluster::requires_initial_check;
 use quorate_backup::backlog::BacklogMeter;
 use quorate_engine::{Observed, Platform};
-use quorate_pki::{Authorities, Password};
+use quorate_pki::{Authorities, Password, create_authority};
 use quorate_plan::{
     Admission, Change, ClusterId, Incarnation, MemberName, PlatformKind, Policy, Record, Side, Step,
     TrialError, World,
@@ -380,11 +380,9 @@ impl Platform for ProcessPlatform {
     }
 
     async fn add_authority(&self, side: Side) -> Result<(), ProcessError> {
-        let record = self.record_file()?;
-        let common_name = format!("{} {side} authority", record.name);
-        let authorities = tls::read_authorities(&self.dir, side)?;
-        let entries = authorities
-            .with_another(&common_name, Timestamp::now(), self.members.policy.authority_life)
+        let cluster = self.record_file()?.file.name;
+        let existing = tls::read_authorities(&self.dir, side)?;
+        let entries = create_authority(&existing, &cluster, side, &self.members.policy, Timestamp::now())
             .map_err(TlsError::from)?;
 
         Ok(tls::change_authorities(&self.dir, side, &entries)?)

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use kube::ResourceExt;
-use quorate_pki::{Authorities, Entries};
+use quorate_pki::{Authorities, Entries, create_authority};
 use quorate_plan::{Policy, Side};
 
 use super::{ClusterCertificates, SecretView, foreign_secret_message, is_owned};
@@ -32,10 +32,8 @@ impl ClusterCertificates<'_> {
             .map(|secret| Authorities::of(&secret.held))
             .unwrap_or_default();
 
-        let common_name = format!("{} {side} authority", self.cluster.name_any());
-        let lifetime = Policy::kubernetes().authority_life;
-        let entries = authorities
-            .with_another(&common_name, Timestamp::now(), lifetime)
+        let cluster = self.cluster.name_any();
+        let entries = create_authority(&authorities, &cluster, side, &Policy::kubernetes(), Timestamp::now())
             .map_err(LeafError::from)?;
 
         let create = |data| render::authority_secret(self.cluster, name.clone(), data);
