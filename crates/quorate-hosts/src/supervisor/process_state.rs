@@ -14,8 +14,11 @@ use std::{
 };
 
 use jiff::Timestamp;
-use quorate_member::damage::Inspection;
-use quorate_plan::{Contents, MemberName, Process, elapsed, evidence::Integrity};
+use quorate_member::damage::{Ending, Exit, Inspection};
+use quorate_plan::{
+    Contents, MemberName, Process, elapsed,
+    evidence::{Integrity, is_fatal},
+};
 
 use self::oom::OomCounter;
 use super::{
@@ -25,9 +28,9 @@ use super::{
     state::MemberFile,
 };
 
-/// A process that ran this long before it exited is not in a crash loop.
+/// A process that has run this long has finished its start.
 const STABLE_UPTIME: Duration = Duration::from_secs(30);
-/// The number of consecutive exits that are a crash loop. The first restart does not wait for an inspection.
+/// The number of consecutive exits that the planner takes for a crash loop.
 const CRASH_LOOP: u32 = 2;
 /// How many bytes are read from the end of a log to explain an exit.
 const TAIL: u64 = 16 * 1024;
@@ -39,8 +42,10 @@ pub(super) struct ProcessState {
     pub(super) process: Option<ProcessId>,
     /// The number of consecutive unexpected exits.
     failures: u32,
-    /// Whether the last exit left a stack trace.
-    panicked: bool,
+    /// Whether the last exit [was a crash](Exit::is_crash).
+    has_crashed: bool,
+    /// Whether the last exit [calls for an inspection](Exit::needs_inspection).
+    needs_inspection: bool,
     /// The inspection of the data since the last exit, in a crash loop.
     inspection: Option<Inspection>,
     /// Whether that inspection was still running at the last observation, or had found damage.
@@ -110,9 +115,8 @@ impl ProcessState {
             crash::Stderr::open(member_dir).log_exit(name, None);
         }
 
-        let panicked = !self.stopping && crash::Stderr::open(member_dir).crash().is_some();
-        let uptime = elapsed(process.started(now), now);
-        self.failures = self.failures_after_exit(uptime, panicked);
+        let has_served = elapsed(process.started(now), now) >= STABLE_UPTIME;
+        self.count_exit(Exit { ending: self.ending(member_dir), has_served });
 
         let oom_counter = self.oom_counter.take();
         let was_oom_killed = !self.stopping && oom_counter.is_some_and(|counter| counter.has_risen());
@@ -122,7 +126,6 @@ impl ProcessState {
         }
 
         self.exited_at = Some(now);
-        self.panicked = panicked;
         self.inspection = None;
         self.process = None;
         self.stopping = false;
@@ -131,17 +134,34 @@ impl ProcessState {
         was_unproven && !data_present
     }
 
-    fn failures_after_exit(&self, uptime: Duration, panicked: bool) -> u32 {
+    /// Tells from etcd's output what ended the process, because an adopted process has no exit status.
+    fn ending(&self, member_dir: &MemberDir) -> Ending {
         if self.stopping {
+            return Ending::Orderly;
+        }
+
+        let has_stack_trace = crash::Stderr::open(member_dir).crash().is_some();
+        if has_stack_trace || last_output(member_dir).lines().any(is_fatal) {
+            Ending::Failed
+        } else {
+            Ending::Killed
+        }
+    }
+
+    fn count_exit(&mut self, exit: Exit) {
+        self.needs_inspection = exit.needs_inspection(self.has_crashed);
+        self.has_crashed = exit.is_crash();
+
+        self.failures = if exit.ending == Ending::Orderly {
             0
-        } else if uptime < STABLE_UPTIME {
+        } else if !exit.has_served {
             self.failures + 1
-        } else if panicked && self.panicked {
-            // etcd may need minutes to reach the damaged page of a large database.
+        } else if self.needs_inspection {
+            // The planner considers the result of an inspection only in a crash loop.
             CRASH_LOOP
         } else {
             1
-        }
+        };
     }
 
     /// Inspects the data of a crash-looping member in the background, and adds what is known so far to `contents`.
@@ -151,7 +171,7 @@ impl ProcessState {
         file: &MemberFile,
         contents: Contents,
     ) -> Contents {
-        if self.process.is_some() || self.failures < CRASH_LOOP || contents != Contents::Present {
+        if self.process.is_some() || !self.needs_inspection || contents != Contents::Present {
             self.inspection = None;
             self.holds_start = false;
             return contents;
@@ -182,6 +202,8 @@ impl ProcessState {
     /// Clears past failures after a template change, so that the member starts without a backoff.
     pub(super) fn reset_failures(&mut self) {
         self.failures = 0;
+        self.has_crashed = false;
+        self.needs_inspection = false;
         self.blocked = None;
     }
 
@@ -241,6 +263,27 @@ fn without_boilerplate(errors: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::supervisor::cluster_dir::ClusterDir;
+
+    #[test]
+    fn a_second_fatal_error_calls_for_an_inspection_however_long_etcd_has_run() {
+        let dir = tempfile::tempdir().unwrap();
+        let member_dir = ClusterDir::new(dir.path()).member(&MemberName("demo-a".into()));
+        std::fs::create_dir_all(member_dir.root()).unwrap();
+
+        for (last_line, expected) in [
+            (r#"{"level":"fatal","msg":"failed to read WAL"}"#, (true, CRASH_LOOP)),
+            (r#"{"level":"info","msg":"ready to serve client requests"}"#, (false, 1)),
+        ] {
+            std::fs::write(member_dir.log(), last_line).unwrap();
+            let mut state = ProcessState::default();
+            for _ in 0..2 {
+                state.count_exit(Exit { ending: state.ending(&member_dir), has_served: true });
+            }
+
+            assert_eq!((state.needs_inspection, state.failures), expected, "{last_line}");
+        }
+    }
 
     #[test]
     fn an_earlier_run_is_no_evidence() {

@@ -8,6 +8,7 @@
 
 #![deny(clippy::disallowed_methods)]
 
+mod exit;
 mod reader;
 mod records;
 mod verdict;
@@ -24,6 +25,7 @@ use std::{
 
 use quorate_plan::{Contents, evidence::Integrity, version::Minor};
 
+pub use self::exit::{Ending, Exit};
 use self::{reader::InspectionError, verdict::Listing};
 use crate::data::DATABASE;
 

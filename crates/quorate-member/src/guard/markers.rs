@@ -112,18 +112,20 @@ impl Markers {
         files::exists(&self.pod_mark())
     }
 
-    /// Records a crash of etcd, and returns whether it is the first in this Pod.
+    /// Records whether an exit of etcd is a crash, and returns whether the previous exit in this Pod was one.
     ///
     /// # Errors
-    /// Fails if the marker cannot be checked or written.
-    pub(super) fn record_crash(&self) -> Result<bool, FileError> {
+    /// Fails if the marker cannot be checked or changed.
+    pub(super) fn record_exit(&self, is_crash: bool) -> Result<bool, FileError> {
         let marker = self.pod.join("crashed");
-        if files::exists(&marker)? {
-            return Ok(false);
-        }
+        let follows_crash = files::exists(&marker)?;
 
-        files::write(&marker, "")?;
-        Ok(true)
+        if is_crash {
+            files::write(&marker, "")?;
+        } else {
+            files::remove(&marker)?;
+        }
+        Ok(follows_crash)
     }
 
     /// Returns the bootstrap settings from an earlier start request in this Pod.

@@ -29,7 +29,10 @@ use super::{
     version,
 };
 use crate::{
-    Addresses, clean_stop, damage::Inspection, data_present, has_log, is_unresponsive, trial::Scratch,
+    Addresses, clean_stop,
+    damage::{Ending, Exit, Inspection},
+    data_present, has_log, is_unresponsive,
+    trial::Scratch,
 };
 
 /// The interval for rechecking whether etcd may start, and for checking the data directory while etcd runs.
@@ -273,15 +276,10 @@ impl Guard {
         // This report counts if the guard is stopped during the inspection.
         print(data.clone(), Integrity::Unknown);
 
-        // An inspection reads every page, and would only delay the restart of a member that was killed while it served, or
-        // that crashed once. Damaged data makes etcd crash again.
-        let was_killed = status.code().is_none() && self.readiness.has_served();
-        if data != DataReport::Present || status.success() || was_killed {
-            return etcd::exit_code(status);
-        }
-
-        let is_first_crash = matches!(self.state.markers.record_crash(), Ok(true));
-        if !is_first_crash {
+        let exit = Exit { ending: ending(status), has_served: self.readiness.has_served() };
+        // Without the marker, any crash may be the second.
+        let follows_crash = !matches!(self.state.markers.record_exit(exit.is_crash()), Ok(false));
+        if data == DataReport::Present && exit.needs_inspection(follows_crash) {
             let inspection =
                 Inspection::start(&self.state.markers.data(), self.state.assignment.version.minor());
             tokio::select! {
@@ -495,6 +493,14 @@ impl Guard {
         }
 
         self.log.finish().await;
+    }
+}
+
+fn ending(status: ExitStatus) -> Ending {
+    match status.code() {
+        Some(0) => Ending::Orderly,
+        Some(_) => Ending::Failed,
+        None => Ending::Killed,
     }
 }
 
