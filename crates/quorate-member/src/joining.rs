@@ -4,9 +4,6 @@
 //! applied that entry. If the snapshot that it receives already includes the entry, the member never applies
 //! it. etcd then waits seven seconds and publishes again (`failed to publish local member to cluster through
 //! raft`). After a restart, the member needs no snapshot and opens the port immediately.
-//!
-//! That restart skips etcd's initial corruption check. The data has just come from the leader, and the check would
-//! fail if any other member were corrupt, which would block the replacement of that member.
 
 use std::time::Duration;
 

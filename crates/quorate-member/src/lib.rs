@@ -19,6 +19,7 @@ pub mod data;
 mod flags;
 pub mod guard;
 mod joining;
+pub mod member_lists;
 mod readyz;
 mod snapshots;
 mod space;

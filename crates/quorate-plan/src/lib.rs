@@ -34,6 +34,7 @@ pub mod divergence;
 pub mod evidence;
 mod gate;
 pub mod hosts;
+pub mod initial_check;
 pub mod join;
 pub mod links;
 pub mod maintenance;

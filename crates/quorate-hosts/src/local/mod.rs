@@ -322,7 +322,7 @@ impl Platform for ProcessPlatform {
 
     async fn start(&self, name: &MemberName, check: bool) -> Result<(), ProcessError> {
         let is_required = requires_initial_check(&self.record_file()?.spec);
-        self.members.start(name, InitialCheck { can_run: check, is_required })
+        self.members.start(name, InitialCheck { has_quorum: check, is_required })
     }
 
     async fn prepare(&self, member: &Incarnation, change: &Change) -> Result<(), TrialError> {

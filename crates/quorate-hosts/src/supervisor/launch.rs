@@ -17,7 +17,8 @@ use quorate_member::{
     Addresses, Closing, EtcdReadiness, Launch, clean_stop, data::contents, is_unresponsive, render,
 };
 use quorate_plan::{
-    Admission, ClusterState, Contents, MemberName, MemberTemplate, Side, Sides, transport::Listen,
+    Admission, ClusterState, Contents, MemberName, MemberTemplate, Side, Sides, initial_check::Start,
+    transport::Listen,
 };
 use quorate_util::{
     files::{self, FileError},
@@ -50,8 +51,8 @@ const STOP_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// What the caller of a start knows about etcd's initial corruption check.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct InitialCheck {
-    /// Whether enough peers respond. The check waits 7 s for each peer that is not serving.
-    pub can_run: bool,
+    /// Whether a quorum of the member's peers responds.
+    pub has_quorum: bool,
     /// Whether the spec asks for the check even after a clean stop.
     pub is_required: bool,
 }
@@ -117,7 +118,7 @@ impl Members {
         }
 
         let refuse = |reason: String| ProcessError::NotStarted { name: name.clone(), why: reason };
-        let check = self.runs_initial_check(name, check);
+        let check = self.describe_start(&file, check).runs_check();
         check_data_dir(&dir, &file).map_err(refuse)?;
         let site = Site::for_member(&dir, &file)?;
         let command = self.start_command(&dir, &file, &site, check)?;
@@ -151,20 +152,22 @@ impl Members {
             .is_some_and(|admission| admission.state == ClusterState::Existing);
         if let Some(process_state) = self.process_states.lock().get_mut(name) {
             process_state.unproven = first_start;
-            process_state.skips_check = false;
+            process_state.has_just_joined = false;
             process_state.joins = first_start && joins_cluster;
         }
         Ok(())
     }
 
-    fn runs_initial_check(&self, name: &MemberName, check: InitialCheck) -> bool {
-        let was_stopped_cleanly = clean_stop::take(&self.dir.member(name).data());
-        let has_just_joined = self.process_states.lock().get(name).is_some_and(|state| state.skips_check);
-        if !check.can_run || has_just_joined {
-            return false;
+    /// Consumes the record of a clean stop.
+    fn describe_start(&self, file: &MemberFile, check: InitialCheck) -> Start {
+        let name = &file.name;
+        Start {
+            is_first: !file.started,
+            has_quorum: check.has_quorum,
+            is_required: check.is_required,
+            was_stopped_cleanly: clean_stop::take(&self.dir.member(name).data()),
+            has_just_joined: self.process_states.lock().get(name).is_some_and(|state| state.has_just_joined),
         }
-
-        check.is_required || !was_stopped_cleanly
     }
 
     /// Returns the command that starts a member. Its trial runs the same command.
@@ -285,7 +288,7 @@ impl Members {
 
         if let Some(process_state) = self.process_states.lock().get_mut(name) {
             process_state.joins = false;
-            process_state.skips_check = is_stalled;
+            process_state.has_just_joined = is_stalled;
         }
 
         if is_stalled {
@@ -473,7 +476,7 @@ mod tests {
         members.process_states.lock().entry(name.clone()).or_default();
         let mut process = spawn_fake_member(&name, members.dir.member(&name).root());
         members
-            .launch(&name, InitialCheck { can_run: false, is_required: false })
+            .launch(&name, InitialCheck { has_quorum: false, is_required: false })
             .unwrap();
         let known = members
             .process_states

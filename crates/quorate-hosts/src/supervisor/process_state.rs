@@ -63,8 +63,8 @@ pub(super) struct ProcessState {
     pub(super) unproven: bool,
     /// Whether this `up` started the member to join the cluster, and it has not accepted a client yet.
     pub(super) joins: bool,
-    /// Whether the next start skips etcd's initial corruption check, because the data has just come from the leader.
-    pub(super) skips_check: bool,
+    /// Whether the member was stopped right after it had received the leader's data.
+    pub(super) has_just_joined: bool,
     /// Why and when the last start failed.
     pub(super) blocked: Option<(String, Timestamp)>,
     /// When the first of the consecutive failed starts was attempted.

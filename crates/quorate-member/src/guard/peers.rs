@@ -8,13 +8,14 @@ use std::{
 
 use futures::future::join_all;
 use quorate_etcd::{PeerMember, http::Http};
-use quorate_plan::{Admission, Scheme, quorum};
+use quorate_plan::{Admission, Scheme};
 
 use super::{
     names::Host,
     protocol::{Assignment, PEER_PORT, PEER_TLS_PORT},
     start_check::Peers,
 };
+use crate::member_lists::{are_quorum, member_list};
 
 /// The timeout for the whole query, which delays the start of etcd.
 const PEERS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -24,8 +25,7 @@ const PEERS_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct PeerReport {
     /// This member's state according to its peers.
     pub peers: Peers,
-    /// Whether a quorum responded, so that the initial corruption check has peers to compare with. The check
-    /// waits 7 s for each unresponsive peer.
+    /// Whether a quorum responded, so that the initial corruption check has peers to compare with.
     pub has_quorum: bool,
 }
 
@@ -57,16 +57,8 @@ async fn source_member_lists(
     urls.retain(|url| Scheme::of(url) == Scheme::Https && !url.contains(&assignment.peers));
 
     let http = http.by_url();
-    let responses = join_all(urls.into_iter().map(|url| list(&http, url, PEERS_TIMEOUT))).await;
+    let responses = join_all(urls.into_iter().map(|url| member_list(&http, url, PEERS_TIMEOUT))).await;
     responses.into_iter().flatten().collect()
-}
-
-async fn list(http: &Http, peer_url: String, timeout: Duration) -> Option<Vec<PeerMember>> {
-    let reply = http.get(&format!("{peer_url}/members"), timeout).await.ok()?;
-    if reply.status != 200 {
-        return None;
-    }
-    PeerMember::list(&reply.body).ok()
 }
 
 /// Returns the member lists that `hosts` serve with `scheme`.
@@ -81,7 +73,7 @@ async fn lists(http: &Http, scheme: Scheme, hosts: BTreeSet<Host>) -> Vec<Vec<Pe
     let responses = join_all(
         addresses
             .into_iter()
-            .map(|address| list(http, format!("{}://{address}", scheme.name()), time_left())),
+            .map(|address| member_list(http, format!("{}://{address}", scheme.name()), time_left())),
     );
     responses.await.into_iter().flatten().collect()
 }
@@ -114,11 +106,7 @@ fn port(url: &str) -> u16 {
 /// Combines the member lists. One list is enough to prove an earlier start.
 fn combine(assignment: &Assignment, admission: Option<&Admission>, lists: &[Vec<PeerMember>]) -> PeerReport {
     let results = lists.iter().map(|list| state_in_list(assignment, admission, list));
-    let members = lists.iter().map(Vec::len).max().unwrap_or_default();
-    PeerReport {
-        peers: results.max().unwrap_or(Peers::Silent),
-        has_quorum: members > 0 && lists.len() >= quorum(members),
-    }
+    PeerReport { peers: results.max().unwrap_or(Peers::Silent), has_quorum: are_quorum(lists) }
 }
 
 fn state_in_list(assignment: &Assignment, admission: Option<&Admission>, list: &[PeerMember]) -> Peers {

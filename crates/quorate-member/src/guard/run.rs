@@ -5,7 +5,7 @@
 use std::{io, net::SocketAddr, path::PathBuf, pin::pin, process::ExitStatus, sync::Arc, time::Duration};
 
 use quorate_etcd::http::Http;
-use quorate_plan::{Admission, ClusterState, Contents, Stall, evidence::Integrity};
+use quorate_plan::{Admission, ClusterState, Contents, Stall, evidence::Integrity, initial_check::Start};
 use quorate_util::{shutdown::StopSignals, threads};
 use tokio::{
     net::TcpListener,
@@ -86,8 +86,7 @@ pub enum GuardError {
 
 /// The parameters of an approved start of etcd.
 pub(super) struct ApprovedStart {
-    is_first_start: bool,
-    initial_check: bool,
+    start: Start,
     /// Whether a single-member cluster must be forced first.
     force_new_cluster: bool,
 }
@@ -156,7 +155,7 @@ impl Guard {
             }
         }
 
-        if ready.is_first_start
+        if ready.start.is_first
             && let Some(source) = &self.state.assignment.restores
         {
             let is_restored = tokio::select! {
@@ -165,7 +164,7 @@ impl Guard {
                 is_restored = self.restore(source) => is_restored,
             };
             // The restored data is the member's own, so this is no longer a first start.
-            ready.is_first_start = !is_restored;
+            ready.start.is_first = !is_restored;
         }
 
         self.run_etcd(&ready, signals).await
@@ -177,7 +176,7 @@ impl Guard {
         let mut child = match self.spawn(&self.flags(ready, &self.addresses), &monitor) {
             Ok(child) => child,
             Err(source) => {
-                if ready.is_first_start {
+                if ready.start.is_first {
                     self.unmark();
                 }
                 return Err(self.spawn_error(source));
@@ -186,7 +185,7 @@ impl Guard {
         self.readiness.open();
         self.state.set_phase(Phase::Running, None);
 
-        let mut has_seen_data = !ready.is_first_start;
+        let mut has_seen_data = !ready.start.is_first;
         let exit = self.until_exit(&mut child, ready, monitor, signals, &mut has_seen_data).await;
         // A process that never created a log, for example because of an invalid flag, acknowledged nothing.
         if !has_seen_data && !has_log(&self.state.markers.data()) {
@@ -258,10 +257,14 @@ impl Guard {
             self.mark(is_first_start)?;
         }
 
-        let was_stopped_cleanly = clean_stop::take(&self.state.markers.data());
-        let needs_check = !was_stopped_cleanly || std::env::var_os(REQUIRE_INITIAL_CHECK).is_some();
-        let can_check = is_first_start || report.has_quorum;
-        Ok(ApprovedStart { is_first_start, initial_check: needs_check && can_check, force_new_cluster })
+        let start = Start {
+            is_first: is_first_start,
+            has_quorum: report.has_quorum,
+            was_stopped_cleanly: clean_stop::take(&self.state.markers.data()),
+            is_required: std::env::var_os(REQUIRE_INITIAL_CHECK).is_some(),
+            has_just_joined: false,
+        };
+        Ok(ApprovedStart { start, force_new_cluster })
     }
 
     /// Prints why etcd has exited and whether its data is damaged, and returns its exit code.
@@ -392,8 +395,8 @@ impl Guard {
             addresses,
             &self.state.markers.data(),
             self.state.certificates(),
-            ready.is_first_start,
-            ready.initial_check,
+            ready.start.is_first,
+            ready.start.runs_check(),
         )
     }
 
@@ -417,7 +420,7 @@ impl Guard {
     ) -> io::Result<Option<ExitStatus>> {
         let started = Instant::now();
         let mut was_data_lost = false;
-        let mut is_joining = ready.is_first_start
+        let mut is_joining = ready.start.is_first
             && self
                 .state
                 .admission()
@@ -448,7 +451,8 @@ impl Guard {
                     if self.state.markers.inspect() != DataReport::Present {
                         return Ok(None);
                     }
-                    let restart = ApprovedStart { is_first_start: false, initial_check: false, ..*ready };
+                    let start = Start { is_first: false, has_just_joined: true, ..ready.start };
+                    let restart = ApprovedStart { start, ..*ready };
                     *child = self.spawn(&self.flags(&restart, &self.addresses), &monitor)?;
                 }
                 _ = samples.tick() => {

@@ -8,8 +8,8 @@ use super::template;
 use crate::{
     decision::{Decision, Operation, OperationKind},
     evidence::{V2_DATA, exit_cause, reports_v2_data, shorten},
+    initial_check::{self, Start},
     presence::Presence,
-    quorum::quorum,
     step::Step,
     world::{Blocker, Incarnation, PlatformKind, Process, World, waited},
 };
@@ -131,12 +131,12 @@ pub fn network_advice(world: &World) -> &'static str {
     }
 }
 
-/// Returns whether to run etcd's initial corruption check. The check waits 7 s for each unresponsive peer
-/// (measured), so when a whole cluster restarts, every member would wait for all the others. A member without
-/// data has nothing to compare and does not wait.
+/// Returns whether the cluster allows etcd's initial corruption check. Only the platform knows how the member stopped.
 fn can_check(world: &World, member: &Incarnation) -> bool {
     let responding = world.incarnations.iter().filter(|other| other.report.is_some()).count();
-    member.data.is_absent() || responding >= quorum(world.incarnations.len())
+    let has_quorum = initial_check::has_quorum(responding, world.incarnations.len());
+
+    Start { is_first: member.data.is_absent(), has_quorum, ..Start::default() }.runs_check()
 }
 
 fn is_due(world: &World, member: &Incarnation, now: Timestamp) -> bool {

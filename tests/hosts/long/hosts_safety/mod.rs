@@ -5,6 +5,7 @@ pub(super) mod certificates;
 mod clones;
 mod configurations;
 mod files;
+mod initial_check;
 mod peers;
 
 use quorate_test::hosts::Hosts;

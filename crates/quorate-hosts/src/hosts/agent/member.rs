@@ -4,10 +4,13 @@
 //! Only the first start needs an order from the leading agent. When all hosts boot, no agent can lead until
 //! the members are serving.
 
-use std::{convert::Infallible, fs, time::Duration};
+use std::{collections::BTreeSet, convert::Infallible, fs, time::Duration};
 
+use futures::future::join_all;
 use jiff::Timestamp;
 use quorate_api::cluster::requires_initial_check;
+use quorate_etcd::http::Http;
+use quorate_member::member_lists::{are_quorum, member_list};
 use quorate_plan::{MemberName, MemberTemplate, Policy, Process, elapsed};
 use quorate_util::files::{self, FileError};
 use rustix::{fs::Access, io::Errno};
@@ -25,6 +28,8 @@ use crate::{
 
 /// How often the member is checked when nothing signals a change.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How long an unreachable peer delays a start. Long enough for one TCP retransmission.
+const PEERS_TIMEOUT: Duration = Duration::from_millis(1500);
 /// The minimum free disk space in bytes. etcd preallocates each WAL file, and exits if it cannot.
 const MIN_FREE_BYTES: u64 = 64_000_000;
 
@@ -98,7 +103,7 @@ impl Agent {
                 self.create_member(member, &state.site(&host.spec))?;
             }
             self.members.stop_stalled_joiners().await?;
-            self.keep_running(member)?;
+            self.keep_running(state, member).await?;
         }
 
         self.members.renew_certificates();
@@ -189,7 +194,7 @@ impl Agent {
         Ok(())
     }
 
-    fn keep_running(&self, member: &MemberEntry) -> Result<()> {
+    async fn keep_running(&self, state: &StoredState, member: &MemberEntry) -> Result<()> {
         let name = &member.name;
         let now = Timestamp::now();
         // The member report explains what is wrong with the directory.
@@ -215,23 +220,44 @@ impl Agent {
             }
         };
 
-        let may_start = file.started || self.to_start.borrow().as_ref() == Some(name);
-        if is_due && may_start && !self.shutting_down.get() && self.stop_reason().is_none() {
-            self.start_member(name);
+        let is_approved = file.started || self.to_start.borrow().as_ref() == Some(name);
+        if !is_due || !is_approved || self.must_stay_stopped() {
+            return Ok(());
+        }
+
+        let check = InitialCheck {
+            has_quorum: self.peers_have_quorum(state, member).await,
+            is_required: requires_initial_check(&state.cluster.spec),
+        };
+        // The agent may have begun to shut down in the meantime.
+        if !self.must_stay_stopped() {
+            self.start_member(name, check);
         }
         Ok(())
     }
 
-    fn start_member(&self, name: &MemberName) {
+    fn must_stay_stopped(&self) -> bool {
+        self.shutting_down.get() || self.stop_reason().is_some()
+    }
+
+    /// Asks the other members themselves, because a host that has just booted knows nothing about them.
+    async fn peers_have_quorum(&self, state: &StoredState, member: &MemberEntry) -> bool {
+        // The start reports unusable certificates.
+        let Ok(credentials) = self.members.credentials() else {
+            return false;
+        };
+        let http = Http::with(credentials);
+
+        let queries = peer_urls(state, member)
+            .into_iter()
+            .map(|url| member_list(&http, url, PEERS_TIMEOUT));
+        let lists: Vec<_> = join_all(queries).await.into_iter().flatten().collect();
+        are_quorum(&lists)
+    }
+
+    fn start_member(&self, name: &MemberName, check: InitialCheck) {
         self.listeners.close();
 
-        let check = InitialCheck {
-            // If an agent leads, most peers are serving.
-            can_run: self.has_live_leader(),
-            is_required: self
-                .replica()
-                .is_some_and(|replica| requires_initial_check(&replica.register.cluster.spec)),
-        };
         match self.members.start(name, check) {
             Ok(()) => info!(member = %name, "started etcd"),
             // The report has the cause. If that is a missing CA file, saving the state again restores the file.
@@ -351,6 +377,28 @@ impl Agent {
         }
         Ok(())
     }
+}
+
+/// Returns one peer URL of each member other than `own`, including the source members of a migration.
+fn peer_urls(state: &StoredState, own: &MemberEntry) -> BTreeSet<String> {
+    let mut urls = BTreeSet::new();
+    for host in &state.hosts {
+        if let Some(member) = state.member_on(host)
+            && member.name != own.name
+        {
+            let endpoint = state.site(&host.spec).endpoint(&member.recipe.transport);
+            urls.insert(member.by_hand.clone().unwrap_or(endpoint.peer_url));
+        }
+    }
+
+    if state.cluster.record.open_join().is_some()
+        && let Some(admission) = &own.admission
+    {
+        let peers = admission.initial_cluster.iter().filter(|peer| peer.name != own.name.0);
+        urls.extend(peers.map(|peer| peer.url.clone()));
+    }
+
+    urls
 }
 
 fn restart_delay(dir: &MemberDir, failures: u32) -> Duration {

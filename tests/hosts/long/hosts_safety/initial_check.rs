@@ -1,0 +1,76 @@
+//! etcd's initial corruption check after a power cut.
+
+use std::process::Command;
+
+use quorate_test::{
+    corruption::WRITTEN,
+    hosts::{Hosts, MEMBERS},
+};
+
+#[test]
+fn a_member_that_a_power_cut_has_damaged_never_serves() {
+    let hosts = Hosts::prepare(3);
+    hosts.up("size: 3, tls: {}", 3);
+    let damaged = hosts.member_on(3);
+    let database = format!("{MEMBERS}/{}/data/member/snap/db", damaged.name);
+
+    // Once the later value is in the file, etcd no longer replays the first from its log.
+    for (key, value) in [("truth", WRITTEN), ("later", "a-later-value")] {
+        hosts.etcdctl(&["put", key, value]);
+        hosts.wait_on(3, &format!("grep -q {value} {database}"));
+    }
+    assert_eq!(read_locally(&hosts, &damaged.client_url), WRITTEN);
+
+    hosts.sh(
+        3,
+        &format!(
+            "kill -STOP $(pgrep -ox etcd)
+             for at in $(grep -abo {WRITTEN} {database} | cut -d: -f1); do
+               printf wrong | dd of={database} bs=1 seek=$at conv=notrunc
+             done
+             grep -q wrong{} {database}",
+            &WRITTEN[5..]
+        ),
+    );
+    hosts.switch("off", &[3]);
+    hosts.switch("on", &[3]);
+
+    hosts.wait("the damaged member is replaced", |status| {
+        let value = read_locally(&hosts, &damaged.client_url);
+        assert!(value.is_empty() || value == WRITTEN, "the member has served {value}");
+        status.is("Ready") && status.members.iter().all(|member| member.name != damaged.name)
+    });
+    hosts.sh(3, &format!("grep -q 'checkInitialHashKV failed' {MEMBERS}/.removed/{}/etcd.log", damaged.name));
+}
+
+#[test]
+fn members_that_the_quorum_needs_start_unchecked() {
+    let hosts = Hosts::prepare(3);
+    hosts.up("size: 3, etcd: {initialCorruptionCheck: true}", 3);
+    let members = hosts.wait_healthy();
+    let checks = |host| {
+        hosts.sh(host, &format!("grep 'starting initial corruption check' {MEMBERS}/*/etcd.log | wc -l"))
+    };
+    let before = [1, 2, 3].map(checks);
+
+    hosts.switch("off", &[1, 2, 3]);
+    hosts.switch("on", &[1, 2]);
+    hosts.wait_for_message("cannot reach the agent on host3");
+    hosts.etcdctl(&["put", "key", "written"]);
+    assert_eq!([1, 2].map(checks), before[..2]);
+
+    hosts.switch("on", &[3]);
+    assert_eq!(hosts.wait_healthy(), members);
+    assert_ne!(checks(3), before[2]);
+}
+
+/// Returns the member's own copy of the value, or nothing if the member does not serve.
+fn read_locally(hosts: &Hosts, client_url: &str) -> String {
+    let output = Command::new(hosts.binary.path.with_file_name("etcdctl"))
+        .current_dir(hosts.dir().join("tls"))
+        .args(["--cacert=ca.crt", "--cert=client.crt", "--key=client.key", "--endpoints", client_url])
+        .args(["get", "truth", "--consistency=s", "--print-value-only"])
+        .output()
+        .unwrap();
+    String::from_utf8_lossy(&output.stdout).trim().to_owned()
+}
