@@ -100,7 +100,9 @@ impl<P: Platform> Engine<P> {
     /// # Errors
     /// Fails if the step was rejected or its response was lost.
     pub async fn carry_out(&mut self, world: &World, step: &Step) -> Result<(), StepError> {
-        engine::compat::execute(&mut self.0, world.into(), step).await
+        let world = quorate_plan::World::from(world);
+        let user_passwords = self.0.platform().user_passwords(&world.desired);
+        engine::compat::execute(&mut self.0, world, user_passwords, step).await
     }
 
     /// Counts a failed reconcile pass and returns a status that reports the failure.

@@ -1,14 +1,14 @@
 //! The released `Platform` trait, and its conversions from and to the current trait.
 
-use std::{error::Error, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, error::Error, sync::Arc, time::Duration};
 
 use quorate_engine::{self as engine, compat::Observed};
 use quorate_hosts::{local::ProcessPlatform, supervisor::ProcessError};
 use quorate_kubernetes::platform::cluster::KubernetesPlatform;
 use quorate_pki::Password;
 use quorate_plan::{
-    Admission, Blocker, ClusterId, MemberConfig, MemberName, MemberTemplate, Side, Transport,
-    auth::AuthStore,
+    Admission, Blocker, ClusterId, Desired, MemberConfig, MemberName, MemberTemplate, Side, Transport,
+    auth::{AuthStore, Permission},
     compat::{self, Step, World},
     join::Join,
     restore::{Refusal, Withdrawal},
@@ -131,6 +131,17 @@ pub trait Platform {
 /// Implements the current trait with the released one.
 pub(super) struct Adapter<P>(pub P);
 
+impl<P: Platform> Adapter<P> {
+    /// Asks the released platform for the password of each user that has `spec.password`.
+    pub fn user_passwords(&self, desired: &Desired) -> BTreeMap<String, Password> {
+        let users = desired.users.iter().flatten();
+        users
+            .filter(|(_, permissions)| permissions.iter().any(Permission::is_password_mark))
+            .filter_map(|(user, _)| Some((user.clone(), self.0.user_password(user)?)))
+            .collect()
+    }
+}
+
 impl<P: Platform> engine::Platform for Adapter<P> {
     type Error = P::Error;
 
@@ -170,6 +181,7 @@ impl<P: Platform> engine::Platform for Adapter<P> {
     async fn observe(&self) -> Result<engine::Observed, Self::Error> {
         let mut observed = engine::Observed::from(&self.0.observe().await?);
         observed.desired.rotation_window = self.0.rotation_window();
+        observed.user_passwords = self.user_passwords(&observed.desired);
 
         // A released platform withdraws such a request itself.
         if let Some(successor) = &mut observed.successor
@@ -179,10 +191,6 @@ impl<P: Platform> engine::Platform for Adapter<P> {
             member.blocker = None;
         }
         Ok(observed)
-    }
-
-    fn user_password(&self, user: &str) -> Option<Password> {
-        self.0.user_password(user)
     }
 
     async fn confirm(&self, step: &quorate_plan::Step) -> Result<(), Self::Error> {
@@ -209,7 +217,7 @@ impl<P: Platform> engine::Platform for Adapter<P> {
 }
 
 macro_rules! implement_released {
-    ($Platform:ty, $ensure:path, $adopt:path, $rotation_window:path) => {
+    ($Platform:ty, $ensure:path, $adopt:path, $rotation_window:path, $user_password:path) => {
         impl Platform for $Platform {
             type Error = <Self as engine::Platform>::Error;
 
@@ -260,7 +268,7 @@ macro_rules! implement_released {
             }
 
             fn user_password(&self, user: &str) -> Option<Password> {
-                engine::Platform::user_password(self, user)
+                $user_password(self, user)
             }
 
             async fn refuse_restore(&self, refusal: &Refusal) -> Result<(), Self::Error> {
@@ -285,13 +293,15 @@ implement_released!(
     ProcessPlatform,
     engine::Platform::ensure,
     adopt_locally,
-    quorate_hosts::compat::rotation_window
+    quorate_hosts::compat::rotation_window,
+    quorate_hosts::compat::user_password
 );
 implement_released!(
     KubernetesPlatform,
     quorate_kubernetes::compat::ensure,
     quorate_kubernetes::compat::adopt,
-    quorate_kubernetes::compat::rotation_window
+    quorate_kubernetes::compat::rotation_window,
+    quorate_kubernetes::compat::user_password
 );
 
 /// Always fails, because local mode has no orphaned volumes.

@@ -140,9 +140,10 @@ pub(super) async fn run_step<P: Platform>(
         }
         Step::Auth(change) => {
             let admin = clients.password();
-            let password = password_for(platform, world, admin.as_ref(), change).map_err(|user| {
-                StepError::Platform(format!("the password of user {user} has just changed").into())
-            })?;
+            let password =
+                password_for(&auth.user_passwords, world, admin.as_ref(), change).map_err(|user| {
+                    StepError::Platform(format!("the password of user {user} has just changed").into())
+                })?;
 
             let client = client_for(clients, world, None)?;
             return accept_done(auth.change(client, change, admin, password).await);

@@ -1,7 +1,7 @@
 //! A cache of etcd's auth store. Every read of the store appends to the members' raft logs, so the store of
 //! an idle cluster is not read again.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use jiff::Timestamp;
 use quorate_etcd::{Failure, MemberClient};
@@ -16,7 +16,6 @@ use tracing::debug;
 use super::{
     logins::LoginChecks,
     observe::{Clients, preferred_client},
-    platform::Platform,
 };
 
 /// How long the store counts as unknown after a failed call, so that the rules after `users` can run.
@@ -35,6 +34,8 @@ pub(super) struct AuthCache {
     cached: Option<CachedStore>,
     failed_at: Option<Instant>,
     logins: LoginChecks,
+    /// See [`Observed::user_passwords`](crate::Observed::user_passwords).
+    pub user_passwords: BTreeMap<String, Password>,
 }
 
 struct CachedStore {
@@ -113,7 +114,7 @@ impl AuthCache {
     }
 
     /// Adds the managed users that cannot log in with their published password to the observed state.
-    pub async fn check_logins(&mut self, world: &mut World, clients: &Clients, platform: &impl Platform) {
+    pub async fn check_logins(&mut self, world: &mut World, clients: &Clients) {
         let Some(store) = world.auth.as_deref().filter(|store| store.enabled) else {
             return;
         };
@@ -127,7 +128,7 @@ impl AuthCache {
         let users = users_with_login(world, store);
         world.rejected_logins = self
             .logins
-            .run(client, users, |user| published_password(platform, world, &admin, user))
+            .run(client, users, |user| published_password(&self.user_passwords, world, &admin, user))
             .await;
     }
 
@@ -188,13 +189,13 @@ fn users_with_login<'w>(world: &'w World, store: &AuthStore) -> Vec<&'w str> {
 
 /// Returns the user's `spec.password` or else its derived password, and `None` if the password has just changed.
 fn published_password(
-    platform: &impl Platform,
+    user_passwords: &BTreeMap<String, Password>,
     world: &World,
     admin: &Password,
     user: &str,
 ) -> Option<Password> {
     let change = AuthChange::UserAddWithPassword(user.into());
-    let spec_password = password_for(platform, world, Some(admin), &change).ok()?;
+    let spec_password = password_for(user_passwords, world, Some(admin), &change).ok()?;
     Some(spec_password.unwrap_or_else(|| admin.of_user(user)))
 }
 
@@ -203,7 +204,7 @@ fn published_password(
 /// # Errors
 /// Returns the user if the password differs from the one that the change was planned for.
 pub(super) fn password_for(
-    platform: &impl Platform,
+    user_passwords: &BTreeMap<String, Password>,
     world: &World,
     admin: Option<&Password>,
     change: &AuthChange,
@@ -216,10 +217,10 @@ pub(super) fn password_for(
         return Ok(None);
     };
 
-    if let Some(password) = platform.user_password(user)
-        && admin.is_some_and(|admin| admin.mark(user, &password) == *mark)
+    if let Some(password) = user_passwords.get(user)
+        && admin.is_some_and(|admin| admin.mark(user, password) == *mark)
     {
-        return Ok(Some(password));
+        return Ok(Some(password.clone()));
     }
     Err(user.clone())
 }

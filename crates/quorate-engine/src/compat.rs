@@ -8,6 +8,7 @@ use std::{
 };
 
 use quorate_etcd::{Credentials, Endpoint};
+use quorate_pki::Password;
 use quorate_plan::{
     MemberName, PeerDomain, Record, Sides, Snapshot,
     backups::Backups,
@@ -46,6 +47,10 @@ quorate_plan::released! {
     to_current(observed) {
         configurations: Default::default(),
         lacks_service: false,
+        backlog: None,
+        optional_failures: Vec::new(),
+        replaced_exposed_members: false,
+        user_passwords: BTreeMap::new(),
         plaintext_volumes: observed.orphaned_volumes.iter().cloned().collect(),
         platform: platform(observed.domain.as_ref(), &observed.hosts),
         desired: (&observed.desired).into(),
@@ -101,14 +106,17 @@ impl From<&crate::Pass> for Pass {
 }
 
 /// Runs a released step. A released decision has no step that reconnects a follower, so that follows a deferral at once.
+/// `world` may not come from this engine, so `user_passwords` has the passwords of its users.
 ///
 /// # Errors
 /// Returns the error of `step`.
 pub async fn execute<P: crate::Platform>(
     engine: &mut crate::Engine<P>,
     mut world: quorate_plan::World,
+    user_passwords: BTreeMap<String, Password>,
     step: &Step,
 ) -> Result<(), crate::StepError> {
+    engine.auth.user_passwords = user_passwords;
     let Err(error) = engine.execute(&world, &step.into()).await else {
         return Ok(());
     };

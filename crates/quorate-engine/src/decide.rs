@@ -1,7 +1,10 @@
 //! The stages of a reconcile pass up to the planner's decision.
 
 use jiff::Timestamp;
-use quorate_plan::{Decision, MemberName, ProblemKind, Ruling, World, auth::MAX_PASSWORD_BYTES};
+use quorate_plan::{
+    Decision, MemberName, ProblemKind, Ruling, World, auth::MAX_PASSWORD_BYTES, backlog::Backlog,
+    status::OptionalPart,
+};
 
 use super::{Engine, Platform, maintenance::Maintenance, observe_world, trials::Trials};
 
@@ -12,6 +15,8 @@ pub(super) struct Observation {
     pub generation: Option<i64>,
     /// The members whose first start is not recorded yet.
     pub first_starts: Vec<MemberName>,
+    pub backlog: Option<Backlog>,
+    pub optional_failures: Vec<(OptionalPart, String)>,
     trusts_kubelet: bool,
 }
 
@@ -97,6 +102,10 @@ impl<P: Platform> Engine<P> {
 
         let generation = observed.generation;
         let first_starts = std::mem::take(&mut observed.first_starts);
+        let backlog = observed.backlog;
+        let optional_failures = std::mem::take(&mut observed.optional_failures);
+        let replaced_exposed_members = observed.replaced_exposed_members;
+        self.auth.user_passwords = std::mem::take(&mut observed.user_passwords);
 
         if self.clients.is_other_cluster(observed.record.cluster_id) {
             // A restore has replaced the data, so the findings about the previous data no longer apply.
@@ -114,8 +123,10 @@ impl<P: Platform> Engine<P> {
 
         self.maintenance.observe(&mut world, &self.clients).await;
         self.auth.observe(&mut world, &self.clients).await;
-        Box::pin(self.auth.check_logins(&mut world, &self.clients, &self.platform)).await;
-        self.server_only.apply(&mut world, &self.clients, &self.platform).await;
+        Box::pin(self.auth.check_logins(&mut world, &self.clients)).await;
+        self.server_only
+            .apply(&mut world, &self.clients, replaced_exposed_members)
+            .await;
 
         if self.generation != generation {
             self.generation = generation;
@@ -128,7 +139,14 @@ impl<P: Platform> Engine<P> {
         Box::pin(self.links.observe(&mut world, &self.clients)).await;
         world.is_comparing = self.comparing.is_some();
 
-        Ok(Observation { world, generation, first_starts, trusts_kubelet: trust_kubelet })
+        Ok(Observation {
+            world,
+            generation,
+            first_starts,
+            backlog,
+            optional_failures,
+            trusts_kubelet: trust_kubelet,
+        })
     }
 
     fn check_password_length(&self, world: &mut World) {

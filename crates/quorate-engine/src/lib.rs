@@ -23,6 +23,7 @@
 //! #   domain: None, hosts: Vec::new(), credentials: Default::default(), endpoints: Default::default(),
 //! #   ready_by_kubelet: Default::default(), first_starts: Vec::new(), user_cas: Default::default(),
 //! #   configurations: Default::default(), plaintext_volumes: Default::default(), lacks_service: false,
+//! #   backlog: None, optional_failures: Vec::new(), replaced_exposed_members: false, user_passwords: Default::default(),
 //! };
 //! let world = observe_world(observed, &mut Clients::new(Default::default()), Policy::default(), None).await;
 //! assert!(!decide(&world, jiff::Timestamp::now()).steps().is_empty());
@@ -253,7 +254,7 @@ impl<P: Platform> Engine<P> {
     async fn pass_in_span(&mut self) -> Result<Pass, P::Error> {
         let started = Instant::now();
         let (observation, now, ruling) = self.ensure_and_decide().await?;
-        let Observation { mut world, generation, first_starts, .. } = observation;
+        let Observation { mut world, generation, first_starts, backlog, optional_failures, .. } = observation;
 
         self.record_starts(&first_starts).await;
         Box::pin(self.configurations.store(&self.platform)).await;
@@ -265,7 +266,7 @@ impl<P: Platform> Engine<P> {
         let shown = decision_for_status(&ruling.decision, &outcomes, idle_time);
         let previous = self.status();
         let mut released = plan::status::describe(&world, &shown, generation, previous, now);
-        plan::status::add_failures(&mut released, &self.platform.optional_failures(), previous, now);
+        plan::status::add_failures(&mut released, &optional_failures, previous, now);
         let mut status = Status { released, added: AddedStatus::new(&world, &ruling, now) };
 
         self.route(&world, &status).await?;
@@ -274,7 +275,7 @@ impl<P: Platform> Engine<P> {
         }
 
         self.metrics.record(started.elapsed(), &desired_in_effect(&world), &status);
-        self.metrics.record_backlog(self.platform.backlog());
+        self.metrics.record_backlog(backlog);
 
         self.platform.complete_status(&world, &mut status.added).await;
         let visible = match &self.published {

@@ -59,8 +59,15 @@ pub struct Observed {
     pub successor: Option<Successor>,
     /// The state of the backups, or `None` if the platform does not know it yet.
     pub backups: Option<Backups>,
+    /// The backlog of the change log, for the metrics.
+    pub backlog: Option<Backlog>,
+    /// The current failures of optional parts, each with its message.
+    pub optional_failures: Vec<(OptionalPart, String)>,
     /// A description of the restored data, if the cluster was restored.
     pub restored: Option<String>,
+    /// Whether that restore replaced members that were all [exposed](quorate_plan::server_only::is_exposed). The
+    /// restored cluster then gets `serverOnly` back.
+    pub replaced_exposed_members: bool,
     /// The domain that gives a member its addresses before the member is created. `None` if addresses are
     /// assigned at creation.
     pub domain: Option<PeerDomain>,
@@ -68,6 +75,8 @@ pub struct Observed {
     pub hosts: Vec<Host>,
     /// The credentials for connecting to the members.
     pub credentials: Credentials,
+    /// The known passwords of the users that have `spec.password`.
+    pub user_passwords: BTreeMap<String, Password>,
     /// The URLs of each member.
     pub endpoints: BTreeMap<MemberName, Endpoint>,
     /// The members that the platform already knows to be ready. On Kubernetes, the kubelet polls `/readyz`.
@@ -94,15 +103,6 @@ pub trait Platform {
     }
     /// Reads the state of the cluster without changing it.
     fn observe(&self) -> impl Future<Output = Result<Observed, Self::Error>>;
-    /// Returns the password of a user that has `spec.password`.
-    fn user_password(&self, _user: &str) -> Option<Password> {
-        None
-    }
-    /// Returns whether the last restore replaced members that were all
-    /// [exposed](quorate_plan::server_only::is_exposed). The restored cluster then gets `serverOnly` back.
-    fn replaced_exposed_members(&self) -> bool {
-        false
-    }
     /// Records the first start of members. From then on, an empty volume means that data was lost.
     fn record_starts(&self, members: &[MemberName]) -> impl Future<Output = Result<(), Self::Error>>;
     /// Stores the record where it survives the reconciler and the quorum. By default, only the reconciler remembers it.
@@ -224,14 +224,6 @@ pub trait Platform {
     /// while the cluster cannot be observed, so that restarts do not leave clients without members.
     fn keep_serving(&self, _voters: &[MemberName]) -> impl Future<Output = Result<(), Self::Error>> {
         async { Ok(()) }
-    }
-    /// Returns the current failures of optional parts, each with its message.
-    fn optional_failures(&self) -> Vec<(OptionalPart, String)> {
-        Vec::new()
-    }
-    /// Returns the backlog of the change log, for the metrics.
-    fn backlog(&self) -> Option<Backlog> {
-        None
     }
     /// Issues certificates to the desired users that exist in etcd. A failure must not block the
     /// reconciliation of members.

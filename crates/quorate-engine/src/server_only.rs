@@ -2,10 +2,7 @@
 
 use quorate_plan::{ClusterId, ProblemKind, World, auth::ADMIN, passwords, security, server_only};
 
-use super::{
-    observe::{Clients, preferred_client},
-    platform::Platform,
-};
+use super::observe::{Clients, preferred_client};
 
 /// Defers `serverOnly` until it is safe.
 #[derive(Default)]
@@ -18,13 +15,13 @@ pub(super) struct ServerOnlyGate {
 impl ServerOnlyGate {
     /// Removes `serverOnly` from the desired state unless the etcd version is safe, authentication is enabled and the
     /// admin password works. Otherwise the first updated member would admit everyone, or lock out the operator.
-    pub async fn apply(&mut self, world: &mut World, clients: &Clients, platform: &impl Platform) {
+    pub async fn apply(&mut self, world: &mut World, clients: &Clients, replaced_exposed_members: bool) {
         if !world.desired.server_only {
             self.exposed = None;
             return;
         }
 
-        self.restrict_by_version(world, platform);
+        self.restrict_by_version(world, replaced_exposed_members);
         if !world.desired.server_only || security::has_begun_server_only(world) {
             return;
         }
@@ -43,7 +40,7 @@ impl ServerOnlyGate {
     }
 
     /// Applies [`server_only::restrict`], unless the cluster is exposed already or was restored from an exposed one.
-    fn restrict_by_version(&mut self, world: &mut World, platform: &impl Platform) {
+    fn restrict_by_version(&mut self, world: &mut World, replaced_exposed_members: bool) {
         let is_exposed = server_only::is_cluster_exposed(world);
         if is_exposed == Some(true) {
             self.exposed = world.record.cluster_id;
@@ -52,7 +49,7 @@ impl ServerOnlyGate {
 
         // A restore replaces the data, and must not lock out the clients that the cluster had.
         let is_on = is_exposed.is_some() && world.incarnations.iter().all(|member| member.server_only);
-        if !is_on && self.has_replaced_exposed_cluster(world, platform) {
+        if !is_on && self.has_replaced_exposed_cluster(world, replaced_exposed_members) {
             return;
         }
 
@@ -62,8 +59,8 @@ impl ServerOnlyGate {
         server_only::restrict(world);
     }
 
-    fn has_replaced_exposed_cluster(&self, world: &World, platform: &impl Platform) -> bool {
+    fn has_replaced_exposed_cluster(&self, world: &World, replaced_exposed_members: bool) -> bool {
         let was_other_cluster_exposed = self.exposed.is_some_and(|id| Some(id) != world.record.cluster_id);
-        was_other_cluster_exposed || (world.restored.is_some() && platform.replaced_exposed_members())
+        was_other_cluster_exposed || (world.restored.is_some() && replaced_exposed_members)
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quorate_engine::compat::{Observed, unnamed::Observed as UnnamedObserved};
 use quorate_join::Access;
-use quorate_pki::Authorities;
+use quorate_pki::{Authorities, Password};
 use quorate_plan::{
     Side,
     compat::{World, unnamed::World as UnnamedWorld},
@@ -94,4 +94,9 @@ impl ProcessPlatform {
 /// Returns `spec.tls.rotationWindow`, for the released `Platform` trait.
 pub fn rotation_window(platform: &ProcessPlatform) -> Option<Duration> {
     local::probe(platform).ok()?.desired.rotation_window
+}
+
+/// Returns a user's password as of the last observation, for the released `Platform` trait.
+pub fn user_password(platform: &ProcessPlatform, user: &str) -> Option<Password> {
+    platform.user_passwords.lock().get(user).cloned()
 }

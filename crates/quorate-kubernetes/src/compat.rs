@@ -8,6 +8,7 @@ use std::{sync::Arc, time::Duration};
 
 use quorate_api::{DataRequest, EtcdBackup, EtcdBackupStatus, EtcdCluster, EtcdMember, EtcdUserStatus, Tls};
 use quorate_engine::Platform;
+use quorate_pki::Password;
 use quorate_plan::{
     MissingRole,
     restore::Withdrawal,
@@ -71,6 +72,11 @@ impl WorkQueue {
 /// Returns `spec.tls.rotationWindow`, for the released `Platform` trait.
 pub fn rotation_window(platform: &KubernetesPlatform) -> Option<Duration> {
     Tls::rotation_window(platform.objects.cluster().ok()?.spec.tls.as_ref())
+}
+
+/// Returns a user's password as of the last observation, for the released `Platform` trait.
+pub fn user_password(platform: &KubernetesPlatform, user: &str) -> Option<Password> {
+    platform.user_passwords.lock().get(user).cloned()
 }
 
 /// The released `Platform::ensure`. The released trait cannot withdraw a restore that a guard has refused, report

@@ -89,6 +89,10 @@ pub(super) fn observed(
         endpoints: BTreeMap::new(),
         ready_by_kubelet: BTreeSet::new(),
         first_starts: Vec::new(),
+        backlog: None,
+        optional_failures: optional_failures(stored_state, reports),
+        replaced_exposed_members: stored_state.extras.replaced_exposed_members,
+        user_passwords: stored_state.logins().passwords(replica.password.as_ref()),
     };
     observed.desired.report(ProblemKind::Warning, zone_warning(&observed.hosts));
 
@@ -175,10 +179,7 @@ fn add_snapshots_and_certificates(
 }
 
 /// Returns the failures of optional parts in the hosts' reports, each with the name of its host.
-pub(super) fn optional_failures(
-    state: &StoredState,
-    responses: &[ReportResult],
-) -> Vec<(OptionalPart, String)> {
+fn optional_failures(state: &StoredState, responses: &[ReportResult]) -> Vec<(OptionalPart, String)> {
     let mut failures = Vec::new();
     for (host, response) in state.hosts.iter().zip(responses) {
         let Ok((report, _)) = response else {

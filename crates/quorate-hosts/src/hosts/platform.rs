@@ -21,12 +21,11 @@ use quorate_pki::{Authorities, Entries};
 use quorate_plan::{
     Admission, Change, ClusterId, Incarnation, MemberName, MemberTemplate, Side, Step, TrialError, World,
     auth::AuthStore,
-    backlog::Backlog,
     backups::{Recording, StoreCheck},
     configuration::{ConfigurationRecord, MemberConfig},
     hosts::{self, Host},
     join::Join,
-    status::{MAX_AGE, OptionalPart, Status, unobserved, with_age},
+    status::{MAX_AGE, Status, unobserved, with_age},
     transport::AuthorityId,
     version::Minor,
 };
@@ -70,8 +69,6 @@ pub(super) struct HostsPlatform {
     observed_hosts: RefCell<Vec<Host>>,
     /// The members from the last observation.
     observed_members: RefCell<Vec<Incarnation>>,
-    /// The failures of optional parts that the hosts reported in the last observation.
-    failures: RefCell<Vec<(OptionalPart, String)>>,
     user_files: RefCell<Option<UserFiles>>,
     fenced: Cell<bool>,
     /// Whether this leader has made sure that etcd has the current admin password.
@@ -104,7 +101,6 @@ impl HostsPlatform {
             credentials: OperatorCredentials::default(),
             observed_hosts: RefCell::default(),
             observed_members: RefCell::default(),
-            failures: RefCell::default(),
             user_files: RefCell::default(),
             fenced: Cell::default(),
             checked_password: Cell::default(),
@@ -347,23 +343,11 @@ impl Platform for &HostsPlatform {
         let mut backups = observed.backups.take().unwrap_or_default();
         backups.recording.clone_from(&self.recording.lock());
         observed.backups = Some(backups.checked(observed.record.cluster_id, self.check.lock().as_ref()));
+        observed.backlog = self.backlog.backlog();
 
-        self.failures.replace(observe::optional_failures(&replica.register, &reports));
         self.observed_hosts.replace(observed.hosts.clone());
         self.observed_members.replace(observed.incarnations.clone());
         Ok(observed)
-    }
-
-    fn backlog(&self) -> Option<Backlog> {
-        self.backlog.backlog()
-    }
-
-    fn optional_failures(&self) -> Vec<(OptionalPart, String)> {
-        self.failures.borrow().clone()
-    }
-
-    fn replaced_exposed_members(&self) -> bool {
-        self.replica().register.extras.replaced_exposed_members
     }
 
     /// Also records the template that each member runs with, because a leader may have stopped between
@@ -557,11 +541,6 @@ impl Platform for &HostsPlatform {
     /// Does nothing. Clients connect to members by host address, and the status lists the endpoints to use.
     async fn serve(&self, _: &[MemberName], _: &[MemberName]) -> Result<()> {
         Ok(())
-    }
-
-    fn user_password(&self, user: &str) -> Option<Password> {
-        let replica = self.replica();
-        replica.register.logins().password(user, replica.password.as_ref())
     }
 
     /// The next pass stores the users in the cluster state, and the agents then write the files.

@@ -18,7 +18,7 @@ pub mod restore;
 pub mod setup;
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     fs,
     sync::{
         Arc,
@@ -37,11 +37,10 @@ use quorate_plan::{
     Admission, Change, ClusterId, Incarnation, MemberName, PlatformKind, Policy, Record, Side, Step,
     TrialError, World,
     auth::AuthStore,
-    backlog::Backlog,
     backups::{Backups, Recording, StoreCheck},
     configuration::{self, ConfigurationRecord, MemberConfig},
     join::Join,
-    status::{OptionalPart, Status},
+    status::Status,
     transport::{AuthorityId, Listen},
     version::Minor,
 };
@@ -80,6 +79,8 @@ pub struct ProcessPlatform {
     /// Whether the manifest stopped the backups at the last observation.
     pub(crate) stops_backups: AtomicBool,
     failures: Failures,
+    /// The users' passwords at the last observation, for the released `Platform` trait.
+    pub(crate) user_passwords: Mutex<BTreeMap<String, Password>>,
 }
 
 impl ProcessPlatform {
@@ -98,6 +99,7 @@ impl ProcessPlatform {
             backlog: BacklogMeter::default(),
             stops_backups: AtomicBool::default(),
             failures: Failures::default(),
+            user_passwords: Mutex::default(),
         }
     }
 
@@ -187,6 +189,12 @@ impl ProcessPlatform {
         let backups = Backups { newest, failure, recording: self.recording.lock().clone() };
         let backups = backups.checked(record.record.cluster_id, self.check.lock().as_ref());
 
+        let user_passwords = self.read_user_passwords().unwrap_or_default();
+        self.user_passwords.lock().clone_from(&user_passwords);
+        let replaced_exposed_members = record.restored.is_some()
+            && desired.server_only
+            && restore::replaced_exposed_members(&self.dir).unwrap_or_default();
+
         Ok(Observed {
             cluster: record.name,
             uid: record.uid,
@@ -211,7 +219,18 @@ impl ProcessPlatform {
             endpoints,
             ready_by_kubelet: BTreeSet::new(),
             first_starts: Vec::new(),
+            backlog: self.backlog.backlog(),
+            optional_failures: self.failures.all(),
+            replaced_exposed_members,
+            user_passwords,
         })
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "a user without a known password stays unchanged")]
+    fn read_user_passwords(&self) -> Option<BTreeMap<String, Password>> {
+        let logins = Logins::read(&self.dir).ok()?;
+        let admin = tls::read_password(&self.dir).ok()?;
+        Some(logins.passwords(admin.as_ref()))
     }
 }
 
@@ -263,25 +282,6 @@ impl Platform for ProcessPlatform {
         let record = self.record_file()?;
         let accepted = manifest::accept(&self.dir, &record, &self.parse_cache);
         self.observe_with(record, accepted)
-    }
-
-    fn backlog(&self) -> Option<Backlog> {
-        self.backlog.backlog()
-    }
-
-    fn optional_failures(&self) -> Vec<(OptionalPart, String)> {
-        self.failures.all()
-    }
-
-    fn replaced_exposed_members(&self) -> bool {
-        restore::replaced_exposed_members(&self.dir).unwrap_or_default()
-    }
-
-    #[expect(clippy::disallowed_methods, reason = "a user without a known password stays unchanged")]
-    fn user_password(&self, user: &str) -> Option<Password> {
-        let logins = Logins::read(&self.dir).ok()?;
-        let admin = tls::read_password(&self.dir).ok()?;
-        logins.password(user, admin.as_ref())
     }
 
     /// Does nothing, because `member.yaml` is updated before the first start.

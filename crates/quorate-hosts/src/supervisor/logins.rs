@@ -166,6 +166,14 @@ impl Logins {
         }
     }
 
+    /// Returns the [password](Self::password) of each user for which it is known.
+    pub(crate) fn passwords(&self, admin: Option<&Password>) -> BTreeMap<String, Password> {
+        self.0
+            .keys()
+            .filter_map(|user| Some((user.clone(), self.password(user, admin)?)))
+            .collect()
+    }
+
     /// Encrypts the own passwords with a `new` admin password.
     pub(crate) fn reseal(&mut self, old: &Password, new: &Password) {
         for (user, login) in &mut self.0 {

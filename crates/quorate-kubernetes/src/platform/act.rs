@@ -8,12 +8,10 @@ use quorate_api::{EtcdCluster, EtcdMember, EtcdMemberSpec, Storage};
 use quorate_engine::{Observed, Platform};
 use quorate_etcd::{IdleStream, MemberClient};
 use quorate_member::guard::protocol::Phase;
-use quorate_pki::Password;
 use quorate_plan::{
     Admission, Change, ClusterId, ConfigurationRecord, Incarnation, MemberConfig, MemberName, Side, Step,
     TrialError, World,
     auth::AuthStore,
-    backlog::Backlog,
     join::Join,
     restore::Withdrawal,
     security,
@@ -39,7 +37,7 @@ use crate::{
     cache::{
         cached::MemberView,
         partial_types::{PersistentVolumeClaim, Pod},
-        store::{Identity, Key},
+        store::Identity,
     },
     error::{GuardError, KubernetesError},
     labels, render,
@@ -232,18 +230,6 @@ impl Platform for KubernetesPlatform {
             })?),
             result => Ok(result?),
         }
-    }
-
-    fn backlog(&self) -> Option<Backlog> {
-        self.shared
-            .backlogs
-            .lock()
-            .get(&Key::new(&self.objects.namespace, &self.objects.name))
-            .copied()
-    }
-
-    fn user_password(&self, user: &str) -> Option<Password> {
-        self.user_passwords.lock().get(user).cloned()
     }
 
     async fn drain(&self, name: &MemberName, draining: bool) -> Result<(), KubernetesError> {

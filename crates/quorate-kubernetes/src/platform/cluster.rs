@@ -182,7 +182,7 @@ pub struct KubernetesPlatform {
     /// The progress of reading how far the backups reach, before PVCs are adopted.
     pub(super) backup_revision: Mutex<Option<Box<RevisionFetch>>>,
     /// The passwords of the users that have `spec.password`, as of the last observation.
-    pub(super) user_passwords: Mutex<BTreeMap<String, Password>>,
+    pub(crate) user_passwords: Mutex<BTreeMap<String, Password>>,
     /// The UID of a Pod whose guard is too old to take a snapshot while authentication is enabled.
     pub(super) old_guard: Mutex<Option<String>>,
     pub(super) in_place: InPlaceUpdates,

@@ -126,6 +126,9 @@ impl KubernetesPlatform {
         }
 
         incarnations.sort_by(|a, b| (a.created, &a.name).cmp(&(b.created, &b.name)));
+        let key = Key::new(&self.objects.namespace, &self.objects.name);
+        let backlog = self.shared.backlogs.lock().get(&key).copied();
+
         Ok(Observed {
             cluster: self.objects.name.clone(),
             uid: self.objects.uid.clone(),
@@ -154,6 +157,10 @@ impl KubernetesPlatform {
             endpoints,
             ready_by_kubelet,
             first_starts,
+            backlog,
+            optional_failures: Vec::new(),
+            replaced_exposed_members: false,
+            user_passwords: self.user_passwords.lock().clone(),
         })
     }
 
