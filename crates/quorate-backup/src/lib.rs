@@ -24,6 +24,7 @@ mod confirm;
 mod continuity;
 pub mod credentials_pod;
 mod dry_run;
+pub mod due;
 mod encoding;
 mod extra;
 mod find;

@@ -10,6 +10,7 @@ use std::{sync::Arc, time::Duration};
 use quorate_api::{BackupStore, EtcdBackupSpec, validate};
 use quorate_backup::{
     CheckRequest, Checked, EtcdBinaries, Job, LiveCluster, OnProgress, Outcome, Periods, announce_and_check,
+    due::is_downgrading,
     layout::Owner,
     run_job,
     store::{Store, environment, try_access},
@@ -156,17 +157,21 @@ async fn is_elsewhere(cluster: &impl ClusterAccess, store: &BackupStore) -> bool
 /// store is part of the result.
 pub async fn check(cluster: &impl ClusterAccess, store: &BackupStore) -> Result<StoreCheck, HostsError> {
     cluster.check_store(store).await?;
-    Ok(check_for_repair(cluster, store).await?.status)
+    let (checked, _) = check_for_repair(cluster, store).await?;
+    Ok(checked.status)
 }
 
-/// Like [`check`]. Calls for no backup until a downgrade has reached all members.
-async fn check_for_repair(cluster: &impl ClusterAccess, store: &BackupStore) -> Result<Checked, HostsError> {
+/// Like [`check`]. Also returns whether a downgrade is in progress.
+async fn check_for_repair(
+    cluster: &impl ClusterAccess,
+    store: &BackupStore,
+) -> Result<(Checked, bool), HostsError> {
     let observed = cluster.observed().await?;
     let expected = observed.backups.and_then(|backups| backups.newest).map(|newest| newest.place);
     let record = cluster.read_stored_record().await?;
     let version = validate::check(&record.name, &record.spec).ok().map(|desired| desired.version);
 
-    let mut checked = match (open(store).await, record.record.cluster_id) {
+    let checked = match (open(store).await, record.record.cluster_id) {
         (Ok(store), Some(cluster_id)) => {
             let request = CheckRequest { cluster_id, provenance: record.provenance(), version, expected };
             announce_and_check(&store, &Owner::named(&observed.cluster), &request).await
@@ -175,17 +180,8 @@ async fn check_for_repair(cluster: &impl ClusterAccess, store: &BackupStore) -> 
         (Err(error), _) => StoreCheck::failed(expected, &error).into(),
     };
 
-    let is_downgrading = version.is_some_and(|version| {
-        observed
-            .incarnations
-            .iter()
-            .any(|member| member.version.minor() > version.minor())
-    });
-    if is_downgrading {
-        checked.needs_backup = false;
-    }
-
-    Ok(checked)
+    let versions = observed.incarnations.iter().map(|member| member.version);
+    Ok((checked, is_downgrading(version, versions)))
 }
 
 /// Checks that this process can write the backups of the cluster `name` to a store.

@@ -11,15 +11,14 @@ use quorate_api::{BackupPolicy, EtcdBackupSpec, EtcdClusterSpec};
 use quorate_backup::{
     CheckPace, Flusher, Outcome,
     backlog::BacklogMeter,
+    due::{BackupFacts, DueBackup, FailedBackup},
     layout::Owner,
     record::{Recorder, with_scratch},
-    schedule::{self, Due, Repair},
-    supervise,
+    schedule, supervise,
 };
 use quorate_plan::{
     backlog::{Attempts, Backlog, ExtraBackups},
     backups::{Recording, StoreCheck},
-    elapsed,
     status::{ClusterStatus, ConditionType},
 };
 use tokio::{
@@ -36,16 +35,16 @@ use super::{
 use crate::{
     error::HostsError,
     supervisor::{
+        backups::BackupsFile,
         cluster_dir::ClusterDir,
         state::{RecordFile, StoredRecord},
     },
 };
 
-/// How often to check the wall clock while waiting for the next backup. Timers stop while a machine is
-/// suspended.
-const CLOCK_INTERVAL: Duration = Duration::from_secs(30);
-/// How often the backlog of the change log is compared with its limits.
-const BACKLOG_INTERVAL: Duration = Duration::from_secs(2);
+/// How often to check whether a backup is due. A timer for the scheduled time would stop while a machine is suspended.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The delay before the recorder tries again to open its store.
+const REOPEN_INTERVAL: Duration = Duration::from_secs(30);
 /// The delay before retrying a failed read of the spec.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -100,13 +99,12 @@ pub struct Backups<'b, C> {
     recording: &'b Mutex<Option<Recording>>,
     check: &'b Mutex<Option<StoreCheck>>,
     meter: BacklogMeter,
-    recent: Mutex<Attempts>,
+    /// What the checks of the store and the recent backups have shown.
+    facts: Mutex<BackupFacts>,
     /// The flusher of the running recorder.
     flusher: Mutex<Option<Flusher>>,
     /// Requests a check of the store ahead of time.
     changed: Notify,
-    /// What the last checks of the store call for.
-    repair: watch::Sender<Repair>,
     closed: watch::Sender<bool>,
 }
 
@@ -124,10 +122,9 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
             recording,
             check,
             meter,
-            recent: Mutex::default(),
+            facts: Mutex::default(),
             flusher: Mutex::default(),
             changed: Notify::new(),
-            repair: watch::Sender::default(),
             closed: watch::Sender::default(),
         }
     }
@@ -300,7 +297,7 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
         loop {
             let start = Instant::now();
             // The reconcile pass already reports a cluster that cannot be observed.
-            if let Ok(mut checked) = check_for_repair(self.cluster, &spec.store).await {
+            if let Ok((mut checked, is_downgrading)) = check_for_repair(self.cluster, &spec.store).await {
                 let status = &mut checked.status;
                 if needs_trial && status.newest.is_none() && status.problem.is_none() {
                     match Box::pin(try_store(&spec.cluster, &spec.store)).await {
@@ -319,7 +316,9 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
                 had_problem = status.problem.is_some();
 
                 *self.check.lock() = Some(checked.status);
-                self.repair.send_modify(|repair| repair.note(checked.needs_backup));
+                let mut facts = self.facts.lock();
+                facts.repair.note(checked.needs_backup);
+                facts.is_downgrading = is_downgrading;
             }
 
             let has_problem = self.check.lock().as_ref().is_some_and(|check| check.problem.is_some());
@@ -327,120 +326,113 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
         }
     }
 
-    /// Takes each backup when it is due, and tries a failed one again. Backups that were missed while no
-    /// reconciler ran result in a single backup.
+    /// Takes each backup when it is due. Backups that were missed while no reconciler ran result in a single backup.
     async fn on_schedule(&self, schedule: &str, extra: Option<ExtraBackups>, spec: &EtcdBackupSpec) {
-        let mut last = Timestamp::now();
-        let log_error = |error| error!(%error, "failed to save the time of the last scheduled backup");
-        self.cluster
-            .edit_backups(|file| {
-                last = file.scheduled.map_or(last, |before| before.min(last));
-                file.scheduled = Some(last);
-            })
-            .await
-            .unwrap_or_else(log_error);
+        let (mut last, mut failed) = self.resume_schedule().await;
+        let mut scheduled = schedule::next(schedule, last);
 
-        let mut retry: Option<Instant> = None;
-        let mut failures = 0;
         loop {
             let now = Timestamp::now();
             // The clock may have been set back.
             if schedule::is_future(last, now) {
                 last = now;
+                scheduled = schedule::next(schedule, last);
+            }
+            if let Some(failed) = &mut failed {
+                failed.at = failed.at.min(now);
             }
 
-            let until_retry = retry.map(|retry| retry.saturating_duration_since(Instant::now()));
-            let wait = match schedule::due(schedule, last, now) {
-                Due::Never => return,
-                Due::At(time) => elapsed(now, time).min(until_retry.unwrap_or(Duration::MAX)),
-                Due::Since(_) => {
-                    failures = 0;
-                    Duration::ZERO
-                }
+            let is_recording = *self.recording.lock() == Some(Recording::Works);
+            let backlog = if is_recording { self.meter.backlog() } else { None };
+            let facts = BackupFacts { scheduled, failed, extra, backlog, ..*self.facts.lock() };
+            let Some(due) = facts.due(now) else {
+                sleep(POLL_INTERVAL).await;
+                continue;
             };
 
-            if !wait.is_zero() {
-                self.wait_or_take_unscheduled(wait.min(CLOCK_INTERVAL), extra, spec).await;
-                continue;
+            let has_succeeded = self.take(due, backlog, spec).await;
+            if facts.needs_repair() {
+                self.facts.lock().repair.begin();
             }
 
-            match self.back_up(spec, None).await {
-                Ok(Outcome { place: location, older, .. }) => {
-                    info!(location, retention = older, "created and verified a scheduled backup");
-                    failures = 0;
-                }
-                Err(error) => {
-                    error!(%error, "scheduled backup failed");
-                    failures += 1;
-                }
-            }
+            let failures = match due {
+                DueBackup::Extra { .. } => continue,
+                DueBackup::Retry { failures, .. } => failures + 1,
+                DueBackup::Scheduled(_) | DueBackup::Repair => 1,
+            };
+            failed = if has_succeeded {
+                None
+            } else {
+                Some(FailedBackup { at: Timestamp::now(), failures, is_outdated: false })
+            };
 
-            last = now;
-            retry = schedule::retry_delay(failures).map(|delay| Instant::now() + delay.unsigned_abs());
-            // Saved only now, so that an interrupted backup or retry is taken up again.
-            if retry.is_none() {
-                self.cluster
-                    .edit_backups(|file| file.scheduled = Some(last))
-                    .await
-                    .unwrap_or_else(log_error);
+            // Saved only now, so that an interrupted backup is taken up again.
+            if matches!(due, DueBackup::Scheduled(_)) {
+                last = now;
+                scheduled = schedule::next(schedule, last);
+                self.edit_schedule(|file| file.scheduled = Some(last)).await;
             }
         }
     }
 
-    /// Waits, unless an extra backup or a backup that repairs the store becomes due first.
-    async fn wait_or_take_unscheduled(
-        &self,
-        wait: Duration,
-        extra: Option<ExtraBackups>,
-        spec: &EtcdBackupSpec,
-    ) {
-        let mut repair = self.repair.subscribe();
-        let needs_repair = async { repair.wait_for(|repair| repair.is_due()).await.is_ok() };
+    /// Returns the time from which the schedule continues, and the last backup if it failed.
+    async fn resume_schedule(&self) -> (Timestamp, Option<FailedBackup>) {
+        let now = Timestamp::now();
+        let mut last = now;
+        let mut failed = None;
 
-        tokio::select! {
-            () = sleep(wait) => {}
-            (extra, backlog) = self.until_extra_due(extra) => self.take_extra(spec, extra, backlog).await,
-            true = needs_repair => self.take_for_repair(spec).await,
+        self.edit_schedule(|file| {
+            last = file.scheduled.map_or(now, |before| before.min(now));
+            file.scheduled = Some(last);
+
+            // The schedule resumes only with another spec or in another process, whose environment may differ.
+            if file.failure.is_some() {
+                failed = Some(FailedBackup { at: now, failures: 0, is_outdated: true });
+            }
+        })
+        .await;
+
+        (last, failed)
+    }
+
+    async fn edit_schedule(&self, edit: impl FnOnce(&mut BackupsFile)) {
+        if let Err(error) = self.cluster.edit_backups(edit).await {
+            error!(%error, "failed to save the time of the last scheduled backup");
         }
     }
 
-    /// Waits until the change log is long enough for an extra backup.
-    async fn until_extra_due(&self, extra: Option<ExtraBackups>) -> (ExtraBackups, Backlog) {
-        let Some(extra) = extra else {
-            return pending().await;
+    /// Takes a backup, logs its result, and returns whether it has succeeded.
+    async fn take(&self, due: DueBackup, backlog: Option<Backlog>, spec: &EtcdBackupSpec) -> bool {
+        let keep = match due {
+            DueBackup::Extra { keep, .. } => Some(keep),
+            DueBackup::Scheduled(_) | DueBackup::Retry { .. } | DueBackup::Repair => None,
         };
+        let result = self.back_up(spec, keep).await;
 
-        loop {
-            if let Some(backlog) = self.meter.backlog()
-                && *self.recording.lock() == Some(Recording::Works)
-                && extra.is_due(&backlog, *self.recent.lock(), Timestamp::now())
-            {
-                return (extra, backlog);
+        match (due, &result) {
+            (
+                DueBackup::Scheduled(_) | DueBackup::Retry { .. },
+                Ok(Outcome { place: location, older, .. }),
+            ) => {
+                info!(location, retention = older, "created and verified a scheduled backup");
             }
-            sleep(BACKLOG_INTERVAL).await;
-        }
-    }
-
-    async fn take_extra(&self, spec: &EtcdBackupSpec, extra: ExtraBackups, backlog: Backlog) {
-        let revisions = backlog.revisions();
-        let bytes = backlog.bytes;
-
-        match self.back_up(spec, Some(extra.keep)).await {
-            Ok(Outcome { place: location, .. }) => {
-                info!(location, revisions, bytes, "created and verified an extra backup");
+            (DueBackup::Scheduled(_) | DueBackup::Retry { .. }, Err(error)) => {
+                error!(%error, "scheduled backup failed")
             }
-            Err(error) => error!(%error, "extra backup failed"),
-        }
-    }
-
-    async fn take_for_repair(&self, spec: &EtcdBackupSpec) {
-        match self.back_up(spec, None).await {
-            Ok(Outcome { place: location, .. }) => {
+            (DueBackup::Repair, Ok(Outcome { place: location, .. })) => {
                 info!(location, "created and verified a backup, because a restore might have failed");
             }
-            Err(error) => error!(%error, "a restore might fail, and a new backup has failed"),
+            (DueBackup::Repair, Err(error)) => {
+                error!(%error, "a restore might fail, and a new backup has failed")
+            }
+            (DueBackup::Extra { .. }, Ok(Outcome { place: location, .. })) => {
+                let revisions = backlog.map(|backlog| backlog.revisions());
+                let bytes = backlog.and_then(|backlog| backlog.bytes);
+                info!(location, revisions, bytes, "created and verified an extra backup");
+            }
+            (DueBackup::Extra { .. }, Err(error)) => error!(%error, "extra backup failed"),
         }
-        self.repair.send_modify(Repair::begin);
+        result.is_ok()
     }
 
     async fn record(&self, spec: &EtcdBackupSpec) {
@@ -449,7 +441,7 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
                 Ok(store) => break store,
                 Err(error) => *self.recording.lock() = Some(Recording::Fails(error.to_string())),
             }
-            sleep(CLOCK_INTERVAL).await;
+            sleep(REOPEN_INTERVAL).await;
         };
 
         let flusher = self.flusher.lock().insert(Flusher::default()).clone();
@@ -476,9 +468,9 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
         let failures = if outcome.is_ok() {
             0
         } else {
-            self.recent.lock().failures.saturating_add(1)
+            self.facts.lock().attempts.failures.saturating_add(1)
         };
-        *self.recent.lock() = Attempts { ended: Some(Timestamp::now()), failures };
+        self.facts.lock().attempts = Attempts { ended: Some(Timestamp::now()), failures };
 
         self.changed.notify_one();
         outcome

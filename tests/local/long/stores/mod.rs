@@ -15,4 +15,5 @@ mod recorder_check;
 mod replay;
 mod replica;
 mod restorable;
+mod retries;
 mod verify;

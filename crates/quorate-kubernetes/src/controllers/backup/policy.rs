@@ -12,6 +12,7 @@ use quorate_api::{
 };
 use quorate_backup::{
     CheckRequest,
+    due::{BackupFacts, is_downgrading},
     pod::{TASK, TASK_DEADLINE, VOLUME},
     recorder_state::RecorderCheck,
     schedule,
@@ -30,7 +31,7 @@ use super::{
     check::{Causes, Checks, Subject, is_same_location},
     credentials,
     recorder::{self, Recorders},
-    schedule::{expired, next, next_extra, next_repair, superseded},
+    schedule::{expired, next, superseded},
     slots::Slots,
     status::{is_scheduled, last_finished, summarize, unstarted, verified},
 };
@@ -312,19 +313,18 @@ impl<'p> Policies<'p> {
         let writer = &self.caches.shared.writer;
         scheduled.retain(|backup| is_scheduled(backup));
         let added_fields: added::Cluster = writer.stores.clusters.added(key);
-        let now = Timestamp::now();
-        let needs_repair = self.needs_repair(key, cluster);
 
-        let mut due = next(cluster, policy, &scheduled, now);
-        if due.is_none() && needs_repair {
-            due = next_repair(cluster, policy, &scheduled, now);
-        }
-        if due.is_none()
-            && let Some(settings) = added_fields.spec.backup.extra_backups.settings()
-            && let Some(backlog) = &backlog
-        {
-            due = next_extra((cluster, policy, settings), backlog, &scheduled, now);
-        }
+        let voters = self.caches.voters(cluster);
+        let versions = voters.iter().map(|member| member.object.spec.version);
+        let repair = self.checks.lock().get(key).map(|checks| checks.repair).unwrap_or_default();
+        let facts = BackupFacts {
+            repair,
+            is_downgrading: is_downgrading(version(cluster), versions),
+            extra: added_fields.spec.backup.extra_backups.settings(),
+            backlog,
+            ..BackupFacts::default()
+        };
+        let due = next(cluster, policy, &scheduled, facts, Timestamp::now());
 
         if let Some(backup) = self.admit(key, due, &scheduled) {
             let added =
@@ -334,7 +334,9 @@ impl<'p> Policies<'p> {
                 return Err(error);
             }
 
-            if needs_repair && let Some(checks) = self.checks.lock().get_mut(key) {
+            if facts.needs_repair()
+                && let Some(checks) = self.checks.lock().get_mut(key)
+            {
                 checks.repair.begin();
             }
         }
@@ -366,22 +368,6 @@ impl<'p> Policies<'p> {
             None => slots.release(key),
         }
         None
-    }
-
-    /// Returns whether the checks of the store call for a backup. It waits until a downgrade has reached all members.
-    fn needs_repair(&self, key: &Key, cluster: &EtcdCluster) -> bool {
-        let is_due = self.checks.lock().get(key).is_some_and(|checks| checks.repair.is_due());
-        is_due && !self.is_downgrading(cluster)
-    }
-
-    fn is_downgrading(&self, cluster: &EtcdCluster) -> bool {
-        let Some(version) = version(cluster) else {
-            return false;
-        };
-        self.caches
-            .voters(cluster)
-            .iter()
-            .any(|member| member.object.spec.version.minor() > version.minor())
     }
 
     /// Advances the checks of a cluster's store. Returns `None` until the cluster has formed.

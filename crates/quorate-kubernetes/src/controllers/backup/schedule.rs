@@ -1,12 +1,15 @@
-//! Pure functions that decide when a scheduled or an extra backup is due and which old EtcdBackups to delete.
+//! Pure functions that read the history of backups from the EtcdBackups, and return those to create and to delete.
 
 use std::{cmp::Reverse, sync::Arc};
 
 use jiff::Timestamp;
 use kube::ResourceExt;
 use quorate_api::{BackupPolicy, EtcdBackup, EtcdCluster};
-use quorate_backup::schedule::{self, Due, is_future};
-use quorate_plan::backlog::{Attempts, Backlog, ExtraBackups};
+use quorate_backup::{
+    due::{BackupFacts, DueBackup, FailedBackup},
+    schedule::{self, Due, is_future},
+};
+use quorate_plan::backlog::Attempts;
 
 use super::status::{last_finished, terminal_condition, unstarted};
 use crate::{cache::store::Identity, labels, render};
@@ -14,28 +17,56 @@ use crate::{cache::store::Identity, labels, render};
 /// How many completed scheduled EtcdBackups are kept, and how many failed ones.
 const HISTORY: usize = 3;
 
-/// Returns the EtcdBackup to create now, if any: the next scheduled one, or else the retry of a failed one. `backups`
-/// holds the scheduled EtcdBackups. Returns `None` while one of them is unfinished.
+/// Returns the EtcdBackup to create now, if any. `backups` holds the automatic EtcdBackups, and `facts` what they do
+/// not show. Returns `None` while one of them is unfinished.
 pub fn next(
     cluster: &EtcdCluster,
     policy: &BackupPolicy,
     backups: &[Arc<EtcdBackup>],
+    facts: BackupFacts,
     now: Timestamp,
 ) -> Option<EtcdBackup> {
     if !are_over(backups) {
         return None;
     }
 
-    let backups = &Vec::from_iter(backups.iter().filter(|backup| !is_extra(backup)).cloned());
-    next_scheduled(cluster, policy, backups, now).or_else(|| next_retry(cluster, policy, backups, now))
+    let regular = Vec::from_iter(backups.iter().filter(|backup| !is_extra(backup)).cloned());
+    let facts = BackupFacts {
+        scheduled: open_scheduled_time(cluster, policy, &regular, now),
+        failed: last_failed(policy, &regular),
+        attempts: attempts(backups),
+        ..facts
+    };
+
+    // Only the name of a repair depends on the present, so an outdated cache cannot cause any other duplicate.
+    let named = |time, suffix: &str| {
+        let mut backup = render::scheduled_backup(cluster, policy, time);
+        backup.metadata.name = Some(backup.name_any() + suffix);
+        backup
+    };
+    Some(match facts.due(now)? {
+        DueBackup::Scheduled(time) => with_unused_name(named(time, ""), backups),
+        DueBackup::Repair => with_unused_name(named(now, "-repair"), backups),
+        DueBackup::Retry { since, failures } => {
+            let mut backup = named(since, &format!("-retry{failures}"));
+            backup.annotations_mut().insert(labels::RETRY.to_owned(), failures.to_string());
+            backup
+        }
+        DueBackup::Extra { since, keep } => {
+            let mut backup = named(since, &format!("{}-extra", since.strftime("%S")));
+            backup.labels_mut().insert(labels::EXTRA.to_owned(), keep.as_secs().to_string());
+            backup
+        }
+    })
 }
 
-fn next_scheduled(
+/// Returns the first scheduled time that has passed without a backup.
+fn open_scheduled_time(
     cluster: &EtcdCluster,
     policy: &BackupPolicy,
     backups: &[Arc<EtcdBackup>],
     now: Timestamp,
-) -> Option<EtcdBackup> {
+) -> Option<Timestamp> {
     let times = backups
         .iter()
         .filter_map(|backup| backup.creation_timestamp())
@@ -53,57 +84,25 @@ fn next_scheduled(
         let existing = backups.iter().find(|other| other.metadata.name == backup.metadata.name);
         match existing.and_then(|other| finished_at(other)) {
             Some(end) if end >= time && !is_future(end, now) => last = end,
-            _ => return Some(with_unused_name(backup, backups)),
+            _ => return Some(time),
         }
     }
 
     None
 }
 
-fn next_retry(
-    cluster: &EtcdCluster,
-    policy: &BackupPolicy,
-    backups: &[Arc<EtcdBackup>],
-    now: Timestamp,
-) -> Option<EtcdBackup> {
+fn last_failed(policy: &BackupPolicy, backups: &[Arc<EtcdBackup>]) -> Option<FailedBackup> {
     let (failed, _) = last_finished(backups).filter(|(_, end)| end.kind == "Failed")?;
     let earlier_failures = failed
         .annotations()
         .get(labels::RETRY)
         .and_then(|count| count.parse::<u32>().ok());
-    let failures = earlier_failures.unwrap_or_default().saturating_add(1);
-    let failed_at = finished_at(failed)?;
 
-    // A corrected spec is tried at once, even if the retries are used up.
-    let due = if is_outdated(failed, policy) {
-        failed_at
-    } else {
-        failed_at.checked_add(schedule::retry_delay(failures)?).ok()?
-    };
-    if due > now {
-        return None;
-    }
-
-    let mut retry = render::scheduled_backup(cluster, policy, due);
-    retry.metadata.name = Some(format!("{}-retry{failures}", retry.name_any()));
-    retry.annotations_mut().insert(labels::RETRY.to_owned(), failures.to_string());
-    Some(retry)
-}
-
-/// Returns the EtcdBackup to create because a restore would fail, unless one of `backups` is unfinished.
-pub fn next_repair(
-    cluster: &EtcdCluster,
-    policy: &BackupPolicy,
-    backups: &[Arc<EtcdBackup>],
-    now: Timestamp,
-) -> Option<EtcdBackup> {
-    if !are_over(backups) {
-        return None;
-    }
-
-    let mut backup = render::scheduled_backup(cluster, policy, now);
-    backup.metadata.name = Some(format!("{}-repair", backup.name_any()));
-    Some(with_unused_name(backup, backups))
+    Some(FailedBackup {
+        at: finished_at(failed)?,
+        failures: earlier_failures.unwrap_or_default().saturating_add(1),
+        is_outdated: is_outdated(failed, policy),
+    })
 }
 
 fn with_unused_name(mut backup: EtcdBackup, backups: &[Arc<EtcdBackup>]) -> EtcdBackup {
@@ -120,13 +119,7 @@ fn finished_at(backup: &EtcdBackup) -> Option<Timestamp> {
     terminal_condition(backup.status.as_ref()?)?.last_transition_time.parse().ok()
 }
 
-/// Returns the extra EtcdBackup to create now, if any. `backups` holds the scheduled and the extra EtcdBackups.
-pub fn next_extra(
-    (cluster, policy, extra): (&EtcdCluster, &BackupPolicy, ExtraBackups),
-    backlog: &Backlog,
-    backups: &[Arc<EtcdBackup>],
-    now: Timestamp,
-) -> Option<EtcdBackup> {
+fn attempts(backups: &[Arc<EtcdBackup>]) -> Attempts {
     let mut ends: Vec<_> = backups
         .iter()
         .filter_map(|backup| terminal_condition(backup.status.as_ref()?))
@@ -135,18 +128,7 @@ pub fn next_extra(
 
     let ended = ends.first().and_then(|end| end.last_transition_time.parse().ok());
     let failures = ends.iter().take_while(|end| end.kind == "Failed").map(|_| 1).sum();
-    if !are_over(backups) || !extra.is_due(backlog, Attempts { ended, failures }, now) {
-        return None;
-    }
-
-    // The name does not depend on the present, so an outdated cache cannot cause a duplicate.
-    let due = ended.max(Some(backlog.base.time))?.checked_add(extra.interval).ok()?;
-    let mut backup = render::scheduled_backup(cluster, policy, due);
-    backup.metadata.name = Some(format!("{}{}-extra", backup.name_any(), due.strftime("%S")));
-    backup
-        .labels_mut()
-        .insert(labels::EXTRA.to_owned(), extra.keep.as_secs().to_string());
-    Some(backup)
+    Attempts { ended, failures }
 }
 
 fn is_extra(backup: &EtcdBackup) -> bool {
@@ -228,7 +210,7 @@ mod tests {
     fn next_at(policy: &BackupPolicy, backups: &[Arc<EtcdBackup>], now: Timestamp) -> Option<EtcdBackup> {
         let metadata = json!({ "name": "demo", "creationTimestamp": "2026-12-20T01:00:00Z" });
         let cluster = serde_json::from_value(json!({ "metadata": metadata, "spec": { "size": 3 } })).unwrap();
-        next(&cluster, policy, backups, now)
+        next(&cluster, policy, backups, BackupFacts::default(), now)
     }
 
     /// Returns `backup` as it is after it was created at `time` and has reached `condition`.
