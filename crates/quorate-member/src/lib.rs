@@ -12,6 +12,7 @@
 //! ```
 
 pub mod binary;
+pub mod check_log;
 pub mod clean_stop;
 mod compat;
 pub mod damage;

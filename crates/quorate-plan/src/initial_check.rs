@@ -15,15 +15,15 @@ pub struct Start {
     pub was_stopped_cleanly: bool,
     /// Whether the spec asks for the check even after a clean stop.
     pub is_required: bool,
-    /// Whether the member is restarted right after it has received the leader's data.
-    pub has_just_joined: bool,
+    /// Whether the data has just come from the leader, or has just matched that of all peers but one.
+    pub has_trusted_data: bool,
 }
 
 impl Start {
     /// Returns whether to run the check.
     pub fn runs_check(self) -> bool {
-        // The check would fail if any other member were corrupt, which would block the replacement of that member.
-        if self.has_just_joined {
+        // The check fails if another member is corrupt, and that member could then not be replaced.
+        if self.has_trusted_data {
             return false;
         }
 
@@ -58,7 +58,7 @@ mod tests {
             ("all members start", Start { has_quorum: false, ..crashed }, false),
             ("the same, although required", Start { has_quorum: false, is_required: true, ..crashed }, false),
             ("a new cluster", Start { is_first: true, has_quorum: false, ..crashed }, true),
-            ("a join", Start { has_just_joined: true, is_required: true, ..crashed }, false),
+            ("trusted data", Start { has_trusted_data: true, is_required: true, ..crashed }, false),
         ] {
             assert_eq!(start.runs_check(), expected, "{case}");
         }

@@ -152,7 +152,7 @@ impl Members {
             .is_some_and(|admission| admission.state == ClusterState::Existing);
         if let Some(process_state) = self.process_states.lock().get_mut(name) {
             process_state.unproven = first_start;
-            process_state.has_just_joined = false;
+            process_state.has_trusted_data = false;
             process_state.joins = first_start && joins_cluster;
         }
         Ok(())
@@ -166,7 +166,11 @@ impl Members {
             has_quorum: check.has_quorum,
             is_required: check.is_required,
             was_stopped_cleanly: clean_stop::take(&self.dir.member(name).data()),
-            has_just_joined: self.process_states.lock().get(name).is_some_and(|state| state.has_just_joined),
+            has_trusted_data: self
+                .process_states
+                .lock()
+                .get(name)
+                .is_some_and(|state| state.has_trusted_data),
         }
     }
 
@@ -288,7 +292,7 @@ impl Members {
 
         if let Some(process_state) = self.process_states.lock().get_mut(name) {
             process_state.joins = false;
-            process_state.has_just_joined = is_stalled;
+            process_state.has_trusted_data = is_stalled;
         }
 
         if is_stalled {

@@ -6,9 +6,10 @@ use std::{
     path::Path,
 };
 
+use quorate_member::check_log::has_single_dissenter;
 use serde_json::Value;
 
-/// How many bytes of the log are searched for a removal. While it stops, etcd logs about 4 KiB for each peer.
+/// How many bytes of the log are searched. While it stops, etcd logs about 4 KiB for each peer.
 const TAIL: u64 = 64 * 1024;
 
 #[expect(clippy::disallowed_methods, reason = "an unreadable log is no evidence")]
@@ -40,6 +41,11 @@ pub(crate) fn shows_removal(log: &Path) -> bool {
         .lines()
         .filter(|line| line.contains("removed"))
         .any(reports_removal)
+}
+
+/// Applies [`has_single_dissenter`] to etcd's last run.
+pub(super) fn shows_single_dissenter(log: &Path) -> bool {
+    has_single_dissenter(last_run(&tail(log, TAIL)))
 }
 
 /// A member learns of its removal from its raft log or from a peer.

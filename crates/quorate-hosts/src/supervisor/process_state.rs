@@ -24,7 +24,7 @@ use self::oom::OomCounter;
 use super::{
     child::ProcessId,
     cluster_dir::MemberDir,
-    log_tail::{last_run, tail},
+    log_tail::{self, last_run, tail},
     state::MemberFile,
 };
 
@@ -63,8 +63,8 @@ pub(super) struct ProcessState {
     pub(super) unproven: bool,
     /// Whether this `up` started the member to join the cluster, and it has not accepted a client yet.
     pub(super) joins: bool,
-    /// Whether the member was stopped right after it had received the leader's data.
-    pub(super) has_just_joined: bool,
+    /// See [`Start::has_trusted_data`](quorate_plan::initial_check::Start::has_trusted_data).
+    pub(super) has_trusted_data: bool,
     /// Why and when the last start failed.
     pub(super) blocked: Option<(String, Timestamp)>,
     /// When the first of the consecutive failed starts was attempted.
@@ -117,6 +117,7 @@ impl ProcessState {
 
         let has_served = elapsed(process.started(now), now) >= STABLE_UPTIME;
         self.count_exit(Exit { ending: self.ending(member_dir), has_served });
+        self.has_trusted_data |= log_tail::shows_single_dissenter(&member_dir.log());
 
         let oom_counter = self.oom_counter.take();
         let was_oom_killed = !self.stopping && oom_counter.is_some_and(|counter| counter.has_risen());

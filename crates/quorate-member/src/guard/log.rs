@@ -14,6 +14,7 @@ use quorate_plan::evidence::is_fatal;
 use tokio::sync::oneshot;
 
 use super::protocol::ExitReport;
+use crate::check_log;
 
 /// The bytes that are repeated, including the report.
 const SUMMARY_LIMIT: usize = 2000;
@@ -73,7 +74,11 @@ fn forward(from: impl Read, mut to: impl Write) -> RecentLines {
 
 /// The last lines of a log, without stack traces.
 #[derive(Clone, Default)]
-pub(super) struct RecentLines(VecDeque<String>);
+pub(super) struct RecentLines {
+    lines: VecDeque<String>,
+    /// The first lines of etcd's corruption checks, however long ago.
+    checks: Vec<String>,
+}
 
 impl RecentLines {
     /// Prints `report`, followed by these lines.
@@ -82,10 +87,16 @@ impl RecentLines {
         let _ = io::stderr().write_all(self.clone().summary(report).as_bytes());
     }
 
+    /// See [`check_log::has_single_dissenter`].
+    pub fn has_single_dissenter(&self) -> bool {
+        check_log::has_single_dissenter(&self.checks.concat())
+    }
+
     fn push(&mut self, line: &str) {
         // A log entry is JSON, or begins with its time.
         let is_entry = line.starts_with(|first: char| first == '{' || first.is_ascii_digit());
-        let is_stack_trace = !is_entry && !is_fatal(line) && self.0.iter().any(|earlier| is_fatal(earlier));
+        let is_stack_trace =
+            !is_entry && !is_fatal(line) && self.lines.iter().any(|earlier| is_fatal(earlier));
         if is_stack_trace {
             return;
         }
@@ -97,10 +108,13 @@ impl RecentLines {
         line.truncate(line.floor_char_boundary(LINE_LIMIT));
         line.push('\n');
 
-        if self.0.len() == RECENT_LINES {
-            self.0.pop_front();
+        if check_log::is_from_check(&line) && self.checks.len() < RECENT_LINES {
+            self.checks.push(line.clone());
         }
-        self.0.push_back(line);
+        if self.lines.len() == RECENT_LINES {
+            self.lines.pop_front();
+        }
+        self.lines.push_back(line);
     }
 
     fn summary(mut self, report: &ExitReport) -> String {
@@ -108,12 +122,12 @@ impl RecentLines {
         let report = format!("\n{}\n", serde_json::json!(report));
 
         let limit = SUMMARY_LIMIT.saturating_sub(report.len());
-        while self.0.iter().map(String::len).sum::<usize>() > limit {
-            let least_important = self.0.iter().position(|line| !is_fatal(line)).unwrap_or_default();
-            self.0.remove(least_important);
+        while self.lines.iter().map(String::len).sum::<usize>() > limit {
+            let least_important = self.lines.iter().position(|line| !is_fatal(line)).unwrap_or_default();
+            self.lines.remove(least_important);
         }
 
-        std::iter::once(report).chain(self.0).collect()
+        std::iter::once(report).chain(self.lines).collect()
     }
 }
 

@@ -117,15 +117,29 @@ impl Markers {
     /// # Errors
     /// Fails if the marker cannot be checked or changed.
     pub(super) fn record_exit(&self, is_crash: bool) -> Result<bool, FileError> {
-        let marker = self.pod.join("crashed");
-        let follows_crash = files::exists(&marker)?;
+        self.replace_flag("crashed", is_crash)
+    }
 
-        if is_crash {
+    /// Records whether the initial corruption check has just found that a single peer differs, and returns the previous
+    /// record.
+    ///
+    /// # Errors
+    /// Fails if the marker cannot be checked or changed.
+    pub(super) fn record_single_dissenter(&self, is_found: bool) -> Result<bool, FileError> {
+        self.replace_flag("single-dissenter", is_found)
+    }
+
+    /// Creates or deletes an empty file in the Pod's directory, and returns whether it existed.
+    fn replace_flag(&self, name: &str, is_set: bool) -> Result<bool, FileError> {
+        let marker = self.pod.join(name);
+        let was_set = files::exists(&marker)?;
+
+        if is_set {
             files::write(&marker, "")?;
         } else {
             files::remove(&marker)?;
         }
-        Ok(follows_crash)
+        Ok(was_set)
     }
 
     /// Returns the bootstrap settings from an earlier start request in this Pod.

@@ -262,7 +262,7 @@ impl Guard {
             has_quorum: report.has_quorum,
             was_stopped_cleanly: clean_stop::take(&self.state.markers.data()),
             is_required: std::env::var_os(REQUIRE_INITIAL_CHECK).is_some(),
-            has_just_joined: false,
+            has_trusted_data: matches!(self.state.markers.record_single_dissenter(false), Ok(true)),
         };
         Ok(ApprovedStart { start, force_new_cluster })
     }
@@ -270,6 +270,11 @@ impl Guard {
     /// Prints why etcd has exited and whether its data is damaged, and returns its exit code.
     async fn report_exit(&self, status: ExitStatus, signals: &mut StopSignals) -> u8 {
         let cause = self.log.cause(status).await;
+        if cause.has_single_dissenter() {
+            // Without the marker, the next start is checked again.
+            let _ = self.state.markers.record_single_dissenter(true);
+        }
+
         let database_revision = crate::data::database_revision(&self.state.markers.data());
         let print = |data_after_exit, integrity| {
             cause.print(&ExitReport { data_after_exit, integrity: Some(integrity), database_revision });
@@ -451,7 +456,7 @@ impl Guard {
                     if self.state.markers.inspect() != DataReport::Present {
                         return Ok(None);
                     }
-                    let start = Start { is_first: false, has_just_joined: true, ..ready.start };
+                    let start = Start { is_first: false, has_trusted_data: true, ..ready.start };
                     let restart = ApprovedStart { start, ..*ready };
                     *child = self.spawn(&self.flags(&restart, &self.addresses), &monitor)?;
                 }

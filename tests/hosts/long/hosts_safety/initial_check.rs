@@ -2,6 +2,7 @@
 
 use std::process::Command;
 
+use quorate_plan::status::MemberStatus;
 use quorate_test::{
     corruption::WRITTEN,
     hosts::{Hosts, MEMBERS},
@@ -9,6 +10,59 @@ use quorate_test::{
 
 #[test]
 fn a_member_that_a_power_cut_has_damaged_never_serves() {
+    let (hosts, damaged) = start_and_damage_host3();
+    hosts.switch("off", &[3]);
+    hosts.switch("on", &[3]);
+
+    hosts.wait("the damaged member is replaced", |status| {
+        let value = read_locally(&hosts, &damaged.client_url);
+        assert!(value.is_empty() || value == WRITTEN, "the member has served {value}");
+        status.is("Ready") && status.members.iter().all(|member| member.name != damaged.name)
+    });
+    hosts.sh(3, &format!("grep -q 'checkInitialHashKV failed' {MEMBERS}/.removed/{}/etcd.log", damaged.name));
+}
+
+#[test]
+fn a_damaged_member_that_started_unchecked_does_not_lock_out_a_healthy_one() {
+    let (hosts, damaged) = start_and_damage_host3();
+    let healthy = [1, 2].map(|host| hosts.member_on(host).name);
+
+    hosts.switch("off", &[1, 2, 3]);
+    hosts.switch("on", &[2, 3]);
+    hosts.wait_for_message("cannot reach the agent on host1");
+    hosts.switch("on", &[1]);
+    hosts.wait_on(1, &format!("grep -q 'checkInitialHashKV failed' {MEMBERS}/*/etcd.log"));
+
+    hosts.wait("the damaged member is replaced", |status| {
+        status.is("Ready") && status.members.iter().all(|member| member.name != damaged.name)
+    });
+    assert_eq!([1, 2].map(|host| hosts.member_on(host).name), healthy);
+    assert_eq!(read_locally(&hosts, &damaged.client_url), WRITTEN);
+}
+
+#[test]
+fn members_that_the_quorum_needs_start_unchecked() {
+    let hosts = Hosts::prepare(3);
+    hosts.up("size: 3, etcd: {initialCorruptionCheck: true}", 3);
+    let members = hosts.wait_healthy();
+    let checks = |host| {
+        hosts.sh(host, &format!("grep 'starting initial corruption check' {MEMBERS}/*/etcd.log | wc -l"))
+    };
+    let before = [1, 2, 3].map(checks);
+
+    hosts.switch("off", &[1, 2, 3]);
+    hosts.switch("on", &[1, 2]);
+    hosts.wait_for_message("cannot reach the agent on host3");
+    hosts.etcdctl(&["put", "key", "written"]);
+    assert_eq!([1, 2].map(checks), before[..2]);
+
+    hosts.switch("on", &[3]);
+    assert_eq!(hosts.wait_healthy(), members);
+    assert_ne!(checks(3), before[2]);
+}
+
+/// Starts a cluster, freezes the member on host 3, and changes a value in its database file.
+fn start_and_damage_host3() -> (Hosts, MemberStatus) {
     let hosts = Hosts::prepare(3);
     hosts.up("size: 3, tls: {}", 3);
     let damaged = hosts.member_on(3);
@@ -32,36 +86,7 @@ fn a_member_that_a_power_cut_has_damaged_never_serves() {
             &WRITTEN[5..]
         ),
     );
-    hosts.switch("off", &[3]);
-    hosts.switch("on", &[3]);
-
-    hosts.wait("the damaged member is replaced", |status| {
-        let value = read_locally(&hosts, &damaged.client_url);
-        assert!(value.is_empty() || value == WRITTEN, "the member has served {value}");
-        status.is("Ready") && status.members.iter().all(|member| member.name != damaged.name)
-    });
-    hosts.sh(3, &format!("grep -q 'checkInitialHashKV failed' {MEMBERS}/.removed/{}/etcd.log", damaged.name));
-}
-
-#[test]
-fn members_that_the_quorum_needs_start_unchecked() {
-    let hosts = Hosts::prepare(3);
-    hosts.up("size: 3, etcd: {initialCorruptionCheck: true}", 3);
-    let members = hosts.wait_healthy();
-    let checks = |host| {
-        hosts.sh(host, &format!("grep 'starting initial corruption check' {MEMBERS}/*/etcd.log | wc -l"))
-    };
-    let before = [1, 2, 3].map(checks);
-
-    hosts.switch("off", &[1, 2, 3]);
-    hosts.switch("on", &[1, 2]);
-    hosts.wait_for_message("cannot reach the agent on host3");
-    hosts.etcdctl(&["put", "key", "written"]);
-    assert_eq!([1, 2].map(checks), before[..2]);
-
-    hosts.switch("on", &[3]);
-    assert_eq!(hosts.wait_healthy(), members);
-    assert_ne!(checks(3), before[2]);
+    (hosts, damaged)
 }
 
 /// Returns the member's own copy of the value, or nothing if the member does not serve.

@@ -3,7 +3,16 @@
 use std::time::Duration;
 
 use quorate_plan::version::Minor;
-use quorate_test::{HANG_TIMEOUT, corruption::corrupt, etcd::binary, load::Load, up::Up};
+use quorate_test::{
+    HANG_TIMEOUT,
+    corruption::{WRITTEN, corrupt},
+    etcd::binary,
+    guard::cluster,
+    in_process::runtime,
+    load::{Load, connect},
+    up::Up,
+};
+use rustix::process::Signal;
 
 use crate::divergence::{start, tamper, write_value};
 
@@ -31,6 +40,28 @@ fn fails_its_corruption_check(minor: Minor) {
     up.write_manifest(&format!("{{size: 3, version: {}}}", up.binary.version));
     up.wait_ready(3);
     assert!(names.iter().all(|name| up.names().contains(name) == (*name != victim)));
+}
+
+#[test]
+fn a_guard_starts_a_member_that_only_one_peer_contradicts() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut guards, _) = cluster(&binary(Minor::V3_6), dir.path());
+    runtime().block_on(async {
+        let mut client = connect(&guards[1].assignment.client_url).await.unwrap();
+        client.put("truth", WRITTEN, None).await.unwrap();
+    });
+    corrupt(&guards[0].data(), "wrong");
+
+    // The guard has not stopped etcd, so the next start is checked.
+    let healthy = &mut guards[1];
+    healthy.signal_etcd(Signal::TERM);
+    healthy.wait_exit();
+    healthy.start();
+    healthy.wait_exit();
+    assert!(healthy.log().contains("checkInitialHashKV failed"));
+
+    healthy.start();
+    healthy.wait_ready();
 }
 
 /// Under load, the new member receives a snapshot and is restarted once.
