@@ -88,7 +88,7 @@ impl ClusterDir {
         self.root.join(".verify")
     }
 
-    /// Returns the work directory for preparing a restore. See [`restore`](super::restore).
+    /// Returns the work directory for preparing a restore. See [`restore`](crate::local::restore).
     pub fn restoring(&self) -> PathBuf {
         self.root.join(".restore")
     }
