@@ -350,12 +350,13 @@ fn colored(condition: &Condition) -> String {
 
 fn is_healthy(condition: &Condition) -> bool {
     use ConditionType::{
-        AtRisk, CpuPressure, Degraded, Evicted, MemoryPressure, Paused, Progressing, QuorumLost,
+        AtRisk, CpuPressure, Degraded, Evicted, MemoryPressure, Paused, Progressing, QuorumLost, Stalled,
     };
 
     match condition.kind() {
         Some(Progressing) => condition.reason() != Some(Reason::RolloutStopped),
         Some(Paused) => true,
+        Some(Stalled) => !condition.is_true(),
         Some(Degraded | QuorumLost | AtRisk | MemoryPressure | CpuPressure | Evicted) => condition.is_false(),
         _ => condition.is_true(),
     }

@@ -382,7 +382,11 @@ impl<P: Platform> Engine<P> {
     /// Counts a failed reconcile pass and returns a status that reports the failure. The previous status
     /// could wrongly show a healthy cluster.
     pub fn pass_failed(&self, reason: &str) -> Status {
-        let released = plan::status::unobserved(self.status(), reason, Timestamp::now());
+        let now = Timestamp::now();
+        let released = match self.platform.invalid_generation() {
+            Some(generation) => plan::status::invalid_spec(self.status(), reason, generation, now),
+            None => plan::status::unobserved(self.status(), reason, now),
+        };
         let added = self.published.as_ref().map(|status| status.added.clone()).unwrap_or_default();
         let status = Status { released, added: added.unobserved() };
 

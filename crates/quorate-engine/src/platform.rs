@@ -210,6 +210,11 @@ pub trait Platform {
     /// Verifies with an uncached, consistent read that the member to be removed or deleted still matches the
     /// last observation.
     fn confirm(&self, step: &Step) -> impl Future<Output = Result<(), Self::Error>>;
+    /// Returns the generation of the spec, if that spec is so invalid that every reconcile pass fails. A platform that
+    /// validates a spec before it stores the spec needs no implementation.
+    fn invalid_generation(&self) -> Option<i64> {
+        None
+    }
     /// Returns whether a step failed only because an object has changed since it was observed.
     fn is_stale(_error: &Self::Error) -> bool {
         false

@@ -237,9 +237,8 @@ pub(super) fn desired(state: &StoredState, reports: &[ReportResult]) -> Result<D
     let mut spec = state.cluster.spec.clone();
     // `up` has already applied spec.bootstrap.
     spec.bootstrap = None;
-    desired
-        .report(ProblemKind::NotApplied, not_applied(&spec, &ClusterDir::new(AGENT).members(), "on hosts"));
-    desired.report(ProblemKind::NotApplied, added_not_applied(&state.added_fields().spec, "on hosts"));
+    desired.report(ProblemKind::Invalid, not_applied(&spec, &ClusterDir::new(AGENT).members(), "on hosts"));
+    desired.report(ProblemKind::Invalid, added_not_applied(&state.added_fields().spec, "on hosts"));
 
     // `up` implements spec.asleep by stopping the members. Without members, no agent could lead and wake them
     // up.

@@ -164,7 +164,7 @@ pub(super) fn desired(
     if binaries.lacks(desired.version) && record.record.cluster_id.is_some() {
         desired.report(ProblemKind::Unfit, [binaries.missing(desired.version)]);
     }
-    desired.report(ProblemKind::NotApplied, not_applied(spec, &dir.members(), "in local mode"));
+    desired.report(ProblemKind::Invalid, not_applied(spec, &dir.members(), "in local mode"));
 
     Ok(desired)
 }

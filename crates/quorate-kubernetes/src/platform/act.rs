@@ -357,6 +357,10 @@ impl Platform for KubernetesPlatform {
         Ok(())
     }
 
+    fn invalid_generation(&self) -> Option<i64> {
+        ParsedCluster::invalid_generation(&self.objects)
+    }
+
     fn is_stale(error: &KubernetesError) -> bool {
         match error {
             KubernetesError::Stale { .. } => true,

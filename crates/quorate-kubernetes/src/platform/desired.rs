@@ -36,6 +36,17 @@ impl ParsedCluster {
         Self::new(objects, EffectiveCluster::from_cache(objects)?)
     }
 
+    /// Returns the generation of the cached EtcdCluster, if its spec in effect is invalid.
+    pub fn invalid_generation(objects: &ClusterObjects) -> Option<i64> {
+        let effective = EffectiveCluster::from_cache(objects).ok()?;
+        let generation = effective.cluster.metadata.generation;
+
+        match Self::new(objects, effective) {
+            Err(KubernetesError::Refused { .. }) => generation,
+            _ => None,
+        }
+    }
+
     /// Fails if the spec in effect is invalid.
     pub fn new(objects: &ClusterObjects, effective: EffectiveCluster) -> Result<Arc<Self>, KubernetesError> {
         let cluster = Arc::clone(&effective.cluster);
@@ -74,8 +85,8 @@ fn desired(
     desired.rotate = rotation_request(cluster, record);
     desired.restores = render::first_data(cluster).is_some();
 
-    desired.report(ProblemKind::NotApplied, effective.not_applied.clone());
-    desired.report(ProblemKind::NotApplied, check_added_fields(objects, effective)?);
+    desired.report(ProblemKind::Invalid, effective.not_applied.clone());
+    desired.report(ProblemKind::Invalid, check_added_fields(objects, effective)?);
     if let Some(error) = request_error {
         let message = format!("annotation {} is not applied: {error}", labels::REPLACE_DATA);
         desired.report(ProblemKind::NotApplied, [message]);

@@ -164,6 +164,12 @@ fn ready(
     decision: &Decision,
     [available, applied, degraded]: [&Fact; 3],
 ) -> Fact {
+    if applied.reason == Reason::VolumesLeft {
+        return Fact::new(Ready, false, applied.reason, applied.message.clone());
+    }
+    if view.world.record.cluster_id.is_none() {
+        return Fact::new(Ready, false, Reason::Forming, decision.reason());
+    }
     if available.status != Some(true) {
         return Fact::new(Ready, false, available.reason, available.message.clone());
     }

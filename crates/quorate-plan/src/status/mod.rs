@@ -16,6 +16,7 @@ mod placement;
 pub mod rate_limit;
 pub mod rejections;
 mod resources;
+mod stalled;
 mod typed;
 mod unobserved;
 
@@ -29,7 +30,7 @@ pub use self::{
     },
     optional::{OptionalPart, add_failures},
     typed::{ConditionType, Reason, Role, quorum_serves},
-    unobserved::{MAX_AGE, unobserved, with_age},
+    unobserved::{MAX_AGE, invalid_spec, unobserved, with_age},
 };
 use super::{
     Decision, Incarnation, MemberName, Membership, Side, World, backups::VerifiedBackup,
@@ -98,8 +99,8 @@ pub struct ClusterStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub operation: Option<OperationStatus>,
     /// The conditions Ready, Available, Progressing, Degraded, SpecApplied, CertificatesReady, QuorumLost and
-    /// Paused. BackedUp, Recording, Restored, AuthReady, AtRisk, Asleep, Joined, HooksReady, MetricsReady,
-    /// MemoryPressure, CPUPressure and Evicted are present only when they apply.
+    /// Paused. Stalled, BackedUp, Recording, Restored, AuthReady, AtRisk, Asleep, Joined, HooksReady,
+    /// MetricsReady, MemoryPressure, CPUPressure and Evicted are present only when they apply.
     pub conditions: Vec<Condition>,
     /// The label selector for the cluster's objects, used by the scale subresource.
     pub selector: String,
@@ -277,6 +278,7 @@ pub fn describe(
         status.ready = format!("?/{}", world.desired_size());
     }
 
+    stalled::add(&mut status, world, decision, previous, now);
     backups::add(&mut status, world, previous, now);
     status
 }

@@ -52,6 +52,8 @@ named_enum! {
         CpuPressure = "CPUPressure",
         /// The kubelet has recently evicted a member.
         Evicted,
+        /// The cluster cannot reach its spec without an edit or an administrator.
+        Stalled,
     }
 }
 

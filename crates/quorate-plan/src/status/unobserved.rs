@@ -4,7 +4,12 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::{ClusterStatus, ConditionType::Recording, Reason, conditions, fact::Fact};
+use super::{
+    ClusterStatus,
+    ConditionType::{Recording, SpecApplied, Stalled},
+    Reason, conditions,
+    fact::Fact,
+};
 
 /// How long a status is shown as current after the reconciler was last known to work. This is twice the time in which another
 /// operator or agent takes over.
@@ -28,6 +33,8 @@ pub fn with_age(cause: &str, age: Duration) -> String {
 pub fn unobserved(previous: Option<&ClusterStatus>, reason: &str, now: Timestamp) -> ClusterStatus {
     let mut status = previous.cloned().unwrap_or_default();
     status.operation = None;
+    // The spec may have been corrected since.
+    status.conditions.retain(|condition| condition.kind() != Some(Stalled));
     status.ready = status
         .ready
         .split_once('/')
@@ -45,6 +52,29 @@ pub fn unobserved(previous: Option<&ClusterStatus>, reason: &str, now: Timestamp
         facts.push(Fact::unknown(Recording, Reason::NotObserved, message));
     }
 
+    set(&mut status, facts, previous, now);
+    status
+}
+
+/// Returns the status for a cluster that is not observed, because this `generation` of its spec is invalid.
+pub fn invalid_spec(
+    previous: Option<&ClusterStatus>,
+    reason: &str,
+    generation: i64,
+    now: Timestamp,
+) -> ClusterStatus {
+    let mut status = unobserved(previous, reason, now);
+    status.observed_generation = Some(generation);
+
+    let mut facts = conditions::unobserved(reason);
+    facts.push(Fact::new(SpecApplied, false, Reason::NotApplied, reason));
+    facts.push(Fact::new(Stalled, true, Reason::NotApplied, reason));
+    set(&mut status, facts, previous, now);
+    status
+}
+
+/// Adds conditions, or replaces those of the same type.
+fn set(status: &mut ClusterStatus, facts: Vec<Fact>, previous: Option<&ClusterStatus>, now: Timestamp) {
     let generation = status.observed_generation;
     for fact in facts {
         let condition = fact.into_condition(generation, previous, now);
@@ -53,8 +83,6 @@ pub fn unobserved(previous: Option<&ClusterStatus>, reason: &str, now: Timestamp
             None => status.conditions.push(condition),
         }
     }
-
-    status
 }
 
 #[cfg(test)]

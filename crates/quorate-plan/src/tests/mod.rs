@@ -32,6 +32,7 @@ mod retries;
 mod rolling;
 mod rotating;
 mod security;
+mod stalled;
 mod tls_migration;
 mod trust;
 mod volumes;

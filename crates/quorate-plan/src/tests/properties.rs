@@ -196,9 +196,11 @@ proptest! {
     fn any_world_gets_a_safe_answer(world in arb_world()) {
         let decision = decide(&world, second(NOW));
         let words = describe(&world, &decision, Some(1), None, second(NOW));
-        prop_assert_eq!(words.conditions.len(), 8);
+        let main_conditions: Vec<_> = words.conditions.iter().filter(|one| one.kind != "Stalled").collect();
+        prop_assert_eq!(main_conditions.len(), 8);
+        prop_assert!(!(words.is("Ready") && words.condition("Stalled").is_some()));
         let again = describe(&world, &decision, Some(1), Some(&words), second(NOW + 9));
-        for (old, new) in words.conditions.iter().zip(&again.conditions) {
+        for (old, new) in main_conditions.into_iter().zip(&again.conditions) {
             // Only the passage of time may flip a condition: a new member ages, or a rolling update times
             // out.
             let same = old.status == new.status && old.last_transition_time == new.last_transition_time;

@@ -85,6 +85,8 @@ pub enum ProblemKind {
     Warning,
     /// The setting is not applied. The cause may be transient, and all other changes proceed.
     NotApplied,
+    /// The setting is ignored until the spec is corrected. All other changes proceed.
+    Invalid,
     /// The setting is proven not to take effect, so a command stops waiting for it. All other changes proceed.
     Rejected,
     /// The setting is known to keep members from serving, which rejects the spec's

@@ -149,13 +149,14 @@ impl Noise {
 fn is_fault(condition: &Condition) -> bool {
     use ConditionType::{
         Asleep, AtRisk, Available, CpuPressure, Degraded, Evicted, MemoryPressure, Paused, Progressing,
-        QuorumLost, Ready,
+        QuorumLost, Ready, Stalled,
     };
 
     match condition.kind() {
         // These show progress, or repeat another condition.
         Some(Ready | Progressing | Paused | Asleep) => false,
         Some(Available) => !condition.is_true(),
+        Some(Stalled) => condition.is_true(),
         Some(Degraded | QuorumLost | AtRisk | MemoryPressure | CpuPressure | Evicted) => {
             !condition.is_false()
         }
