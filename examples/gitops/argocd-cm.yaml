@@ -11,28 +11,22 @@ data:
     if status.observedGeneration ~= obj.metadata.generation then
       return {status = "Progressing", message = "waiting for the operator"}
     end
-    local conditions = {}
-    for _, condition in ipairs(status.conditions or {}) do
-      conditions[condition.type] = condition
-    end
-    -- The first rule that matches decides: condition, status, reason or nil for any, health.
+    -- The first rule that matches decides: condition, status, health.
     local rules = {
-      {"Paused", "True", nil, "Suspended"},
-      {"Asleep", "True", nil, "Suspended"},
-      {"QuorumLost", "True", nil, "Degraded"},
-      {"SpecApplied", "False", "NotApplied", "Degraded"},
-      {"SpecApplied", "False", "RolloutStopped", "Degraded"},
-      {"SpecApplied", "False", "VolumesLeft", "Degraded"},
-      {"Degraded", "True", "MissingVoters", "Progressing"},
-      {"Degraded", "True", "Restart", "Progressing"},
-      {"Degraded", "True", nil, "Degraded"},
-      {"Ready", "True", nil, "Healthy"},
-      {"Ready", "False", nil, "Progressing"},
+      {"Stalled", "True", "Degraded"},
+      {"QuorumLost", "True", "Degraded"},
+      {"Asleep", "True", "Healthy"},
+      {"Paused", "True", "Healthy"},
+      {"Ready", "False", "Progressing"},
+      {"BackedUp", "False", "Degraded"},
+      {"Recording", "False", "Degraded"},
+      {"Ready", "True", "Healthy"},
     }
     for _, rule in ipairs(rules) do
-      local found = conditions[rule[1]]
-      if found and found.status == rule[2] and (rule[3] == nil or found.reason == rule[3]) then
-        return {status = rule[4], message = found.message}
+      for _, condition in ipairs(status.conditions or {}) do
+        if condition.type == rule[1] and condition.status == rule[2] then
+          return {status = rule[3], message = condition.message}
+        end
       end
     end
     return {status = "Progressing", message = "waiting for the operator"}

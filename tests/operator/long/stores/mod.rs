@@ -1,3 +1,3 @@
 //! The long suite `stores`.
 
-mod gitops;
+mod argo_cd;

@@ -1,4 +1,4 @@
-// Prints the health of Kubernetes objects as Argo CD and kstatus, which Flux and Helm use, judge it.
+// Prints the health of Kubernetes objects according to Argo CD's Lua health checks.
 //
 // Standard input is a JSON list of {"script": LUA, "object": OBJECT}. The output has one line for each.
 package main
@@ -10,9 +10,7 @@ import (
 	"os"
 
 	lua "github.com/yuin/gopher-lua"
-	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	luajson "layeh.com/gopher-json"
-	"sigs.k8s.io/cli-utils/pkg/kstatus/status"
 )
 
 func must(err error) {
@@ -42,11 +40,7 @@ func main() {
 	}
 	must(json.NewDecoder(os.Stdin).Decode(&cases))
 	for _, one := range cases {
-		var object unstructured.Unstructured
-		must(object.UnmarshalJSON(one.Object))
-		verdict, err := status.Compute(&object)
-		must(err)
 		health, message := argo(one.Script, one.Object)
-		fmt.Printf("%s %s: %s\n", verdict.Status, health, message)
+		fmt.Printf("%s: %s\n", health, message)
 	}
 }

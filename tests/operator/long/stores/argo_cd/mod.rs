@@ -1,5 +1,5 @@
-//! How Argo CD, Flux and Helm judge the health of the custom resources. The program in `assert_health` runs the health
-//! checks of `examples/gitops` with Argo CD's Lua interpreter, and the kstatus library that Flux and Helm use.
+//! How Argo CD judges the health of the custom resources. The program in `lua` runs the health checks of
+//! `examples/gitops` with Argo CD's Lua interpreter.
 
 use std::{fs, process::Command};
 
@@ -28,7 +28,7 @@ fn default_status(kind: &str) -> Value {
     crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["status"]["default"].clone()
 }
 
-/// Asserts the verdicts on objects of generation 2, each as `KSTATUS ARGO: MESSAGE`.
+/// Asserts the verdicts on objects of generation 2, each as `HEALTH: MESSAGE`.
 fn assert_health(kind: &str, cases: &[(Value, &str)]) {
     let patch = fs::read_to_string(tree::path("examples/gitops/argocd-cm.yaml")).unwrap();
     let patch: Value = yaml::from_str(&patch).unwrap();
@@ -43,14 +43,14 @@ fn assert_health(kind: &str, cases: &[(Value, &str)]) {
     fs::write(&file, input.collect::<Value>().to_string()).unwrap();
     let mut go = Command::new("go");
     go.args(["run", "."])
-        .current_dir(tree::path("tests/operator/long/stores/gitops/judge"))
+        .current_dir(tree::path("tests/operator/long/stores/argo_cd/lua"))
         .stdin(file.reopen().unwrap());
     let verdicts = succeeded(go.output().expect("this test needs go"));
     let expected: Vec<_> = cases.iter().map(|(_, verdict)| *verdict).collect();
     assert_eq!(verdicts.lines().collect::<Vec<_>>(), expected);
 }
 
-const UNOBSERVED: &str = "InProgress Progressing: waiting for the operator";
+const UNOBSERVED: &str = "Progressing: waiting for the operator";
 
 #[test]
 fn a_new_object_is_not_healthy() {
@@ -61,40 +61,47 @@ fn a_new_object_is_not_healthy() {
 
 #[test]
 fn the_health_of_a_cluster() {
-    let ready = "Ready=True/AllMembersReady Degraded=False/AsExpected Paused=False/NotPaused";
     let cases = [
-        (status(2, ready), "Current Healthy: AllMembersReady"),
-        (status(1, ready), UNOBSERVED),
-        (status(2, "Ready=False/Forming"), "InProgress Progressing: Forming"),
-        (status(2, "Ready=False/Roll SpecApplied=False/RollingOut"), "InProgress Progressing: Roll"),
         (
-            status(2, "Ready=False/Forming Degraded=True/MembersUnhealthy"),
-            "InProgress Degraded: MembersUnhealthy",
+            "Ready=True/AllMembersReady Paused=False/NotPaused BackedUp=True/Verified",
+            "Healthy: AllMembersReady",
         ),
-        (status(2, "Ready=False/Forming SpecApplied=False/VolumesLeft"), "InProgress Degraded: VolumesLeft"),
+        ("Ready=False/Forming Degraded=True/MembersUnhealthy", "Progressing: Forming"),
+        ("Ready=False/ScaleOut Degraded=True/MissingVoters", "Progressing: ScaleOut"),
+        ("Ready=False/MajorityDown QuorumLost=True/MajorityDown", "Degraded: MajorityDown"),
+        // A late Secret, and a rejected edit.
+        ("Ready=False/RolloutStopped Stalled=Unknown/RolloutStopped", "Progressing: RolloutStopped"),
+        ("Ready=False/RolloutStopped Stalled=True/RolloutStopped", "Degraded: RolloutStopped"),
+        // Argo CD would wait without a timeout for a cluster that is `Suspended`.
+        ("Ready=False/Asleep Asleep=True/Asleep Recording=False/Asleep", "Healthy: Asleep"),
+        ("Ready=False/Waiting Paused=True/SpecPaused Recording=False/SpecPaused", "Healthy: SpecPaused"),
         (
-            status(2, "Ready=False/MajorityDown QuorumLost=True/MajorityDown"),
-            "InProgress Degraded: MajorityDown",
+            "Ready=False/NoLeader Paused=True/SpecPaused QuorumLost=True/MajorityDown",
+            "Degraded: MajorityDown",
         ),
-        (
-            status(2, "Ready=False/ScaleOut Degraded=True/MissingVoters"),
-            "InProgress Progressing: MissingVoters",
-        ),
-        (status(2, "Ready=False/Asleep Asleep=True/Asleep"), "InProgress Suspended: Asleep"),
-        (status(2, "Ready=True/AllMembersReady Paused=True/SpecPaused"), "Current Suspended: SpecPaused"),
+        // Broken backups.
+        ("Ready=True/AllMembersReady BackedUp=False/BackupFailed", "Degraded: BackupFailed"),
+        ("Ready=True/AllMembersReady Recording=False/NotRecorded", "Degraded: NotRecorded"),
+        ("Ready=False/Roll Recording=False/NotRecorded", "Progressing: Roll"),
+        // A busy node.
+        ("Ready=True/AllMembersReady Degraded=True/CPUStarved", "Healthy: AllMembersReady"),
+        ("Ready=False/CPUStarved Degraded=True/CPUStarved", "Progressing: CPUStarved"),
     ];
-    assert_health("EtcdCluster", &cases);
+    assert_health("EtcdCluster", &cases.map(|(conditions, verdict)| (status(2, conditions), verdict)));
+}
+
+#[test]
+fn the_status_of_a_previous_spec_does_not_count() {
+    let cases = ["Ready=True/AllMembersReady", "Ready=False/NotApplied Stalled=True/NotApplied"];
+    assert_health("EtcdCluster", &cases.map(|conditions| (status(1, conditions), UNOBSERVED)));
 }
 
 #[test]
 fn the_health_of_a_backup() {
     let cases = [
-        (
-            "Complete=False/Waiting Failed=False/Waiting Ready=False/Waiting",
-            "InProgress Progressing: Waiting",
-        ),
-        ("Complete=True/Verified Failed=False/Verified Ready=True/Verified", "Current Healthy: Verified"),
-        ("Complete=False/Failed Failed=True/Failed Stalled=True/Failed", "Failed Degraded: Failed"),
+        ("Complete=False/Waiting Failed=False/Waiting Ready=False/Waiting", "Progressing: Waiting"),
+        ("Complete=True/Verified Failed=False/Verified Ready=True/Verified", "Healthy: Verified"),
+        ("Complete=False/Failed Failed=True/Failed Stalled=True/Failed", "Degraded: Failed"),
     ];
     assert_health("EtcdBackup", &cases.map(|(conditions, verdict)| (status(2, conditions), verdict)));
 }
@@ -102,11 +109,11 @@ fn the_health_of_a_backup() {
 #[test]
 fn the_health_of_a_user() {
     let cases = [
-        (status(2, "Ready=True/Granted"), "Current Healthy: Granted"),
+        (status(2, "Ready=True/Granted"), "Healthy: Granted"),
         (status(1, "Ready=True/Granted"), UNOBSERVED),
-        (status(2, "Ready=False/Updating"), "InProgress Progressing: Updating"),
-        (status(2, "Ready=False/NoCluster"), "InProgress Progressing: NoCluster"),
-        (status(2, "Ready=False/NameTaken"), "InProgress Degraded: NameTaken"),
+        (status(2, "Ready=False/Updating"), "Progressing: Updating"),
+        (status(2, "Ready=False/NoCluster"), "Progressing: NoCluster"),
+        (status(2, "Ready=False/NameTaken"), "Degraded: NameTaken"),
     ];
     assert_health("EtcdUser", &cases);
 }
