@@ -48,6 +48,7 @@ install_dependencies() { # SUITE
     versions) scripts/etcd 3.6.16 ;;
     stores | e2e-changes | e2e-cloud | e2e-recovery) install_tools versitygw ;;
     e2e-cert-manager) install_tools cert-manager ;;
+    e2e-charts) install_tools flux ;;
     e2e-procedures) scripts/setup zstd && install_tools versitygw ;;
     e2e-first-hour) scripts/setup busybox:busybox-static && install_tools helm ;;
     e2e-vm) tests/cluster/vm build ;;

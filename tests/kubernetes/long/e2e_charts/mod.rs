@@ -1,6 +1,7 @@
 //! The long suite `e2e-charts`.
 
 mod cluster_chart;
+mod flux;
 mod gitops;
 mod operator_chart;
 mod teams;
