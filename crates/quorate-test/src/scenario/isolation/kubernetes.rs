@@ -42,7 +42,9 @@ impl Isolated for TestNamespace {
     }
 
     fn edit(&mut self, fields: &[&str], users: &str) {
-        self.kubectl.must(&APPLY, users);
+        if !users.is_empty() {
+            self.kubectl.must(&APPLY, users);
+        }
         self.apply("demo", &format!("size: 3\n{}", fields.join("\n")));
     }
 
