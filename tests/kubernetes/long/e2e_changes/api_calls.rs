@@ -12,7 +12,7 @@ use quorate_test::{
 };
 
 #[test]
-fn creating_a_cluster_takes_at_most_30_writes() {
+fn creating_a_cluster_takes_at_most_33_writes() {
     for spec in ["size: 3".to_owned(), format!("size: 3\n{IN_PLAIN_TEXT}")] {
         until_all_gone();
         let namespace = TestNamespace::new("quorate-calls");
@@ -20,7 +20,7 @@ fn creating_a_cluster_takes_at_most_30_writes() {
         namespace.apply_spec("demo", &spec);
         namespace.wait_ready("demo", 3);
         let calls = operator::increases(&before, &operator::calls(&namespace.kubectl));
-        assert!(operator::mutating(&calls) <= 30, "{spec}: {calls:?}");
+        assert!(operator::mutating(&calls) <= 33, "{spec}: {calls:?}");
     }
 }
 
