@@ -28,7 +28,9 @@ pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
     }
 
     // A corrected spec may be what the members need for a quorum.
-    if !has_orphans && let Some(decision) = recreate::before_formed(world, now) {
+    let cluster_id = common_cluster_id(&adopted_members);
+    let lacks_quorum = !has_orphans && cluster_id.is_none();
+    if lacks_quorum && let Some(decision) = recreate::before_formed(world, now) {
         return Some(decision);
     }
 
@@ -46,7 +48,7 @@ pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
     if has_orphans {
         return Some(adopt(world));
     }
-    let Some(cluster_id) = common_cluster_id(&adopted_members) else {
+    let Some(cluster_id) = cluster_id else {
         return Some(wait_for_quorum(&adopted_members));
     };
 
