@@ -95,6 +95,7 @@ fn from_3_to_7_and_to_5_while_still_scaling() {
 #[test]
 fn a_wait_for_a_size_fails_when_someone_else_reverts_it() {
     let up = Up::start(&binary(Minor::V3_6), 3);
+    up.wait_ready(3);
     let mut waiting = up.prepared(&["scale", "5", "--wait", "--timeout=2m"]);
     let waiting = waiting.stderr(Stdio::piped()).spawn().unwrap();
 
