@@ -46,6 +46,7 @@ pub fn incarnation(facts: &Facts<'_>) -> Incarnation {
         clock_offset: facts.ahead,
         readiness_observed_at: facts.seen,
         obstructed_since: None,
+        without_pod_since: None,
         scheduled: None,
         formed: facts.formed,
         peers_placed: facts.peers_placed,

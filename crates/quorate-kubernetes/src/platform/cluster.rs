@@ -23,6 +23,7 @@ use super::{
     idle::Idleness,
     nodes::Nodes,
     parsed::ParsedCluster,
+    pod_gaps::PodGaps,
     restore_source::RestoreSource,
     volumes::{LookupCache, Volumes},
 };
@@ -164,6 +165,7 @@ pub struct KubernetesPlatform {
     pub(super) changed: Arc<Notify>,
     pub(super) volumes: Volumes,
     pub(super) nodes: Nodes,
+    pub(super) pod_gaps: PodGaps,
     pub(super) pod_waits: LookupCache<Option<PodWait>>,
     pub(super) restore_source: RestoreSource,
     /// The UIDs of the Pods whose tolerations are in order. A restarted operator examines each Pod once more.
@@ -210,6 +212,7 @@ impl KubernetesPlatform {
             changed,
             volumes: Volumes::default(),
             nodes: Nodes::default(),
+            pod_gaps: PodGaps::default(),
             pod_waits: LookupCache::default(),
             restore_source: RestoreSource::default(),
             examined_pods: Mutex::default(),

@@ -18,6 +18,7 @@ pub(crate) mod nodes;
 mod observe;
 pub(crate) mod observe_member;
 pub(crate) mod parsed;
+mod pod_gaps;
 mod pod_wait;
 mod prepare;
 mod quota;

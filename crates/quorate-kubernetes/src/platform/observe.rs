@@ -6,6 +6,7 @@ use std::{
 };
 
 use futures::future::join_all;
+use jiff::Timestamp;
 use kube::ResourceExt;
 use quorate_api::EtcdCluster;
 use quorate_engine::Observed;
@@ -66,6 +67,10 @@ impl KubernetesPlatform {
         }
 
         self.record_readiness();
+        let without_pod = members
+            .iter()
+            .filter(|member| self.objects.pod(&member.identity.name).is_none());
+        self.pod_gaps.record(&cluster, without_pod.map(Arc::as_ref), Timestamp::now());
         let clients = if desired.tls.client.under_tls() {
             Scheme::Https
         } else {

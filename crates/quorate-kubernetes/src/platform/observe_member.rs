@@ -231,6 +231,7 @@ impl KubernetesPlatform {
             clock_offset,
             readiness_observed_at: pod.as_deref().and_then(|pod| self.readiness_observed_at(pod)),
             obstructed_since: pod.as_deref().and_then(|pod| self.objects.pod_resources(pod).obstructed_since),
+            without_pod_since: self.pod_gaps.since(member),
             scheduled: pod.as_deref().and_then(|pod| self.objects.pod_resources(pod).scheduled),
             formed: formed.is_some(),
             peers_placed: self.peers_placed(member),

@@ -3,7 +3,7 @@
 use axum::http::{Request, Response};
 use kube::client::Body;
 use quorate_engine::{Engine, Platform};
-use quorate_plan::{ClusterId, MemberName, Policy, restore::Withdrawal};
+use quorate_plan::{Blocker, ClusterId, MemberName, Policy, restore::Withdrawal};
 
 use super::*;
 use crate::{
@@ -228,4 +228,28 @@ async fn a_pod_that_was_created_after_the_observation_does_not_enter_service() {
     api.stores.pods.learn(recreated());
     platform.serve(&[MemberName("demo-a".into())], &[]).await.unwrap();
     assert_eq!(api.take_writes("pods"), [""; 0]);
+}
+
+#[tokio::test]
+async fn the_time_without_a_pod_counts_from_the_last_change_of_the_member() {
+    let (api, platform) = Api::start(None, &[]).await;
+    let observe = async |version: u64, image: &str| {
+        let long_ago = "2026-01-01T00:00:00Z";
+        let mut without_pod = member(version, false);
+        merge(&mut without_pod, &json!({ "metadata": { "name": "demo-c", "creationTimestamp": long_ago } }));
+        merge(&mut without_pod, &json!({ "spec": { "image": image, "draining": long_ago } }));
+        api.stores
+            .members
+            .learn(MemberEntry::of(Ok(serde_json::from_value(without_pod).unwrap())));
+
+        let members = platform.observe().await.unwrap().incarnations;
+        members.into_iter().find(|member| member.name.0 == "demo-c").unwrap()
+    };
+
+    let edited = observe(2, "wrong").await;
+    assert_eq!(edited.blocker, Some(Blocker::Starting), "a missing Pod is no failure of the edit");
+    assert_eq!(observe(3, "wrong").await.process, edited.process);
+
+    let returned = observe(4, "etcd").await;
+    assert_ne!(returned.process, edited.process, "the known-good configuration gets its own time");
 }

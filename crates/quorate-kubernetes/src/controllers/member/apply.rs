@@ -251,7 +251,11 @@ impl MemberController {
         let mut delay = None;
         for action in plan::decide(member, pod.as_deref(), pvc.as_deref(), *started) {
             if matches!(action, MemberPlan::MakePod | MemberPlan::DeletePod { .. })
-                && let Some(remaining) = self.attempts.remaining_delay(&key, Instant::now())
+                && let Some(remaining) = self.attempts.remaining_delay(
+                    &key,
+                    &render::pod_fingerprint(&member.object),
+                    Instant::now(),
+                )
             {
                 // During the backoff, a Pod that the kubelet rejected is kept so that its status shows the
                 // reason.
@@ -325,7 +329,9 @@ impl MemberController {
         let created = self.shared.writer.create_member_pod(&pod, template).await;
         self.refresh_if_exists(member, created).await?;
 
-        self.attempts.record_creation(member.identity.key(), Instant::now());
+        let fingerprint = render::pod_fingerprint(&member.object);
+        self.attempts
+            .record_creation(member.identity.key(), &fingerprint, Instant::now());
         info!(member = name, namespace, "created member Pod");
         Ok(())
     }

@@ -1,5 +1,6 @@
 //! Backoff for recreating a member's Pod. The kubelet may reject every new Pod immediately, or another client
-//! may delete every new Pod, for as long as the cause persists.
+//! may delete every new Pod, for as long as the cause persists. A Pod with another fingerprint may be the fix, so it
+//! does not wait.
 
 use std::{
     collections::BTreeMap,
@@ -19,22 +20,27 @@ const ATTEMPT_MAX_AGE: Duration = Duration::from_secs(300);
 #[derive(Debug, Default)]
 pub struct Attempts(Mutex<BTreeMap<Key, Attempt>>);
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 struct Attempt {
+    /// The fingerprint of the last Pod.
+    fingerprint: String,
     /// When the last Pod was created.
     created_at: Instant,
-    /// The number of consecutive Pods created.
+    /// The number of consecutive Pods created with that fingerprint.
     count: u32,
 }
 
 impl Attempts {
     /// Records that a Pod was created for the member.
-    pub fn record_creation(&self, member: Key, now: Instant) {
+    pub fn record_creation(&self, member: Key, fingerprint: &str, now: Instant) {
         let mut attempts = self.0.lock();
         attempts.retain(|_, last| now.duration_since(last.created_at) < ATTEMPT_MAX_AGE);
 
-        let count = attempts.get(&member).map_or(0, |last| last.count) + 1;
-        attempts.insert(member, Attempt { created_at: now, count });
+        let count = match attempts.get(&member) {
+            Some(last) if last.fingerprint == fingerprint => last.count + 1,
+            _ => 1,
+        };
+        attempts.insert(member, Attempt { fingerprint: fingerprint.to_owned(), created_at: now, count });
     }
 
     /// Resets the backoff because the member's Pod became ready.
@@ -43,11 +49,16 @@ impl Attempts {
     }
 
     /// Returns the remaining delay before the member's next Pod may be created.
-    pub fn remaining_delay(&self, member: &Key, now: Instant) -> Option<Duration> {
-        let Attempt { created_at, count } = *self.0.lock().get(member)?;
+    pub fn remaining_delay(&self, member: &Key, fingerprint: &str, now: Instant) -> Option<Duration> {
+        let attempts = self.0.lock();
+        let last = attempts.get(member)?;
+        if last.fingerprint != fingerprint {
+            return None;
+        }
+
         BACKOFF
-            .after(count, member)
-            .checked_sub(now.duration_since(created_at))
+            .after(last.count, member)
+            .checked_sub(now.duration_since(last.created_at))
             .filter(|left| !left.is_zero())
     }
 }
@@ -60,33 +71,40 @@ mod tests {
     fn pods_that_never_become_ready_are_recreated_with_backoff() {
         let (attempts, member) = (Attempts::default(), Key::new("ns", "demo-a"));
         let start = Instant::now();
-        assert_eq!(attempts.remaining_delay(&member, start), None, "the first Pod is created immediately");
+        assert_eq!(
+            attempts.remaining_delay(&member, "a", start),
+            None,
+            "the first Pod is created immediately"
+        );
         let (mut now, mut created) = (start, 0);
         while now.duration_since(start) < Duration::from_secs(600) {
-            attempts.record_creation(member.clone(), now);
+            attempts.record_creation(member.clone(), "a", now);
             created += 1;
             now += attempts
-                .remaining_delay(&member, now)
+                .remaining_delay(&member, "a", now)
                 .expect("the kubelet rejected the Pod immediately");
-            assert_eq!(attempts.remaining_delay(&member, now), None);
+            assert_eq!(attempts.remaining_delay(&member, "a", now), None);
         }
         assert!((14..=20).contains(&created), "{created} Pods in ten minutes");
         assert!(
-            attempts.remaining_delay(&Key::new("ns", "demo-b"), now).is_none(),
+            attempts.remaining_delay(&Key::new("ns", "demo-b"), "a", now).is_none(),
             "other members are not delayed"
         );
+        attempts.record_creation(member.clone(), "a", now);
+        assert_eq!(attempts.remaining_delay(&member, "b", now), None, "another Pod may be the fix");
+
         attempts.succeeded(&member);
-        attempts.record_creation(member.clone(), now);
+        attempts.record_creation(member.clone(), "a", now);
         assert!(
             attempts
-                .remaining_delay(&member, now)
+                .remaining_delay(&member, "a", now)
                 .is_some_and(|pause| pause <= BACKOFF.first)
         );
         let later = now + ATTEMPT_MAX_AGE;
-        attempts.record_creation(member.clone(), later);
+        attempts.record_creation(member.clone(), "a", later);
         assert!(
             attempts
-                .remaining_delay(&member, later)
+                .remaining_delay(&member, "a", later)
                 .is_some_and(|pause| pause <= BACKOFF.first)
         );
     }

@@ -49,6 +49,8 @@ pub struct Facts<'a> {
     pub readiness_observed_at: Option<Timestamp>,
     /// Since when something other than the operator's readiness gate has kept the Pod unready, by the node's clock.
     pub obstructed_since: Option<Timestamp>,
+    /// When the operator first observed that the member has no Pod for its current spec.
+    pub without_pod_since: Option<Timestamp>,
     /// When the Pod was bound to a node.
     pub scheduled: Option<Timestamp>,
     /// Whether the member's cluster has formed.

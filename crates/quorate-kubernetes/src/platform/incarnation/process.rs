@@ -306,14 +306,14 @@ fn on_node(pod: &PodView) -> String {
     pod.node.as_ref().map(|node| format!(" (on node {node})")).unwrap_or_default()
 }
 
-/// Returns since when a member has been blocked: the stage of its Pod, or the creation of the EtcdMember if there
-/// is no Pod. The result is never before the start of a drain, because a new Pod follows the drain.
+/// Returns since when a member has been blocked: the stage of its Pod, or the time since which it has had no Pod. The
+/// result is never before the start of a drain, because a new Pod follows the drain.
 fn blocked_since(facts: &Facts<'_>) -> Timestamp {
     let created = facts.member.object.metadata.creation_timestamp.as_ref().map(|time| time.0);
     let drained = facts.member.object.spec.draining.as_deref().and_then(|text| text.parse().ok());
     let of_pod = facts.pod.and_then(|pod| stage_began(facts, pod));
 
-    of_pod.or(created).max(drained).unwrap_or(facts.now)
+    of_pod.or(facts.without_pod_since).or(created).max(drained).unwrap_or(facts.now)
 }
 
 /// Returns when a Pod was created, was bound to a node or started its container, whichever came last. The wait for a

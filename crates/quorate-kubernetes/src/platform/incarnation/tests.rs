@@ -86,6 +86,7 @@ fn observed(change: impl FnOnce(&mut Fixture)) -> Incarnation {
         clock_offset: None,
         readiness_observed_at: fixture.seen,
         obstructed_since: fixture.obstructed_since,
+        without_pod_since: None,
         scheduled: fixture.scheduled,
         formed: true,
         peers_placed: true,
