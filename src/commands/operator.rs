@@ -58,7 +58,8 @@ pub struct OperatorArgs {
     /// addresses.
     #[arg(long, value_name = "ADDRESS")]
     http: Option<SocketAddr>,
-    /// The number of clusters to reconcile concurrently, and of scheduled backups to run concurrently.
+    /// The number of clusters to reconcile concurrently, not counting those that only wait for a member, and of
+    /// scheduled backups to run concurrently.
     #[arg(long, default_value = "8", value_name = "COUNT", value_parser = count)]
     workers: usize,
     /// Disable leader election. Only one replica may run.

@@ -298,7 +298,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: 'The p99 queue wait of the Quorate controller {{ $labels.controller }} is {{ $value | humanizeDuration }}'
-      description: 'The wait for a reconcile pass has been above 5 seconds for 15 minutes. Unresponsive members are slowing the passes down, or the operator needs more workers or CPU.'
+      description: 'The wait for a reconcile pass has been above 5 seconds for 15 minutes. The API server is slow, or the operator needs more CPU or workers.'
       runbook_url: docs/runbooks/QuorateQueueSlow.md
 - name: quorate-registrator
   rules:

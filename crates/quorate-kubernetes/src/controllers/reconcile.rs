@@ -26,7 +26,10 @@ use quorate_telemetry::{last_error::LastError, metrics::Metrics};
 use tokio::sync::mpsc;
 use tracing::{Instrument, info_span, warn};
 
-use super::{backoff::BackOff, slots::Slots};
+use super::{
+    backoff::BackOff,
+    slots::{Slots, max_in_progress},
+};
 use crate::{
     api_server::terminating_namespaces::SKIP_DURATION,
     cache::store::{Identity, Key},
@@ -35,8 +38,6 @@ use crate::{
 
 /// The retry delays after failed reconciliations.
 const BACKOFF: BackOff = BackOff { first: Duration::from_millis(400), longest: Duration::from_secs(15) };
-/// How many reconciliations may be in progress or waiting for each of the [`Slots`].
-const PER_SLOT: usize = 8;
 
 /// The result of a reconciliation: the delay after which to repeat it, or `None` to wait for a change.
 pub(super) type Requeue = Result<Option<Duration>, KubernetesError>;
@@ -48,7 +49,7 @@ type Request = PartialObjectMeta<EtcdCluster>;
 pub(super) struct Controller<'c> {
     /// The controller's name in logs and metrics.
     name: &'static str,
-    /// The maximum number of concurrent reconciliations.
+    /// The number of [`Slots`].
     workers: usize,
     metrics: Option<&'c Metrics>,
 }
@@ -59,7 +60,7 @@ impl<'c> Controller<'c> {
         Self { name, workers: 8, metrics: None }
     }
 
-    /// Sets the maximum number of concurrent reconciliations.
+    /// Sets the number of [`Slots`].
     pub(super) fn workers(self, workers: usize) -> Self {
         Self { workers, ..self }
     }
@@ -124,7 +125,7 @@ impl<'c> Controller<'c> {
             work.instrument(span).boxed()
         };
 
-        let concurrency = self.workers.max(1).saturating_mul(PER_SLOT);
+        let concurrency = max_in_progress(self.workers);
         let config = Config::default().concurrency(u16::try_from(concurrency).unwrap_or(u16::MAX));
         let mut results =
             applier(start, |_, never, _| match *never {}, Arc::new(()), scheduled, requests.boxed(), config)
@@ -194,14 +195,13 @@ mod tests {
         outcome: fn(&str, usize) -> Requeue,
     ) -> Vec<String> {
         let (log, running) = (&Mutex::new(Vec::new()), &Mutex::new(Vec::new()));
-        let workers = controller.workers;
         let due = stream::iter(requests.to_vec()).then(|(delay, name)| async move {
             sleep(Duration::from_millis(100 * delay)).await;
             Key::new("ns", name)
         });
         let reconcile = |Key { name, .. }| {
             async move {
-                assert!(!running.lock().contains(&name) && running.lock().len() < workers, "{name}");
+                assert!(!running.lock().contains(&name), "{name}");
                 log.lock().push(name.clone());
                 if name == "hangs" {
                     return std::future::pending().await;

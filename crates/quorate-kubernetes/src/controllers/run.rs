@@ -48,7 +48,7 @@ pub struct Context {
     pub cluster_domain: String,
     /// The identity of this replica, which is the name of its Pod.
     pub identity: String,
-    /// How many clusters are reconciled concurrently.
+    /// How many clusters are reconciled concurrently, not counting those that only wait for a member.
     pub workers: usize,
     /// The operator's metrics.
     pub metrics: Arc<Metrics>,

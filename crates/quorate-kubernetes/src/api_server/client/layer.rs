@@ -2,7 +2,10 @@
 
 use std::{
     pin::Pin,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
     task::{Context, Poll, ready},
     time::Duration,
 };
@@ -25,6 +28,29 @@ const DEADLINE: Duration = Duration::from_secs(30);
 #[derive(Debug, thiserror::Error)]
 #[error("the API server did not respond within {} s", DEADLINE.as_secs())]
 pub struct DeadlineExceeded;
+
+static PENDING_REQUESTS: AtomicUsize = AtomicUsize::new(0);
+
+/// Returns how many requests of this process are waiting for the API server's response.
+pub(crate) fn pending_requests() -> usize {
+    PENDING_REQUESTS.load(Ordering::Relaxed)
+}
+
+/// Counts a request in [`pending_requests`] until it is dropped.
+struct PendingRequest;
+
+impl PendingRequest {
+    fn begin() -> Self {
+        PENDING_REQUESTS.fetch_add(1, Ordering::Relaxed);
+        Self
+    }
+}
+
+impl Drop for PendingRequest {
+    fn drop(&mut self) {
+        PENDING_REQUESTS.fetch_sub(1, Ordering::Relaxed);
+    }
+}
 
 /// A service that counts requests and enforces [`DEADLINE`].
 #[derive(Debug, Clone)]
@@ -60,6 +86,8 @@ where
         let metrics = Arc::clone(&self.metrics);
 
         Box::pin(async move {
+            let _pending = PendingRequest::begin();
+
             // For a watch, the deadline covers only the response headers, which arrive immediately. kube's
             // watcher has its own timeout for an idle watch.
             let deadline = start + DEADLINE;

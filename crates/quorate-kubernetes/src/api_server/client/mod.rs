@@ -20,6 +20,7 @@ use kube::{
 use tower::{BoxError, ServiceBuilder};
 
 use self::layer::MeteredService;
+pub(crate) use self::layer::pending_requests;
 pub use self::{call::Call, layer::DeadlineExceeded, proxy::config};
 use quorate_telemetry::metrics::Metrics;
 

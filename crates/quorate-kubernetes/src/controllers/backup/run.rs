@@ -42,8 +42,6 @@ use crate::{
 const RESYNC_INTERVAL: Duration = Duration::from_secs(5);
 /// How long the first lists may take before the status of the clusters reports it.
 const LIST_TIMEOUT: Duration = Duration::from_secs(60);
-/// How many policies are reconciled at once. Each may have to wait for a recorder on a dead node.
-const POLICY_WORKERS: usize = 32;
 /// The name of the watch of EtcdBackups. The watches of Pods are named after their labels.
 const BACKUPS: &str = "etcdbackups";
 
@@ -147,6 +145,6 @@ pub(crate) async fn run(
     tokio::select! {
         _ = watches => {}
         () = Controller::new("backups").run(backups, &reconcile_backup) => {}
-        () = Controller::new("backup policies").workers(POLICY_WORKERS).run(clusters, &reconcile_policy) => {}
+        () = Controller::new("backup policies").run(clusters, &reconcile_policy) => {}
     }
 }
