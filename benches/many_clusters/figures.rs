@@ -1,14 +1,10 @@
-//! Formats the results as tables and compares them with the performance targets.
+//! Formats the results for each number of clusters as tables.
 
 use std::time::Duration;
 
 use quorate_test::bench::report::{Report, ms, process::mib, quantile, s};
 
 use crate::scale::{IDLE, Measured};
-
-/// For each number of clusters, the targets for the memory in MiB, and for the p99 of the milliseconds from an edit to the
-/// first write.
-const TARGETS: [(usize, u64, u64); 3] = [(1, 16, 250), (300, 40, 250), (1000, 128, 1000)];
 
 /// Writes all tables to the report.
 pub fn write_tables(report: &mut Report, all: &[Measured]) {
@@ -27,7 +23,6 @@ pub fn write_tables(report: &mut Report, all: &[Measured]) {
          sees the operator's write, which includes the API server's latency for both writes. The first row \
          is the latency of a single write.",
     );
-    report.table(&["target", "limit", "measured", "ratio", "met"], &budget(all));
 }
 
 fn operator(all: &[Measured]) -> Vec<Vec<String>> {
@@ -77,29 +72,4 @@ fn edits(all: &[Measured]) -> Vec<Vec<String>> {
             .collect()
     };
     first.edits.iter().enumerate().map(row).collect()
-}
-
-fn budget(all: &[Measured]) -> Vec<Vec<String>> {
-    let mut rows = Vec::new();
-    let mut row = |target: String, bound: String, measured: String, ratio: f64| {
-        let verdict = if ratio <= 1.0 { "yes" } else { "**no**" };
-        rows.push(vec![target, bound, measured, format!("{ratio:.2}"), verdict.to_owned()]);
-    };
-    for result in all {
-        let clusters = result.clusters;
-        let Some((_, memory, reaction)) = TARGETS.into_iter().find(|(most, ..)| clusters <= *most) else {
-            continue;
-        };
-        let (memory, reaction) = (memory * 1024, Duration::from_millis(reaction));
-        let ratio = result.edited_kib as f64 / memory as f64;
-        row(format!("memory (VmHWM), {clusters} cluster(s)"), mib(memory), mib(result.edited_kib), ratio);
-
-        let [_baseline, first_writes @ .., _whole_operation] = &result.edits;
-        for (name, times) in first_writes {
-            let slow = quantile(times, 0.99);
-            let ratio = slow.as_secs_f64() / reaction.as_secs_f64();
-            row(format!("{name}, p99, {clusters} cluster(s)"), ms(reaction), ms(slow), ratio);
-        }
-    }
-    rows
 }

@@ -34,10 +34,9 @@ struct RunningPod {
 }
 
 /// Handles watch events until the channel is closed.
-pub async fn run(client: Client, mut events: mpsc::UnboundedReceiver<WatchEvent>) {
+pub async fn run(client: Client, simulated: Arc<Pods>, mut events: mpsc::UnboundedReceiver<WatchEvent>) {
     let node: Node = serde_json::from_value(json!({ "metadata": { "name": NODE } })).unwrap();
     Api::all(client.clone()).create(&PostParams::default(), &node).await.unwrap();
-    let simulated = Arc::new(Pods::default());
     let (pods, pvcs) = (api::<Pod>(&client), api::<PersistentVolumeClaim>(&client));
     let mut running: HashMap<String, RunningPod> = HashMap::new();
     let mut allocated: u16 = 0;
@@ -96,6 +95,13 @@ pub async fn run(client: Client, mut events: mpsc::UnboundedReceiver<WatchEvent>
             _ => {}
         }
     }
+}
+
+/// Reports a Pod as not ready, as the node controller does for the Pods of a node that has stopped responding.
+pub async fn mark_unready(client: &Client, name: &str) {
+    let mut unready = condition("Ready", false);
+    unready["lastTransitionTime"] = format!("{:.0}", Timestamp::now()).into();
+    status(api::<Pod>(client), name.to_owned(), json!({ "conditions": [unready] })).await;
 }
 
 fn api<K>(client: &Client) -> Api<K>

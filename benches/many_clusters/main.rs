@@ -5,8 +5,10 @@
 //! measured. Each cluster has three members, TLS, authentication and a daily backup.
 //!
 //! ```text
-//! cargo bench --bench many_clusters             # 1, 300 and 1,000 clusters
-//! cargo bench --bench many_clusters -- 1 50     # other numbers of clusters
+//! cargo bench --bench many_clusters             # both outages, and 1, 300 and 1,000 healthy clusters
+//! cargo bench --bench many_clusters -- 1 50     # only these numbers of healthy clusters
+//! cargo bench --bench many_clusters -- repair   # only a repair beside 100 unreachable clusters
+//! cargo bench --bench many_clusters -- zone     # only the loss of one member in each of 300 clusters
 //! QUORATE_BENCH_REPORT=report.md                # also append the output to this file
 //! QUORATE_BENCH_PROGRAM=…/quorate               # measure a different binary, such as the one in an image
 //! ```
@@ -24,9 +26,11 @@ mod backups;
 mod edits;
 mod etcd;
 mod figures;
+mod fleet;
 mod kubelet;
 mod messages;
 mod operator;
+mod outages;
 mod pods;
 mod scale;
 mod serve;
@@ -41,8 +45,8 @@ use self::server::ServerBinaries;
 
 /// The namespace of all objects.
 const NAMESPACE: &str = "many";
-/// The default numbers of clusters to measure.
-const SCALES: [usize; 3] = [1, 300, 1000];
+/// The sections that run by default. A number selects that many healthy clusters.
+const SECTIONS: [&str; 5] = ["repair", "zone", "1", "300", "1000"];
 
 fn main() {
     let arguments: Vec<_> = std::env::args().skip(1).collect();
@@ -56,10 +60,11 @@ fn main() {
         Ok(binaries) => binaries,
         Err(error) => return report.paragraph(&format!("not measured: {error}")),
     };
-    let mut scales: Vec<usize> = arguments.iter().filter_map(|argument| argument.parse().ok()).collect();
-    if scales.is_empty() {
-        scales.extend(SCALES);
+    let mut sections = Vec::from_iter(arguments.iter().map(String::as_str).filter(|word| *word != "--bench"));
+    if sections.is_empty() {
+        sections.extend(SECTIONS);
     }
+
     allow_many_connections();
     report.paragraph(&format!(
         "One operator, kube-apiserver and its etcd (without fsync) run on the same machine. The kubelet, the \
@@ -71,17 +76,26 @@ fn main() {
         .enable_all()
         .build()
         .unwrap();
+
     let mut measured = Vec::new();
-    for count in scales {
-        eprintln!("{count} cluster(s) …");
-        // Use a thread, so that a panic at one scale does not abort the other scales.
-        let run = || runtime.block_on(scale::measure(&binaries, count));
-        match std::thread::scope(|scope| scope.spawn(run).join()) {
-            Ok(one) => measured.push(one),
-            Err(_) => report.paragraph(&format!("{count} cluster(s): not measured, see stderr.")),
+    for section in sections {
+        eprintln!("section {section} …");
+        let run = || match (section, section.parse()) {
+            ("repair", _) => runtime.block_on(outages::repair(&binaries, &mut report)),
+            ("zone", _) => runtime.block_on(outages::zone(&binaries, &mut report)),
+            (_, Ok(count)) => measured.push(runtime.block_on(scale::measure(&binaries, count))),
+            (_, Err(_)) => panic!("the sections are `repair`, `zone` and numbers of clusters"),
+        };
+
+        // Use a thread, so that a panic in one section does not abort the others.
+        if std::thread::scope(|scope| scope.spawn(run).join()).is_err() {
+            report.paragraph(&format!("Section {section}: not measured, see stderr."));
         }
     }
-    figures::write_tables(&mut report, &measured);
+
+    if !measured.is_empty() {
+        figures::write_tables(&mut report, &measured);
+    }
     report.paragraph(&format!("At the end: {}.", busy()));
 }
 

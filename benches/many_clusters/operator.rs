@@ -10,7 +10,10 @@ use std::{
 use kube::{Client, Config};
 use quorate_test::bench::report::process;
 
-use crate::server::{Running, Server, free_ports, spawn, tail};
+use crate::{
+    NAMESPACE,
+    server::{Running, Server, free_ports, spawn, tail},
+};
 
 /// The environment variable that selects a different binary to measure, such as the one in an image.
 const BINARY: &str = "QUORATE_BENCH_PROGRAM";
@@ -47,15 +50,14 @@ pub struct Reading {
 }
 
 impl Operator {
-    /// Starts the operator and waits until its watches have synced. Leader election is disabled, because on a
-    /// busy machine the operator would lose its Lease and exit.
+    /// Starts the operator and waits until its watches have synced.
     pub async fn start(server: &Server) -> Self {
         let [port] = free_ports();
         let address = format!("127.0.0.1:{port}");
         let child = spawn(
             command()
                 .args(["operator", "--image", "quorate:bench", "--cluster-domain", "cluster.local"])
-                .args(["--no-leader-election", "--identity", "bench", "--http", &address])
+                .args(["--lease-namespace", NAMESPACE, "--identity", "bench", "--http", &address])
                 .env("KUBECONFIG", server.kubeconfig())
                 .env_remove("QUORATE_NAMESPACES"),
             server.dir(),

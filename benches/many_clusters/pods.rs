@@ -33,6 +33,7 @@ struct Pod {
     since: Option<Timestamp>,
     /// The member ID, or 0 until etcd has started.
     id: u64,
+    is_reachable: bool,
 }
 
 impl Pods {
@@ -44,7 +45,14 @@ impl Pods {
     pub fn begin(&self, address: Ipv4Addr, cluster: &str, assignment: Assignment) {
         let mut state = self.lock();
         let known = state.data.contains(&assignment.name.0);
-        let pod = Pod { cluster: cluster.to_owned(), assignment, admission: None, since: None, id: 0 };
+        let pod = Pod {
+            cluster: cluster.to_owned(),
+            assignment,
+            admission: None,
+            since: None,
+            id: 0,
+            is_reachable: true,
+        };
         state.pods.insert(address, pod);
         if known {
             state.run(address, None);
@@ -59,6 +67,20 @@ impl Pods {
         {
             etcd.stop(pod.id);
         }
+    }
+
+    /// Disconnects the Pods of these members from the operator and from their peers.
+    pub fn cut_off(&self, members: &BTreeSet<String>) {
+        let State { pods, etcds, .. } = &mut *self.lock();
+        for pod in pods.values_mut().filter(|pod| members.contains(&pod.assignment.name.0)) {
+            pod.is_reachable = false;
+            etcds.get_mut(&pod.cluster).unwrap().stop(pod.id);
+        }
+    }
+
+    /// Returns whether the Pod at an address responds.
+    pub fn is_reachable(&self, address: Ipv4Addr) -> bool {
+        self.lock().pods.get(&address).is_none_or(|pod| pod.is_reachable)
     }
 
     /// Discards a member's data after its PVC is deleted.

@@ -2,6 +2,7 @@
 
 use std::{
     convert::Infallible,
+    future::pending,
     net::{Ipv4Addr, SocketAddr},
     sync::Arc,
 };
@@ -21,6 +22,7 @@ use k8s_openapi::api::core::v1::Secret;
 use quorate_member::guard::protocol::{CLIENT_TLS_PORT, GUARD_PORT, METRICS_PORT, PEER_TLS_PORT};
 use quorate_plan::Side;
 use tokio::{
+    io,
     net::{TcpListener, TcpStream},
     task::JoinSet,
 };
@@ -60,7 +62,12 @@ async fn accept(listener: TcpListener, tls: Option<TlsAcceptor>, pods: Arc<Pods>
     }
 }
 
-async fn connection(stream: TcpStream, tls: Option<TlsAcceptor>, pods: Arc<Pods>, address: Ipv4Addr) {
+async fn connection(mut stream: TcpStream, tls: Option<TlsAcceptor>, pods: Arc<Pods>, address: Ipv4Addr) {
+    if !pods.is_reachable(address) {
+        let _ = io::copy(&mut stream, &mut io::sink()).await;
+        return;
+    }
+
     let service = service_fn(move |request| handle(Arc::clone(&pods), address, request));
     let server = auto::Builder::new(TokioExecutor::new());
     // Connection errors do not affect the measurement.
@@ -81,6 +88,10 @@ async fn handle(
     address: Ipv4Addr,
     request: Request<Incoming>,
 ) -> Result<Reply, hyper::Error> {
+    if !pods.is_reachable(address) {
+        return pending().await;
+    }
+
     let (head, body) = request.into_parts();
     let body = body.collect().await?.to_bytes();
     Ok(match (&head.method, head.uri.path()) {

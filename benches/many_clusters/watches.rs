@@ -7,7 +7,10 @@ use std::{
 };
 
 use futures::{StreamExt, TryStreamExt};
-use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod};
+use k8s_openapi::api::{
+    coordination::v1::Lease,
+    core::v1::{ConfigMap, PersistentVolumeClaim, Pod},
+};
 use kube::{
     Api, Client, Resource, ResourceExt,
     api::{ApiResource, DynamicObject},
@@ -83,6 +86,7 @@ impl Watches {
             ApiResource::erase::<Pod>(&()),
             ApiResource::erase::<PersistentVolumeClaim>(&()),
             ApiResource::erase::<ConfigMap>(&()),
+            ApiResource::erase::<Lease>(&()),
         ] {
             let api = Api::<DynamicObject>::namespaced_with(client.clone(), NAMESPACE, &kind);
             tasks.spawn(Arc::clone(&watches).follow(api, kubelet.clone()));
@@ -159,6 +163,16 @@ impl Watches {
         edit: impl Future<Output = kube::Result<()>>,
         matches: impl Fn(&WatchEvent) -> bool,
     ) -> Option<Duration> {
+        self.after_within(EDIT_TIMEOUT, edit, matches).await
+    }
+
+    /// Like [`Self::after`], with another timeout.
+    pub async fn after_within(
+        &self,
+        timeout: Duration,
+        edit: impl Future<Output = kube::Result<()>>,
+        matches: impl Fn(&WatchEvent) -> bool,
+    ) -> Option<Duration> {
         let mut events = self.events.subscribe();
         let start = Instant::now();
         edit.await.expect("the edit was rejected");
@@ -171,10 +185,10 @@ impl Watches {
                 }
             }
         };
-        match tokio::time::timeout(EDIT_TIMEOUT, first).await {
+        match tokio::time::timeout(timeout, first).await {
             Ok(at) => Some(at.saturating_duration_since(start)),
             Err(_) => {
-                eprintln!("no matching event within {EDIT_TIMEOUT:?} of an edit");
+                eprintln!("no matching event within {timeout:?} of an edit");
                 None
             }
         }
