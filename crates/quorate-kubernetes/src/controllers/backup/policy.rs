@@ -32,7 +32,7 @@ use super::{
     credentials,
     recorder::{self, Recorders},
     schedule::{expired, next, superseded},
-    slots::Slots,
+    slots::{Progress, Slots},
     status::{is_scheduled, last_finished, summarize, unstarted, verified},
 };
 use crate::{
@@ -362,8 +362,15 @@ impl<'p> Policies<'p> {
             .find(|backup| backup.status.as_ref().is_none_or(|status| !status.is_over()));
         match unfinished {
             Some(backup) => {
-                let is_running = backup.status.as_ref().is_some_and(|status| unstarted(status).is_none());
-                slots.hold(key, &backup.name_any(), is_running, now);
+                let status = self.cluster(key).and_then(|cluster| cluster.status.clone());
+                let progress = if status.is_some_and(|status| status.ready_members == 0) {
+                    Progress::WaitingForMembers
+                } else if backup.status.as_ref().is_some_and(|status| unstarted(status).is_none()) {
+                    Progress::Running
+                } else {
+                    Progress::Starting
+                };
+                slots.hold(key, &backup.name_any(), progress, now);
             }
             None => slots.release(key),
         }

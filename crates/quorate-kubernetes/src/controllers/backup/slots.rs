@@ -8,10 +8,26 @@ use tokio::time::Instant;
 
 use crate::cache::store::Key;
 
-/// How long a backup keeps its slot while its Pod is not running. The backup continues without the slot.
-const START_LIMIT: Duration = Duration::from_secs(60);
-/// The same for a backup whose Pod is running.
-const RUN_LIMIT: Duration = Duration::from_secs(600);
+/// The state of an unfinished backup.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Progress {
+    /// Its Pod is not running yet.
+    Starting,
+    Running,
+    /// No member of its cluster is ready.
+    WaitingForMembers,
+}
+
+impl Progress {
+    /// Returns how long the backup keeps its slot. It then continues without one.
+    fn limit(self) -> Duration {
+        match self {
+            Self::Starting => Duration::from_secs(60),
+            Self::Running => Duration::from_secs(600),
+            Self::WaitingForMembers => Duration::ZERO,
+        }
+    }
+}
 
 #[derive(Debug)]
 struct Holder {
@@ -48,7 +64,7 @@ impl Slots {
 
         let is_next = self.admissible(now).any(|next| next == cluster);
         if is_next {
-            self.hold(cluster, backup, false, now);
+            self.hold(cluster, backup, Progress::Starting, now);
         }
         is_next
     }
@@ -60,12 +76,12 @@ impl Slots {
     }
 
     /// Notes that a cluster has an unfinished backup, which an earlier operator process may have created.
-    pub fn hold(&mut self, cluster: &Key, backup: &str, is_running: bool, now: Instant) {
+    pub fn hold(&mut self, cluster: &Key, backup: &str, progress: Progress, now: Instant) {
         let since = match self.holders.get(cluster) {
             Some(holder) if holder.backup == backup => holder.since,
             _ => now,
         };
-        let limit = if is_running { RUN_LIMIT } else { START_LIMIT };
+        let limit = progress.limit();
 
         self.release(cluster);
         self.holders
@@ -122,11 +138,23 @@ mod tests {
     }
 
     #[test]
+    fn a_backup_that_waits_for_unreachable_members_delays_no_other() {
+        let mut slots = Slots::new(1);
+        let now = Instant::now();
+        assert!(slots.acquire(&key(0), "a", now));
+        assert!(!slots.acquire(&key(1), "a", now));
+
+        slots.hold(&key(0), "a", Progress::WaitingForMembers, now);
+        assert!(slots.acquire(&key(1), "a", now));
+    }
+
+    #[test]
     fn neither_a_stuck_backup_nor_a_deleted_cluster_blocks_the_others() {
-        for (runs, limit) in [(false, START_LIMIT), (true, RUN_LIMIT)] {
+        for progress in [Progress::Starting, Progress::Running] {
+            let limit = progress.limit();
             let (mut slots, start) = (Slots::new(1), Instant::now());
             assert!(slots.acquire(&key(0), "a", start) && slots.acquire(&key(0), "a", start));
-            slots.hold(&key(0), "a", runs, start + limit / 2);
+            slots.hold(&key(0), "a", progress, start + limit / 2);
             assert!(!slots.acquire(&key(1), "a", start + limit / 2));
             assert!(!slots.acquire(&key(2), "a", start + limit), "it is the turn of cluster 1");
             slots.retain(|cluster| *cluster != key(1));
