@@ -1615,9 +1615,9 @@ spec:
                 default: []
                 description: >-
                   The conditions Ready, Available, Progressing, Degraded, SpecApplied,
-                  CertificatesReady, QuorumLost and Paused. BackedUp, Recording, Restored, AuthReady, AtRisk,
-                  Asleep, Joined, HooksReady, MetricsReady, MemoryPressure, CPUPressure and
-                  Evicted are present only when they apply.
+                  CertificatesReady, QuorumLost and Paused. Stalled, BackedUp, Recording, Restored,
+                  AuthReady, AtRisk, Asleep, Joined, HooksReady, MetricsReady, MemoryPressure, CPUPressure
+                  and Evicted are present only when they apply.
                 items:
                   description: A condition in the standard Kubernetes format.
                   properties:
