@@ -157,7 +157,7 @@ fn a_kustomization_keeps_the_requests_of_the_command_and_a_forced_recreation_kee
     kubectl.must(&["label", "etcd", "demo", "plain=yes"], "");
     kubectl.must(&["label", "etcd", "demo", "managed=yes", "--field-manager=flux-client-side-apply"], "");
     let pods = namespace.pod_uids();
-    namespace.quorate(&["restart"]);
+    namespace.quorate(&["restart", "--all"]);
     deploy(&flux, &[&pvc, &cluster]);
     assert_eq!(metadata(&namespace, "labels.plain"), "");
     assert_eq!(metadata(&namespace, "labels.managed"), "yes");
@@ -232,10 +232,12 @@ fn assert_stalled(result: Result<String, String>, cause: &str) {
 fn helm_waits_for_a_late_secret_and_fails_for_a_stalled_cluster() {
     let namespace = TestNamespace::new("quorate-helm-wait");
     let name = namespace.kubectl.name();
-    let spec = json!({"size": 1, "podTemplate": pod_template(None)});
+    let spec = json!({"size": 3, "podTemplate": pod_template(None)});
 
-    let invalid = with(&spec, |spec| spec["etcd"] = json!({"heartbeatInterval": 900}));
-    assert_stalled(helm_upgrade(name, &invalid), "heartbeatInterval");
+    // The CRD accepts this date, which fails every reconcile pass.
+    let source = json!({"store": {"claimName": "backups"}, "at": "2026-02-31T00:00:00Z"});
+    let invalid = with(&spec, |spec| spec["bootstrap"] = json!({"from": source}));
+    assert_stalled(helm_upgrade(name, &invalid), "spec.bootstrap.from.at");
 
     helm_upgrade(name, &spec).unwrap();
     assert!(namespace.status("demo").holds(Ready), "Helm must wait until the cluster is ready");
