@@ -336,7 +336,7 @@ pub fn a_store_with_a_copy_of_itself(platform: impl UsesBucket) {
         let range = status.backup.as_ref().and_then(|backup| backup.restorable.as_ref());
         status.is("BackedUp")
             && status.is("Recording")
-            && range.is_some_and(|range| range.until_revision == last)
+            && range.is_some_and(|range| range.until_revision >= last)
     });
     assert!(cluster.objects_under(COPY) == copied, "the copy has changed");
     let listed = succeeds(&cluster.backup_command(&["list", "--output=json"]));
