@@ -1516,7 +1516,9 @@ spec:
                         type: string
                       until:
                         default: ""
-                        description: The last point in time of the range. A restore returns every write that was acknowledged before it.
+                        description: >-
+                          The last point in time of the range. A restore returns every write that was
+                          acknowledged before it.
                         type: string
                       untilRevision:
                         default: 0
