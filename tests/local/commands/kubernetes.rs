@@ -28,14 +28,21 @@ impl ApiServer {
     fn start(cluster: Value, deployments: Value) -> Self {
         let writes = Arc::<Mutex<Vec<String>>>::default();
         let log = Arc::clone(&writes);
-        let respond = move |method: Method, uri: Uri| {
+        let cluster = Arc::new(Mutex::new(cluster));
+        let respond = move |method: Method, uri: Uri, request: String| {
+            let mut cluster = cluster.lock();
+            let request: Value = serde_json::from_str(&request).unwrap_or_default();
+            if let Some(size) = request.pointer("/spec/size") {
+                cluster["spec"]["size"] = size.clone();
+            }
+
             let list = |items: &Value| json!({"metadata": {}, "items": items});
             if method != Method::GET {
                 log.lock().push(format!("{method} {}", uri.path()));
             }
             let body = match uri.path().rsplit('/').next().unwrap() {
                 "deployments" => list(&deployments),
-                "etcdclusters" => list(&json!([cluster])),
+                "etcdclusters" => list(&json!([*cluster])),
                 "demo" => cluster.clone(),
                 _ if uri.path().contains("/etcdbackups") => {
                     json!({"metadata": {}, "spec": {"cluster": "demo", "store": {"url": "s3://a"}}})

@@ -222,6 +222,7 @@ async fn owner_references_follow_the_deletion_policy() {
     let desired = |policy: &str, paused| {
         let mut desired = cluster("1Gi", paused);
         desired.metadata.uid = Some("uid-of-demo".into());
+        desired.metadata.annotations = Some([(crate::labels::FORMED.into(), "uid-of-demo/1a".into())].into());
         desired.spec.deletion_policy = Some(policy.into());
         desired
     };
