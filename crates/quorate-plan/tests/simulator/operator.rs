@@ -181,7 +181,8 @@ impl Model {
             };
             let cut_off = self.is_cut_off();
             let responds = !cut_off && !self.environment.is_never_ready(&self.members[index]);
-            let report = self.strip_unqueried(index, report).filter(|_| responds);
+            let queried = self.strip_unqueried(index, report);
+            let report = if responds { queried } else { None };
             let member = &self.members[index];
             if report.is_none() && (member.running() || cut_off) {
                 let leaderless = member.joined && !member.served && !cut_off;

@@ -57,7 +57,8 @@ fn in_local_mode() {
     let [victim, other] = &up.followers()[..] else {
         panic!("two followers")
     };
-    let (cgroup, pid) = (limit_memory(victim), up.member_pid(other));
+    let cgroup = limit_memory(victim);
+    let pid = up.member_pid(other);
     // The restart also shows that Quorate has observed the victim in its new cgroup.
     up.signal_member(other, Signal::KILL);
     up.wait("the restart", HANG_TIMEOUT, |status| status.is("Ready") && up.member_pid(other) != pid);

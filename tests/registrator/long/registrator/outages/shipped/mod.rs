@@ -231,7 +231,8 @@ fn the_commands_for_tls_fail_no_request() {
 #[test]
 fn each_of_two_sidecars_registers_only_its_own_project() {
     on_private_host(|docker| {
-        let (mut shell, guide) = (Shell::new(&docker), page("docs/guides/registrator.md"));
+        let mut shell = Shell::new(&docker);
+        let guide = page("docs/guides/registrator.md");
         let shop = format!("---\n{}", guide.block("metadata: {name: shop}"));
         let users = shop.replace("shop", "blog") + &shop + &Guide::read("service-discovery").users();
         let mut up = default_cluster(&users, &["shop", "blog"]);
