@@ -31,6 +31,10 @@ use super::{
 /// membership change, so that such a call to a host that is down fails as "not sent" rather than as "no response".
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(3500);
 
+/// The timeout for the TCP and TLS handshakes together. The kernel accepts connections for a frozen member, and the channel
+/// would wait for its reply forever, even after the last client is gone.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// How long sent data may stay unacknowledged before the connection is closed. Without this limit, a
 /// connection to a vanished host would last 15 minutes, even if the member is already running elsewhere.
 /// It exceeds [`crate::PATIENCE`], so that no call is cut short.
@@ -73,7 +77,7 @@ impl Connection {
     /// # Errors
     /// Fails if the URL is invalid, or uses HTTPS without TLS credentials.
     pub(super) async fn lazy(client_url: &str, credentials: &Credentials) -> Result<Self, Error> {
-        let endpoint = tonic::transport::Endpoint::from_shared(client_url.to_owned())?;
+        let endpoint = endpoint(client_url)?;
 
         // etcd-client's balanced channel is avoided, because it backs off and hides that a member is down.
         let channel = match (Scheme::of(client_url), &credentials.client) {
@@ -110,7 +114,7 @@ impl Connection {
                 TokioIo::new(near)
             });
 
-        let endpoint = tonic::transport::Endpoint::from_shared(client_url.to_owned())?;
+        let endpoint = endpoint(client_url)?;
         Self::from_channel(endpoint.connect_with_connector_lazy(connector), credentials).await
     }
 
@@ -131,6 +135,11 @@ impl Connection {
             raw,
         })
     }
+}
+
+fn endpoint(client_url: &str) -> Result<tonic::transport::Endpoint, Error> {
+    let endpoint = tonic::transport::Endpoint::from_shared(client_url.to_owned())?;
+    Ok(endpoint.connect_timeout(HANDSHAKE_TIMEOUT))
 }
 
 fn no_credentials(client_url: &str) -> Error {
@@ -228,5 +237,35 @@ impl Service<Request<Body>> for Interceptor {
         }
 
         futures::TryFutureExt::map_err(self.inner.call(request), BoxError::from)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rustls::RootCertStore;
+    use tokio::{io::AsyncReadExt, net::TcpListener, time::timeout};
+
+    use super::*;
+    use crate::{Endpoint, MemberClient, http::Http, tls_builder};
+
+    #[tokio::test]
+    async fn the_connection_to_a_frozen_member_does_not_outlive_its_client() {
+        let frozen = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("https://{}", frozen.local_addr().unwrap());
+        let config = tls_builder()
+            .unwrap()
+            .with_root_certificates(RootCertStore::empty())
+            .with_no_client_auth();
+        let credentials = Credentials { client: Some(Arc::new(config)), ..Credentials::default() };
+
+        let client = MemberClient::new(Endpoint::at(&url), Http::with(credentials), None);
+        assert!(client.members().await.is_err());
+        drop(client);
+
+        let (mut stream, _) = frozen.accept().await.unwrap();
+        let closed = timeout(HANDSHAKE_TIMEOUT * 6, stream.read_to_end(&mut Vec::new()))
+            .await
+            .is_ok();
+        assert!(closed, "the connection has leaked");
     }
 }

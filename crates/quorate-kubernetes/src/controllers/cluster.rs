@@ -4,14 +4,14 @@ use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc, time::Duration};
 
 use k8s_openapi::api::core::v1::ObjectReference;
 use quorate_api::{API_VERSION, KIND};
-use quorate_engine::{ConnectionLimit, Driver, Engine, Pass, PassError, Turn};
+use quorate_engine::{ConnectionLimit, Driver, Engine, Pass, PassError, Platform, Turn};
 use quorate_plan::{Policy, status::ClusterStatus};
 use quorate_telemetry::{
     health::{Health, PassGuard, Unpublished},
     metrics::Metrics,
 };
 use tokio::{
-    sync::mpsc,
+    sync::{OwnedSemaphorePermit, Semaphore, mpsc},
     task::{AbortHandle, JoinSet},
     time::Instant,
 };
@@ -20,7 +20,7 @@ use tracing::{Instrument, error, info, info_span, warn};
 use super::{
     backoff::BackOff,
     queue::WorkQueue,
-    slots::{Slot, Slots},
+    slots::{Slot, Slots, max_in_progress},
 };
 use crate::{
     api_server::cluster::cluster_fingerprint,
@@ -43,6 +43,8 @@ const MAX_CONNECTED_BUSY: usize = 8;
 /// With at most this many clusters, idle clusters keep their connections too, and so do the guard clients.
 /// Connecting is most of the cost of observing a cluster, and these connections use only about 5 MiB.
 const FEW_CLUSTERS: usize = 20;
+/// A pass that takes this long has waited for a timeout.
+const SLOW_PASS: Duration = Duration::from_secs(1);
 
 /// The dependencies of the cluster controller.
 #[derive(Clone)]
@@ -74,6 +76,7 @@ pub(crate) async fn run(
     workers: usize,
 ) {
     let slots = Slots::new(workers);
+    let slow_polls = Arc::new(Semaphore::new(max_in_progress(workers) / 3));
     let ClusterController { shared, queue, .. } = &controller;
     let connected = ConnectionLimit::new(MAX_CONNECTED_BUSY);
     let mut tasks: JoinSet<Key> = JoinSet::new();
@@ -128,6 +131,7 @@ pub(crate) async fn run(
             let task = Task {
                 controller: controller.clone(),
                 slots: slots.clone(),
+                slow_polls: Arc::clone(&slow_polls),
                 connected: connected.clone(),
                 metrics: controller.metrics.of_cluster(&key.namespace, &key.name),
                 key: key.clone(),
@@ -148,6 +152,9 @@ pub(crate) async fn run(
 struct Task {
     controller: ClusterController,
     slots: Slots,
+    /// Limits the passes that repeat a slow pass although nothing has changed. Hundreds of clusters with an unreachable
+    /// member would otherwise load the API server, and leave no room for the passes that react to a change.
+    slow_polls: Arc<Semaphore>,
     connected: ConnectionLimit,
     metrics: Arc<Metrics>,
     key: Key,
@@ -186,6 +193,7 @@ impl Task {
             resynced_at: Instant::now(),
             is_published: true,
             unpublished: None,
+            slow_poll_at: None,
         };
         engine.run(&mut driver).await;
         driver.task.key
@@ -204,10 +212,27 @@ struct TaskDriver {
     unpublished: Option<Unpublished>,
     /// When all members were last enqueued.
     resynced_at: Instant,
+    /// When the next pass is due without a change, if the last pass was slow.
+    slow_poll_at: Option<Instant>,
+}
+
+impl TaskDriver {
+    /// Waits for room if the next pass is one of the [`Task::slow_polls`], or until the cluster changes.
+    async fn admit_slow_poll(&mut self, platform: &KubernetesPlatform) -> Option<OwnedSemaphorePermit> {
+        let due = self.slow_poll_at.take()?;
+        if Instant::now() < due {
+            return None;
+        }
+
+        tokio::select! {
+            permit = Arc::clone(&self.task.slow_polls).acquire_owned() => permit.ok(),
+            () = platform.changed() => None,
+        }
+    }
 }
 
 impl Driver<KubernetesPlatform> for TaskDriver {
-    type Guard = (Slot, PassGuard);
+    type Guard = (Slot, Option<OwnedSemaphorePermit>, PassGuard);
 
     /// Enough for 24 writes at the slowest rate that keeps the Lease. It is shorter than the time after which [`Health`]
     /// reports the whole operator as stuck.
@@ -216,6 +241,8 @@ impl Driver<KubernetesPlatform> for TaskDriver {
     const MIN_INTERVAL: Duration = Duration::from_millis(50);
 
     async fn begin(&mut self, engine: &Engine<KubernetesPlatform>) -> Turn<Self::Guard> {
+        let slow_poll = self.admit_slow_poll(engine.platform()).await;
+
         let Task { controller, slots, metrics, key, .. } = &self.task;
         if let Some(remaining) = controller.shared.writer.terminating.backoff(&key.namespace) {
             tokio::time::sleep(remaining).await;
@@ -227,7 +254,7 @@ impl Driver<KubernetesPlatform> for TaskDriver {
         self.before = engine.status().cloned().map(Box::new);
         self.began_at = Instant::now();
         self.is_published = true;
-        Turn::Run((slot, controller.health.pass(key.to_string())))
+        Turn::Run((slot, slow_poll, controller.health.pass(key.to_string())))
     }
 
     fn retry_after(&mut self, error: &PassError<KubernetesError>, failures: u32) -> Option<Duration> {
@@ -276,6 +303,11 @@ impl Driver<KubernetesPlatform> for TaskDriver {
 
         let before = self.before.take();
         if let Ok(pass) = result {
+            // The next step of an operation follows without a rest.
+            if self.began_at.elapsed() >= SLOW_PASS && !pass.rest.is_zero() {
+                self.slow_poll_at = Some(Instant::now() + pass.rest);
+            }
+
             self.task.metrics.operator().reconciled(NAME, "done");
             self.recorder
                 .record_pass(before.as_deref(), &pass.status, &pass.decision, &pass.outcomes);

@@ -21,7 +21,7 @@ const MAX_LAG: Duration = Duration::from_millis(5);
 /// How long a reconciliation keeps its slot at most. Requests that hang in a webhook must not stop all other clusters.
 const MAX_HOLD_TIME: Duration = Duration::from_secs(3);
 /// How many reconciliations may be in progress for each slot. Waiting costs only memory, and this bounds it.
-const IN_PROGRESS_PER_SLOT: usize = 32;
+const IN_PROGRESS_PER_SLOT: usize = 20;
 
 /// The slots of one controller.
 #[derive(Clone)]
