@@ -18,7 +18,7 @@ use crate::{NAMESPACE, fleet::Fleet, kubelet, server::ServerBinaries};
 
 const UNREACHABLE_CLUSTERS: usize = 100;
 const CLUSTERS_IN_ZONE: usize = 300;
-/// How often a repair is measured under each condition.
+/// How many repairs are measured under each condition. Each is in another cluster, because repeated repairs back off.
 const REPAIRS: usize = 5;
 /// The time that the operator gets to reach a steady state before a measurement.
 const SETTLE: Duration = Duration::from_secs(20);
@@ -29,13 +29,13 @@ const CONCURRENT_WRITES: usize = 16;
 /// Measures a repair beside healthy clusters, and again after all of their members have become unreachable.
 pub async fn repair(binaries: &ServerBinaries, report: &mut Report) {
     let fleet = Fleet::start(binaries).await;
-    let (repaired, others) = create(&fleet, UNREACHABLE_CLUSTERS).await;
-    let alone = median_repair(&fleet, &repaired).await;
+    let (mut repaired, others) = create(&fleet, UNREACHABLE_CLUSTERS).await;
+    let alone = median_repair(&fleet, &mut repaired).await;
 
     cut_off(&fleet, others.iter().flat_map(|cluster| members(&fleet, cluster)).collect()).await;
     fleet.until("Degraded", others.len()).await;
     sleep(SETTLE).await;
-    let beside = median_repair(&fleet, &repaired).await;
+    let beside = median_repair(&fleet, &mut repaired).await;
 
     let rows = [
         row("the other clusters are healthy", s(alone)),
@@ -47,11 +47,11 @@ pub async fn repair(binaries: &ServerBinaries, report: &mut Report) {
     report.table(&[&title, &format!("median of {REPAIRS}")], &rows);
 }
 
-/// Measures the loss of one member in each cluster at once, and a repair in a further cluster during that outage.
+/// Measures the loss of one member in each cluster at once, and repairs in other clusters during that outage.
 pub async fn zone(binaries: &ServerBinaries, report: &mut Report) {
     let fleet = Fleet::start(binaries).await;
-    let (repaired, others) = create(&fleet, CLUSTERS_IN_ZONE).await;
-    let alone = median_repair(&fleet, &repaired).await;
+    let (mut repaired, others) = create(&fleet, CLUSTERS_IN_ZONE).await;
+    let alone = median_repair(&fleet, &mut repaired).await;
     let memory_before = fleet.operator.peak_kib();
 
     // A third of the clusters lose their leader.
@@ -67,7 +67,7 @@ pub async fn zone(binaries: &ServerBinaries, report: &mut Report) {
         eprintln!("degraded after {degraded:.1?}, {} KiB", fleet.operator.peak_kib());
 
         sleep(SETTLE).await;
-        (degraded, median_repair(&fleet, &repaired).await)
+        (degraded, median_repair(&fleet, &mut repaired).await)
     };
 
     let mut lease_age = Duration::ZERO;
@@ -81,14 +81,14 @@ pub async fn zone(binaries: &ServerBinaries, report: &mut Report) {
 
     let rows = [
         row("until all report Degraded", s(degraded)),
-        row("Available at the end", format!("{available} of {}", others.len() + 1)),
+        row("Available at the end", format!("{available} of {}", others.len() + 2 * REPAIRS)),
         row("the operator's VmHWM, before", mib(memory_before)),
         row("the operator's VmHWM, after", mib(fleet.operator.peak_kib())),
         row("the operator's CPU", format!("{:.0} % of a core", 100.0 * per_second(used.cpu))),
         row("API requests per second", format!("{:.0}", per_second((used.reads + used.writes) as f64))),
         row("the longest time without a renewal of the Lease", s(lease_age)),
-        row("a repair in a further cluster, before", s(alone)),
-        row("a repair in a further cluster, meanwhile", s(beside)),
+        row("a repair in another cluster, before", s(alone)),
+        row("a repair in another cluster, meanwhile", s(beside)),
     ];
     report.table(&[&format!("{} clusters lose one member each", others.len()), "measured"], &rows);
 }
@@ -97,14 +97,14 @@ fn row(name: &str, value: String) -> Vec<String> {
     vec![name.to_owned(), value]
 }
 
-/// Creates a cluster to repair and `others` more, and returns their names once all have settled.
-async fn create(fleet: &Fleet, others: usize) -> (String, Vec<String>) {
-    let mut names = fleet.apply(others + 1).await;
+/// Creates the clusters to repair and `others` more, and returns their names once all have settled.
+async fn create(fleet: &Fleet, others: usize) -> (Vec<String>, Vec<String>) {
+    let mut names = fleet.apply(others + 2 * REPAIRS).await;
     fleet.until("Ready", names.len()).await;
     fleet.until("AuthReady", names.len()).await;
     sleep(SETTLE).await;
 
-    (names.pop().unwrap(), names)
+    (names.split_off(others), names)
 }
 
 /// Returns the entries of `status.members`.
@@ -128,10 +128,11 @@ async fn cut_off(fleet: &Fleet, members: BTreeSet<String>) {
         .await;
 }
 
-async fn median_repair(fleet: &Fleet, cluster: &str) -> Duration {
+/// Takes [`REPAIRS`] of `clusters`, and returns the median time of a repair in each.
+async fn median_repair(fleet: &Fleet, clusters: &mut Vec<String>) -> Duration {
     let mut times = Vec::new();
-    for _ in 0..REPAIRS {
-        times.push(repair_follower(fleet, cluster).await);
+    for cluster in clusters.drain(..REPAIRS) {
+        times.push(repair_follower(fleet, &cluster).await);
     }
 
     eprintln!("repairs: {times:.1?}");
