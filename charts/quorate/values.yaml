@@ -89,7 +89,7 @@ extraArgs: []
 # -- Additional environment variables for the operator's container, in the format of a container's `env`.
 extraEnv: []
 
-# -- The operator's resource requests and limits. It uses about 30 MiB, plus 11 MiB and 20m of CPU per 100 idle clusters. Raise both above 700 clusters.
+# -- The operator's resource requests and limits. It uses about 30 MiB, plus 11 MiB and 20m of CPU per 100 idle clusters. An outage of many members adds up to 55 MiB. Raise both above 300 clusters.
 resources:
   requests: {cpu: 50m, memory: 64Mi}
   limits: {memory: 128Mi}
