@@ -1,7 +1,7 @@
 //! The cluster states that are measured.
 
 use quorate_plan::{
-    ClusterState, Contents, Incarnation, Membership, Process, Record, World,
+    ClusterState, Contents, Member, Membership, Process, Record, World,
     fixtures::{admission, ago, cluster, learner, listed, member, none, reserved_member},
 };
 
@@ -20,15 +20,15 @@ pub const ALL: [(&str, WorldBuilder); 9] = [
     ("no quorum", without_quorum),
 ];
 
-fn bootstrapping(size: u64, initial_member: impl Fn(u64) -> Incarnation) -> World {
-    let initial_members = (1..=size).map(|serial| Incarnation { created: ago(1), ..initial_member(serial) });
+fn bootstrapping(size: u64, initial_member: impl Fn(u64) -> Member) -> World {
+    let initial_members = (1..=size).map(|serial| Member { created: ago(1), ..initial_member(serial) });
     let record = Record { serial: size, ..Record::default() };
-    World { record, incarnations: initial_members.collect(), ..none(size.cast_signed()) }
+    World { record, members: initial_members.collect(), ..none(size.cast_signed()) }
 }
 
-fn starting(serial: u64, size: u64) -> Incarnation {
+fn starting(serial: u64, size: u64) -> Member {
     let admission = Some(admission(ClusterState::New, 1..=size));
-    Incarnation { admission, process: Process::Running { since: ago(1) }, report: None, ..member(serial, 1) }
+    Member { admission, process: Process::Running { since: ago(1) }, report: None, ..member(serial, 1) }
 }
 
 /// Returns a cluster with `count` healthy voters and the desired size `size`.
@@ -41,7 +41,7 @@ fn joining(size: u64, applied_index: u64) -> World {
     let mut world = formed(size - 1, size);
     let (listed, mut member) = learner(size);
     member.report.as_mut().unwrap().applied_index = applied_index;
-    world.incarnations.push(member);
+    world.members.push(member);
     if let Membership::Known(list) = &mut world.membership {
         list.push(listed);
     }
@@ -50,7 +50,7 @@ fn joining(size: u64, applied_index: u64) -> World {
 
 fn replacing(size: u64) -> World {
     let mut world = formed(size, size);
-    let last = world.incarnations.last_mut().unwrap();
+    let last = world.members.last_mut().unwrap();
     last.process = Process::Exited { at: ago(100), failures: 1, last_words: "signal: killed".into() };
     last.data.contents = Contents::Absent;
     last.report = None;
@@ -59,7 +59,7 @@ fn replacing(size: u64) -> World {
 
 fn without_quorum(size: u64) -> World {
     let mut world = formed(size, size);
-    world.incarnations.iter_mut().for_each(|member| member.report = None);
+    world.members.iter_mut().for_each(|member| member.report = None);
     let unconfirmed_members = (1..=size).map(listed).collect();
     world.membership = Membership::Unknown { why: "request timed out".into(), hearsay: unconfirmed_members };
     world

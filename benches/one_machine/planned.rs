@@ -154,12 +154,12 @@ fn renewal(binary: &Binary) -> Run {
     let policy = || Policy { leaf_life: LIFETIME, ..fast_policy() };
     let go_on = |_: &_, _: &_, _: &_| AfterStep::Continue;
     let term = |world: &World| {
-        let reports = world.incarnations.iter().filter_map(|member| member.report.as_ref());
+        let reports = world.members.iter().filter_map(|member| member.report.as_ref());
         reports.map(|report| report.term).max().unwrap_or_default()
     };
     let runtime = runtime();
     let before = runtime.block_on(drive(&up, policy(), SECONDS(90), go_on, settled(3)));
-    let urls: Vec<_> = before.incarnations.iter().map(|member| member.client_url.clone()).collect();
+    let urls: Vec<_> = before.members.iter().map(|member| member.client_url.clone()).collect();
     let load = Load::secured(Arc::new(move || urls.clone()), up.dir().join("tls"), RATE);
     let watch = Watch::begin(&up);
     let start = Instant::now();

@@ -50,7 +50,7 @@ fn desired(cluster: &RecordFile) -> Result<Desired, CommandError> {
 
 /// Returns whether the members have the version and the options already, so that there is no edit to reject.
 fn is_in_use(world: &World, desired: &Desired) -> bool {
-    let members = &world.incarnations;
+    let members = &world.members;
     !members.is_empty()
         && members
             .iter()

@@ -48,7 +48,7 @@ pub(super) async fn observe(cluster: &impl Direct) -> Result<Explanation, Comman
     plan::server_only::restrict(&mut world);
 
     let mut members = Vec::new();
-    for member in &world.incarnations {
+    for member in &world.members {
         let flags = cluster.flags_of(member).await?;
         members.push(Member { name: member.name.0.clone(), version: member.version.to_string(), flags });
     }

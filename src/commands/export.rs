@@ -15,7 +15,7 @@ use quorate_hosts::{
 use quorate_join::authority_files;
 use quorate_pki::{Authorities, Password};
 use quorate_plan::{
-    Incarnation, Policy, Side, Sides,
+    Member, Policy, Side, Sides,
     auth::{ADMIN, CLIENT},
     status::{ClusterStatus, ConditionType},
 };
@@ -194,7 +194,7 @@ async fn build(
     for name in export.order.clone() {
         let changed = || CommandError::failed(format!("member {name} changed during the export; try again"));
         let member = observed
-            .incarnations
+            .members
             .iter()
             .find(|member| member.name.0 == name)
             .ok_or_else(changed)?;
@@ -245,7 +245,7 @@ fn restart_commands(name: &str, home: &str, ssh: Option<&str>) -> Vec<String> {
     vec![format!("{copy} <{name}.sh"), remote(stop), start]
 }
 
-fn start_script(member: &Incarnation, home: &str, binary: &Path, flags: &[String]) -> String {
+fn start_script(member: &Member, home: &str, binary: &Path, flags: &[String]) -> String {
     let variables = member.options.extra_env.iter().map(|(name, value)| format!("{name}={value}"));
     let words: Vec<_> = variables
         .chain([binary.display().to_string()])

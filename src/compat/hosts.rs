@@ -94,7 +94,7 @@ impl<T: ClusterAccess> access::ClusterAccess for Adapter<'_, T> {
         Ok((&self.0.observed().await?).into())
     }
 
-    fn etcd(&self, member: &quorate_plan::Incarnation) -> Result<PathBuf, HostsError> {
+    fn etcd(&self, member: &quorate_plan::Member) -> Result<PathBuf, HostsError> {
         self.0.etcd(&member.into())
     }
 

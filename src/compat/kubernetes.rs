@@ -3,7 +3,7 @@
 use jiff::{SignedDuration, Timestamp};
 use quorate_kubernetes::{
     cache::cached::{MemberView, PodView, PvcView},
-    platform::incarnation as current,
+    platform::member as current,
 };
 use quorate_member::guard::protocol::GuardState;
 use quorate_plan::{
@@ -35,7 +35,7 @@ pub struct Facts<'a> {
 
 /// Returns the member as the planner sees it.
 pub fn incarnation(facts: &Facts<'_>) -> Incarnation {
-    let member = current::incarnation(&current::Facts {
+    let member = current::from_facts(&current::Facts {
         member: facts.member,
         pod: facts.pod,
         pvc: facts.claim,

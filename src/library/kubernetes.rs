@@ -209,7 +209,7 @@ pub mod platform {
     /// Builds the planner's view of a member from its Kubernetes objects and its guard's state.
     pub mod incarnation {
         pub use crate::compat::kubernetes::{Facts, incarnation};
-        pub use quorate_kubernetes::platform::incarnation::started;
+        pub use quorate_kubernetes::platform::member::started;
     }
 }
 

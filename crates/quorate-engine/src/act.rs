@@ -68,11 +68,8 @@ pub(super) async fn run_step<P: Platform>(
     }
 
     let platform_result = match step {
-        Step::Reserve { name, serial, recipe: config, admission, predecessor } => {
-            let predecessor = world
-                .incarnations
-                .iter()
-                .find(|member| Some(&member.name) == predecessor.as_ref());
+        Step::Reserve { name, serial, config, admission, predecessor } => {
+            let predecessor = world.members.iter().find(|member| Some(&member.name) == predecessor.as_ref());
             match predecessor {
                 Some(predecessor) => platform.reserve_successor(name, *serial, config, predecessor).await,
                 None => platform.reserve(name, *serial, config, admission.as_ref()).await,
@@ -85,7 +82,7 @@ pub(super) async fn run_step<P: Platform>(
         Step::Admit { name, admission } => platform.admit(name, admission).await,
         Step::Start { name, check } => platform.start(name, *check).await,
         Step::Stop { name } => platform.stop(name).await,
-        Step::Recreate { name, recipe: config } => platform.recreate(name, config).await,
+        Step::Recreate { name, config } => platform.recreate(name, config).await,
         // Trials change nothing, and run during the next observation.
         Step::Try { .. } => Ok(()),
         Step::UpdateInPlace { name } => platform.update_in_place(name).await,
@@ -175,7 +172,7 @@ async fn reconnect(
 }
 
 fn idle_stream(world: &World, follower: &MemberName, peer: MemberId) -> Option<IdleStream> {
-    let member = world.incarnations.iter().find(|member| member.name == *follower)?;
+    let member = world.members.iter().find(|member| member.name == *follower)?;
     let report = member.report.as_ref()?;
     Some(IdleStream { cluster_id: report.cluster_id, follower: report.id, version: member.version, peer })
 }

@@ -73,7 +73,7 @@ impl AuthCache {
 
         let cluster = world.record.cluster_id;
         let password_role = password_role(world, clients);
-        let reports = world.incarnations.iter().filter_map(|member| member.report.as_ref());
+        let reports = world.members.iter().filter_map(|member| member.report.as_ref());
         let index = reports.map(|report| report.raft_index).max().unwrap_or_default();
 
         if let Some(cached) = &self.cached

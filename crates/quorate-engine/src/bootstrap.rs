@@ -6,17 +6,17 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
-use quorate_plan::{ClusterState, Incarnation, Process, elapsed};
+use quorate_plan::{ClusterState, Member, Process, elapsed};
 
 /// How long a running member is not queried. After that, the status describes it even if another one cannot start.
 const GRACE: Duration = Duration::from_secs(5);
 
 /// Returns whether the members of an unformed cluster are just being started. The cluster cannot form until all run.
-pub(super) fn is_starting(members: &[Incarnation], now: Timestamp) -> bool {
+pub(super) fn is_starting(members: &[Member], now: Timestamp) -> bool {
     members.iter().all(is_new) && are_starting(members.iter().map(|member| &member.process), now)
 }
 
-fn is_new(member: &Incarnation) -> bool {
+fn is_new(member: &Member) -> bool {
     member
         .admission
         .as_ref()

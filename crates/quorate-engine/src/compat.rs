@@ -41,7 +41,7 @@ quorate_plan::released! {
     to_released(observed) {
         desired: Desired = (&observed.desired).into(),
         record: Record = record_with_user_cas(&observed.record, &observed.user_cas, observed.desired.version),
-        incarnations: Vec<Incarnation> = observed.incarnations.iter().map(Into::into).collect(),
+        incarnations: Vec<Incarnation> = observed.members.iter().map(Into::into).collect(),
         successor: Option<Successor> = observed.successor.as_ref().map(Into::into),
     }
     to_current(observed) {
@@ -56,7 +56,7 @@ quorate_plan::released! {
         desired: (&observed.desired).into(),
         record: observed.record.clone(),
         user_cas: BTreeSet::new(),
-        incarnations: observed.incarnations.iter().map(Into::into).collect(),
+        members: observed.incarnations.iter().map(Into::into).collect(),
         successor: observed.successor.as_ref().map(Into::into),
     }
 }

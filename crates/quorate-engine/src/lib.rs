@@ -16,7 +16,7 @@
 //!     cluster: "demo".into(),
 //!     desired: validate::check("demo", &EtcdClusterSpec::new(3)).map_err(|_| "invalid spec")?,
 //!     platform: PlatformKind::Local,
-//!     incarnations: Vec::new(),
+//!     members: Vec::new(),
 //!     // ...
 //! #   uid: "1".into(), generation: None, record: Default::default(), certificates: Default::default(),
 //! #   snapshots: Vec::new(), orphaned_volumes: Vec::new(), successor: None, backups: None, restored: None,

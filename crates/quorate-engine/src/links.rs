@@ -49,7 +49,7 @@ impl Links {
         world.deferral = self.deferral(world, clients).await;
 
         let due = links::due(world, Timestamp::now());
-        let members = world.incarnations.iter_mut().filter(|member| due.contains(&member.name));
+        let members = world.members.iter_mut().filter(|member| due.contains(&member.name));
         join_all(members.map(|member| async move {
             let Some(client) = clients.get(&member.name) else {
                 return;

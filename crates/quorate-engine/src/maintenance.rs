@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use jiff::Timestamp;
 use quorate_etcd::{Call, Failure, MemberClient};
 use quorate_plan::{
-    ClusterId, Incarnation, MemberName, World, comparison,
+    ClusterId, Member, MemberName, World, comparison,
     defragmentation::is_due,
     elapsed,
     maintenance::{Findings, Sample, Syncs},
@@ -91,7 +91,7 @@ impl Maintenance {
     async fn postpone_senders(&mut self, world: &mut World, clients: &Clients) {
         let before = std::mem::take(&mut self.sending);
         let now = Timestamp::now();
-        for member in world.incarnations.iter().filter(|member| is_due(world, member, now)) {
+        for member in world.members.iter().filter(|member| is_due(world, member, now)) {
             let Some(client) = clients.get(&member.name) else {
                 continue;
             };
@@ -108,7 +108,7 @@ impl Maintenance {
     }
 
     async fn sample(&mut self, world: &World, clients: &Clients) {
-        let reports = world.incarnations.iter().filter_map(|member| member.report.as_ref());
+        let reports = world.members.iter().filter_map(|member| member.report.as_ref());
         let Some(report) = reports.filter(|report| report.ready).max_by_key(|report| report.db_size_in_use)
         else {
             return;
@@ -138,7 +138,7 @@ impl Maintenance {
         self.findings.slow_disks.clear();
         let before = std::mem::take(&mut self.syncs);
 
-        for member in world.incarnations.iter().filter(|member| member.report.is_some()) {
+        for member in world.members.iter().filter(|member| member.report.is_some()) {
             let Some(client) = clients.get(&member.name) else {
                 continue;
             };
@@ -178,12 +178,12 @@ impl Maintenance {
 /// Returns the member that is still running a defragmentation started by a previous reconciler. A member that
 /// exceeds the deadline of the call counts as unhealthy instead.
 async fn inherited_defragmentation(world: &World, clients: &Clients) -> Option<MemberName> {
-    let member = world.incarnations.iter().find(|member| may_be_defragmenting(member))?;
+    let member = world.members.iter().find(|member| may_be_defragmenting(member))?;
     let is_defragmenting = clients.get(&member.name)?.defragments().await.ok()?;
     is_defragmenting.then(|| member.name.clone())
 }
 
-fn may_be_defragmenting(member: &Incarnation) -> bool {
+fn may_be_defragmenting(member: &Member) -> bool {
     let is_within_deadline = member
         .draining_since()
         .is_some_and(|since| elapsed(since, Timestamp::now()) < Call::Defragment.deadline());

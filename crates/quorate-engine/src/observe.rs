@@ -9,7 +9,7 @@ use futures::future::join_all;
 use quorate_etcd::{Class, Credentials, Endpoint, Failure, MemberClient, Observer, http::Http, patient};
 use quorate_pki::Password;
 use quorate_plan::{
-    ClusterId, EtcdVersion, Incarnation, Listed, MemberId, MemberName, Membership, MissingRole, Policy,
+    ClusterId, EtcdVersion, Listed, Member, MemberId, MemberName, Membership, MissingRole, Policy,
     ProbeError, Report, Scheme, World,
     auth::ADMIN,
     divergence::{Divergence, Outcome},
@@ -51,7 +51,7 @@ impl Clients {
 
     /// Returns the client that probes a running member. A member gets more time before it is first reported as unhealthy,
     /// so that a lost packet is no fault, and less afterwards, so that it does not hold up the others.
-    fn for_probe(&self, member: &Incarnation, hosts: &[Host]) -> Option<MemberClient> {
+    fn for_probe(&self, member: &Member, hosts: &[Host]) -> Option<MemberClient> {
         if !member.running() {
             return None;
         }
@@ -151,7 +151,7 @@ impl Clients {
         world: &'w World,
     ) -> impl Iterator<Item = (&'w Report, &'c MemberClient)> {
         let own_members = world
-            .incarnations
+            .members
             .iter()
             .filter_map(|member| member.report.as_ref().zip(self.get(&member.name)));
         let source_members = world
@@ -200,28 +200,28 @@ pub async fn observe_world(
         .and_then(|successor| Some(&successor.member.as_ref()?.name));
     clients.sync_endpoints(&observed.endpoints, observed.credentials, observed.record.cluster_id, next);
 
-    let mut incarnations = observed.incarnations;
+    let mut members = observed.members;
     let mut successor = observed.successor;
     let is_formed = observed.record.cluster_id.is_some();
-    let is_starting = !is_formed && bootstrap::is_starting(&incarnations, jiff::Timestamp::now());
+    let is_starting = !is_formed && bootstrap::is_starting(&members, jiff::Timestamp::now());
 
     let mut silent = BTreeMap::new();
     if !is_starting {
         let next = successor.as_mut().and_then(|successor| successor.member.as_mut());
-        let members = incarnations.iter_mut().chain(next).collect();
+        let queried = members.iter_mut().chain(next).collect();
         let version = observed.desired.version;
         silent =
-            query_members(clients, members, &observed.hosts, &observed.ready_by_kubelet, version, is_formed)
+            query_members(clients, queried, &observed.hosts, &observed.ready_by_kubelet, version, is_formed)
                 .await;
     }
-    fill_in_leader(&mut incarnations);
+    fill_in_leader(&mut members);
 
-    let serving = incarnations
+    let serving = members
         .iter()
         .filter(|member| member.report.as_ref().is_some_and(|report| report.ready));
     clients.serving = Some(serving.map(|member| member.name.clone()).collect());
 
-    let learner = incarnations
+    let learner = members
         .iter()
         .filter_map(|member| member.report.as_ref())
         .find(|report| report.learner)
@@ -236,13 +236,13 @@ pub async fn observe_world(
 
     let membership = match (list, observed.record.cluster_id) {
         (Some(list), _) => Membership::Known(list),
-        (None, Some(id)) => membership(clients, &incarnations, &observed.hosts, &silent, id).await,
+        (None, Some(id)) => membership(clients, &members, &observed.hosts, &silent, id).await,
         (None, None) => {
             Membership::Unknown { why: "the cluster has not formed yet".into(), hearsay: Vec::new() }
         }
     };
 
-    let missing_role = missing_role(clients, &incarnations, divergence.as_ref());
+    let missing_role = missing_role(clients, &members, divergence.as_ref());
 
     let mut world = World {
         cluster: observed.cluster,
@@ -252,7 +252,7 @@ pub async fn observe_world(
         user_cas: observed.user_cas,
         desired: observed.desired,
         record: observed.record,
-        incarnations,
+        members,
         old,
         silent,
         missing_role,
@@ -285,7 +285,7 @@ pub async fn observe_world(
 /// Queries the members concurrently and stores their reports. Returns the error of each member that did not report.
 async fn query_members(
     clients: &Clients,
-    members: Vec<&mut Incarnation>,
+    members: Vec<&mut Member>,
     hosts: &[Host],
     ready_by_kubelet: &BTreeSet<MemberName>,
     desired: EtcdVersion,
@@ -314,12 +314,12 @@ async fn query_members(
 /// Returns the user that lacks the root role, if etcd has denied a data comparison or a Status call.
 fn missing_role(
     clients: &Clients,
-    incarnations: &[Incarnation],
+    members: &[Member],
     divergence: Option<&Divergence>,
 ) -> Option<MissingRole> {
     let is_comparison_denied = divergence.is_some_and(|last| last.outcome == Outcome::Forbidden);
     // A login to a member that is not serving fails with any password, so it proves nothing about the role.
-    let is_status_denied = incarnations
+    let is_status_denied = members
         .iter()
         .filter_map(|member| member.report.as_ref())
         .any(|report| report.term == 0 && (report.ready || clients.password().is_none()));
@@ -327,15 +327,15 @@ fn missing_role(
         return None;
     }
 
-    let logs_in = incarnations.iter().any(|member| member.server_only);
+    let logs_in = members.iter().any(|member| member.server_only);
     let user = if logs_in { Some(ADMIN.into()) } else { clients.user() };
     Some(MissingRole { user })
 }
 
 /// Fills in the leader when etcd's authentication denies the Status call. In that case each member reports
 /// only whether it is the leader itself.
-fn fill_in_leader(incarnations: &mut [Incarnation]) {
-    let mut reports: Vec<_> = incarnations.iter_mut().filter_map(|member| member.report.as_mut()).collect();
+fn fill_in_leader(members: &mut [Member]) {
+    let mut reports: Vec<_> = members.iter_mut().filter_map(|member| member.report.as_mut()).collect();
     let leader = reports
         .iter()
         .find(|report| report.leader == Some(report.id))
@@ -349,7 +349,7 @@ fn fill_in_leader(incarnations: &mut [Incarnation]) {
 /// Returns a member's report or the reason why there is none. Returns `None` if the member is not running.
 async fn report(
     client: Option<MemberClient>,
-    member: &Incarnation,
+    member: &Member,
     desired: EtcdVersion,
     ready_by_kubelet: bool,
     is_formed: bool,
@@ -386,7 +386,7 @@ async fn report(
 /// Reads the member list linearizably, from the leader if possible and otherwise from another voter.
 async fn membership(
     clients: &Clients,
-    incarnations: &[Incarnation],
+    members: &[Member],
     hosts: &[Host],
     silent: &BTreeMap<MemberName, ProbeError>,
     expected: ClusterId,
@@ -397,7 +397,7 @@ async fn membership(
     });
     let mut reason = unresponsive.unwrap_or_else(|| "no member responds".to_owned());
 
-    for member in voters_to_query(incarnations) {
+    for member in voters_to_query(members) {
         let Some(client) = clients.get(&member.name).cloned() else {
             continue;
         };
@@ -417,7 +417,7 @@ async fn membership(
                 match client.unconfirmed_members().await {
                     Ok(list) => return Membership::Known(list),
                     Err(_) if clients.http.credentials().is_bound() => {
-                        return Membership::Known(list_from_reports(incarnations));
+                        return Membership::Known(list_from_reports(members));
                     }
                     Err(error) => reason = error.to_string(),
                 }
@@ -426,13 +426,13 @@ async fn membership(
         }
     }
 
-    Membership::Unknown { why: reason, hearsay: unconfirmed_members(clients, incarnations, hosts).await }
+    Membership::Unknown { why: reason, hearsay: unconfirmed_members(clients, members, hosts).await }
 }
 
 /// Builds a member list from the admitted members and their reports. This is the fallback when etcd serves
 /// its list only to members. It omits any member that was added manually.
-fn list_from_reports(incarnations: &[Incarnation]) -> Vec<Listed> {
-    incarnations
+fn list_from_reports(members: &[Member]) -> Vec<Listed> {
+    members
         .iter()
         .filter_map(|member| {
             let admission = member.admission.as_ref()?;
@@ -447,7 +447,7 @@ fn list_from_reports(incarnations: &[Incarnation]) -> Vec<Listed> {
         .collect()
 }
 
-fn is_ready(member: &Incarnation, cluster_id: ClusterId) -> bool {
+fn is_ready(member: &Member, cluster_id: ClusterId) -> bool {
     member
         .report
         .as_ref()
@@ -455,8 +455,8 @@ fn is_ready(member: &Incarnation, cluster_id: ClusterId) -> bool {
 }
 
 /// Returns up to two voters that have a leader, with the leader first. Learners do not serve the member list.
-fn voters_to_query(incarnations: &[Incarnation]) -> Vec<&Incarnation> {
-    let mut responding: Vec<_> = incarnations
+fn voters_to_query(members: &[Member]) -> Vec<&Member> {
+    let mut responding: Vec<_> = members
         .iter()
         .filter_map(|member| Some((member, member.report.as_ref()?)))
         .filter(|(_, report)| !report.learner && report.leader.is_some())
@@ -469,8 +469,8 @@ fn voters_to_query(incarnations: &[Incarnation]) -> Vec<&Incarnation> {
 
 /// Returns the longest member list that a running member serves on its peer URL. This needs no quorum, so the
 /// list may be stale.
-async fn unconfirmed_members(clients: &Clients, incarnations: &[Incarnation], hosts: &[Host]) -> Vec<Listed> {
-    let queries = incarnations
+async fn unconfirmed_members(clients: &Clients, members: &[Member], hosts: &[Host]) -> Vec<Listed> {
+    let queries = members
         .iter()
         .filter(|member| member.running() && !is_machine_silent(member, hosts))
         .filter_map(|member| clients.get(&member.name));
@@ -479,7 +479,7 @@ async fn unconfirmed_members(clients: &Clients, incarnations: &[Incarnation], ho
 }
 
 /// Returns whether nothing on a member's machine has responded in this pass, so that another call would only time out.
-fn is_machine_silent(member: &Incarnation, hosts: &[Host]) -> bool {
+fn is_machine_silent(member: &Member, hosts: &[Host]) -> bool {
     let has_trouble = hosts.iter().any(|host| host.name == member.node && host.trouble.is_some());
     has_trouble && !member.supervisor_responded && member.report.is_none()
 }

@@ -10,8 +10,8 @@ use std::{
 use quorate_etcd::{Credentials, Endpoint, IdleStream, MemberClient};
 use quorate_pki::Password;
 use quorate_plan::{
-    Admission, Change, ClusterId, ConfigurationRecord, Desired, Incarnation, MemberConfig, MemberName,
-    PeerDomain, PlatformKind, Record, Side, Sides, Snapshot, Step, Successor, TrialError, World,
+    Admission, Change, ClusterId, ConfigurationRecord, Desired, Member, MemberConfig, MemberName, PeerDomain,
+    PlatformKind, Record, Side, Sides, Snapshot, Step, Successor, TrialError, World,
     auth::AuthStore,
     backlog::Backlog,
     backups::Backups,
@@ -42,7 +42,7 @@ pub struct Observed {
     /// What [`Platform::record_configurations`] has stored, or else the default.
     pub configurations: ConfigurationRecord,
     /// The members that exist.
-    pub incarnations: Vec<Incarnation>,
+    pub members: Vec<Member>,
     /// The state of the peer and client certificates.
     pub certificates: Sides<Certificates>,
     /// See [`World::user_cas`].
@@ -127,7 +127,7 @@ pub trait Platform {
         name: &MemberName,
         serial: u64,
         config: &MemberConfig,
-        _predecessor: &Incarnation,
+        _predecessor: &Member,
     ) -> impl Future<Output = Result<(), Self::Error>> {
         self.reserve(name, serial, config, None)
     }
@@ -151,11 +151,7 @@ pub trait Platform {
     /// Puts in place what `change` needs, and tries the change as far as possible without disturbing the running
     /// `member`. After an error, the member keeps serving and the status quotes the error. The change may never
     /// happen, so the member must stay able to restart as it is.
-    fn prepare(
-        &self,
-        _member: &Incarnation,
-        _change: &Change,
-    ) -> impl Future<Output = Result<(), TrialError>> {
+    fn prepare(&self, _member: &Member, _change: &Change) -> impl Future<Output = Result<(), TrialError>> {
         async { Ok(()) }
     }
     /// Stops a member's process and keeps its data.
@@ -166,7 +162,7 @@ pub trait Platform {
         name: &MemberName,
         config: &MemberConfig,
     ) -> impl Future<Output = Result<(), Self::Error>>;
-    /// Applies the change that [`Incarnation::in_place`] reports as due. A platform that reports none needs no
+    /// Applies the change that [`Member::in_place`] reports as due. A platform that reports none needs no
     /// implementation.
     fn update_in_place(&self, _name: &MemberName) -> impl Future<Output = Result<(), Self::Error>> {
         async { Ok(()) }

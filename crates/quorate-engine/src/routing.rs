@@ -12,7 +12,7 @@ use super::{Engine, Outcome, Platform};
 /// pass may take longer than the drain. Returns whether there are any.
 pub(super) fn add_drains(world: &mut World, outcomes: &[Outcome], now: Timestamp) -> bool {
     let mut has_drained = false;
-    for member in &mut world.incarnations {
+    for member in &mut world.members {
         let drain = Step::Drain { name: member.name.clone() };
         if outcomes.iter().any(|outcome| outcome.step == drain && outcome.error.is_none()) {
             member.draining = Some(Draining { since: now, spread: None });
@@ -30,7 +30,7 @@ impl<P: Platform> Engine<P> {
             return;
         };
 
-        let drains = world.incarnations.iter_mut().filter_map(|member| member.draining.as_mut());
+        let drains = world.members.iter_mut().filter_map(|member| member.draining.as_mut());
         for spread in drains.filter_map(|drain| drain.spread.as_mut()) {
             *spread = published.max(*spread);
         }
@@ -45,7 +45,7 @@ impl<P: Platform> Engine<P> {
             return self.keep_routing(status).await;
         };
 
-        let names = world.incarnations.iter().map(|member| member.name.clone());
+        let names = world.members.iter().map(|member| member.name.clone());
         // Only observed members are closed. The next reconcile pass handles any member added since.
         let closed: Vec<_> = names.filter(|name| !open.contains(name)).collect();
         let withheld = links::withheld(world, Timestamp::now());

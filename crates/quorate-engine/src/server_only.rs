@@ -48,7 +48,7 @@ impl ServerOnlyGate {
         }
 
         // A restore replaces the data, and must not lock out the clients that the cluster had.
-        let is_on = is_exposed.is_some() && world.incarnations.iter().all(|member| member.server_only);
+        let is_on = is_exposed.is_some() && world.members.iter().all(|member| member.server_only);
         if !is_on && self.has_replaced_exposed_cluster(world, replaced_exposed_members) {
             return;
         }

@@ -66,7 +66,7 @@ impl Platform for EmptyPlatform {
             generation: None,
             desired: validate::check("demo", &EtcdClusterSpec::new(3)).unwrap(),
             record: Record::default(),
-            incarnations: Vec::new(),
+            members: Vec::new(),
             certificates: Sides::each(|_| Certificates::default()),
             snapshots: Vec::new(),
             orphaned_volumes: Vec::new(),

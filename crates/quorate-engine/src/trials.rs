@@ -5,8 +5,8 @@ use std::time::Duration;
 use futures::future::join_all;
 use jiff::Timestamp;
 use quorate_plan::{
-    Change, Incarnation, MemberName, ProblemKind, Review, Ruling, Side, Sides, Step, Trial, TrialError,
-    World, apply_rules, review, transport::AuthorityId,
+    Change, Member, MemberName, ProblemKind, Review, Ruling, Side, Sides, Step, Trial, TrialError, World,
+    apply_rules, review, transport::AuthorityId,
 };
 use tokio::time::{Instant, timeout};
 
@@ -127,11 +127,11 @@ impl Trials {
     }
 }
 
-fn find_member<'w>(world: &'w World, name: &MemberName) -> Option<&'w Incarnation> {
-    world.incarnations.iter().find(|member| member.name == *name)
+fn find_member<'w>(world: &'w World, name: &MemberName) -> Option<&'w Member> {
+    world.members.iter().find(|member| member.name == *name)
 }
 
-async fn run(platform: &impl Platform, member: &Incarnation, change: &Change) -> RecentTrial {
+async fn run(platform: &impl Platform, member: &Member, change: &Change) -> RecentTrial {
     let start = Instant::now();
     let result = timeout(TIMEOUT, platform.prepare(member, change)).await.unwrap_or_else(|_| {
         Err(TrialError::Unknown(format!("the checks did not finish within {} s", TIMEOUT.as_secs())))

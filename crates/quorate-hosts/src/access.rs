@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use quorate_api::BackupStore;
 use quorate_engine::Observed;
-use quorate_plan::{CLOCKS_DIFFER, Incarnation, World};
+use quorate_plan::{CLOCKS_DIFFER, Member, World};
 
 use crate::{
     error::HostsError,
@@ -33,7 +33,7 @@ pub trait ClusterAccess {
     ///
     /// # Errors
     /// Returns an error if no such binary is known.
-    fn etcd(&self, member: &Incarnation) -> Result<PathBuf, HostsError>;
+    fn etcd(&self, member: &Member) -> Result<PathBuf, HostsError>;
 
     /// Returns the scratch directory of commands.
     fn scratch(&self) -> PathBuf;
@@ -61,7 +61,7 @@ pub trait ClusterAccess {
 /// Refuses in that case.
 pub fn check_clock(world: &World) -> Result<(), HostsError> {
     let smallest_offset = world
-        .incarnations
+        .members
         .iter()
         .filter(|member| member.running() && member.client_url.starts_with("https:"))
         .filter_map(|member| member.clock_offset)
@@ -70,7 +70,7 @@ pub fn check_clock(world: &World) -> Result<(), HostsError> {
         return Ok(());
     };
 
-    let has_response = world.incarnations.iter().any(|member| member.report.is_some());
+    let has_response = world.members.iter().any(|member| member.report.is_some());
     if offset.abs() <= CLOCKS_DIFFER || has_response {
         return Ok(());
     }

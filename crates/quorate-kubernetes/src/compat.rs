@@ -115,7 +115,7 @@ async fn withdraw_refused_restore(platform: &KubernetesPlatform) -> Result<(), K
     let Ok(observed) = Box::pin(platform.observe()).await else {
         return Ok(());
     };
-    if observed.incarnations.is_empty() {
+    if observed.members.is_empty() {
         return Ok(());
     }
 

@@ -174,14 +174,14 @@ async fn a_failing_pod_webhook_is_reported_and_does_not_stop_the_pass() {
     let (_server, shared) = operator(BTreeMap::new(), pod).await;
     let platform = KubernetesPlatform::new(Arc::new(shared), &key("demo"), "c".into(), Arc::default());
     assert_eq!(platform.ensure_objects().await.unwrap(), [""; 0]);
-    let member = platform.observe_cluster().await.unwrap().incarnations.remove(0);
+    let member = platform.observe_cluster().await.unwrap().members.remove(0);
     assert!(member.in_place.due.is_some());
     quorate_engine::Platform::update_in_place(&platform, &member.name)
         .await
         .unwrap_err();
     // Other steps get their turn before the next attempt.
     let observed = platform.observe_cluster().await.unwrap();
-    assert_eq!(observed.incarnations[0].in_place.due, None);
+    assert_eq!(observed.members[0].in_place.due, None);
     assert!(
         observed
             .desired

@@ -7,7 +7,7 @@ use crate::{
     decision::{Decision, WaitingOn},
     evidence, space,
     view::{ListedMember, View},
-    world::{Blocker, Contents, Incarnation, PlatformKind, Process, Stall, World, elapsed},
+    world::{Blocker, Contents, Member, PlatformKind, Process, Stall, World, elapsed},
 };
 
 /// How long a member may take to start before replacing it is suggested.
@@ -20,9 +20,9 @@ enum Remedy<'a> {
     /// Bring a silent machine back or give it up, as the platform's message describes.
     Machine(&'a str),
     /// Replace a member that stays out of service.
-    Replace(&'a Incarnation),
+    Replace(&'a Member),
     /// Fix a member whose requested replacement waits for the quorum, which that member may be needed for.
-    Fix(&'a Incarnation),
+    Fix(&'a Member),
 }
 
 /// Adds the remedy to the reason of a wait. Whatever a rule is waiting for, a silent machine or a member that stays
@@ -40,13 +40,13 @@ pub fn add(world: &World, view: Option<&View<'_>>, decision: &mut Decision) {
         Some(Remedy::Replace(member)) if space::is_full(member) => {
             Some(space::remedy(world, member).to_owned())
         }
-        Some(Remedy::Replace(member @ Incarnation { name, .. })) if needs_new_mount(world, member) => {
+        Some(Remedy::Replace(member @ Member { name, .. })) if needs_new_mount(world, member) => {
             Some(format!(
                 "run `kubectl delete pod {name}`, which keeps the data and mounts the volume again; only if the errors \
              return, run `quorate replace {name}`"
             ))
         }
-        Some(Remedy::Replace(Incarnation { name, .. })) => {
+        Some(Remedy::Replace(Member { name, .. })) => {
             Some(format!("if {name} does not recover, fix the cause or run `quorate replace {name}`"))
         }
         Some(Remedy::Fix(member)) => start::obstacle(member)
@@ -69,7 +69,7 @@ fn remedy<'a>(world: &'a World, view: Option<&View<'a>>) -> Option<Remedy<'a>> {
         return None;
     }
 
-    if let Some(message) = world.incarnations.iter().find_map(|member| world.silence(member)) {
+    if let Some(message) = world.members.iter().find_map(|member| world.silence(member)) {
         return Some(Remedy::Machine(message));
     }
 
@@ -93,7 +93,7 @@ fn remedy<'a>(world: &'a World, view: Option<&View<'a>>) -> Option<Remedy<'a>> {
 
 /// Returns whether a stopped member's PVC returns I/O errors. A file system does so until it is unmounted, even if the disk
 /// was unavailable only for a moment.
-fn needs_new_mount(world: &World, member: &Incarnation) -> bool {
+fn needs_new_mount(world: &World, member: &Member) -> bool {
     let error = match (&member.process, &member.data.contents) {
         (Process::Running { .. } | Process::NotStarted, _) | (_, Contents::Terminating) => return false,
         (_, Contents::Unreadable(error))
@@ -114,12 +114,12 @@ fn replacement_helps(view: &View<'_>) -> bool {
 }
 
 /// Returns a member that has been out of service for too long.
-fn overdue_member<'a>(view: &View<'a>) -> Option<&'a Incarnation> {
+fn overdue_member<'a>(view: &View<'a>) -> Option<&'a Member> {
     let voters = view
         .voters
         .iter()
         .filter(|entry| is_out_of_service(view.world, entry))
-        .filter_map(|entry| entry.incarnation);
+        .filter_map(|entry| entry.member);
     let reserved = view.unlisted().filter(|member| member.admission.is_none());
 
     let overdue = voters.chain(reserved).filter(|member| is_overdue(view, member));
@@ -128,7 +128,7 @@ fn overdue_member<'a>(view: &View<'a>) -> Option<&'a Incarnation> {
 
 /// Returns whether a voter serves no clients, for a reason other than its defragmentation or a Pod that is due to be updated.
 fn is_out_of_service(world: &World, entry: &ListedMember<'_>) -> bool {
-    let Some(member) = entry.incarnation else {
+    let Some(member) = entry.member else {
         return false;
     };
 
@@ -137,7 +137,7 @@ fn is_out_of_service(world: &World, entry: &ListedMember<'_>) -> bool {
     !is_defragmenting && (!entry.is_healthy(world) || stays_closed)
 }
 
-fn is_overdue(view: &View<'_>, member: &Incarnation) -> bool {
+fn is_overdue(view: &View<'_>, member: &Member) -> bool {
     if needs_new_mount(view.world, member) {
         return true;
     }

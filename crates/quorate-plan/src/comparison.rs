@@ -15,7 +15,7 @@ use super::{
     policy::Policy,
     step::Step,
     view::{ListedMember, View, confirmed_view},
-    world::{Incarnation, Membership, Process, World, waited},
+    world::{Member, Membership, Process, World, waited},
 };
 
 /// How long one member's stop postpones comparisons. A change that is stuck must not turn them off.
@@ -50,13 +50,13 @@ pub fn due(world: &World, now: Timestamp) -> Option<Comparison> {
     let is_awaited = last.is_none_or(|last| last.outcome == Outcome::Forbidden && is_old(&view, last));
     let mut members = Vec::new();
     for entry in compared_voters(&view) {
-        let is_leaving = entry.incarnation.is_some_and(|member| is_in_planned_stop(&view, member));
+        let is_leaving = entry.member.is_some_and(|member| is_in_planned_stop(&view, member));
         let may_include_leaving = is_awaited && entry.is_serving(world);
         if is_leaving && !may_include_leaving {
             return None;
         }
 
-        if let Some(member) = entry.incarnation
+        if let Some(member) = entry.member
             && let Some(report) = entry.report()
             && report.id == entry.listed.id
         {
@@ -95,7 +95,7 @@ fn takes_down_healthy_voter(view: &View<'_>, step: &Step) -> bool {
 }
 
 /// Returns whether a member is about to be taken down, or is on its way back.
-fn is_in_planned_stop(view: &View<'_>, member: &Incarnation) -> bool {
+fn is_in_planned_stop(view: &View<'_>, member: &Member) -> bool {
     let Some(drained_at) = member.draining_since() else {
         return false;
     };
@@ -112,7 +112,7 @@ fn is_outdated(view: &View<'_>, last: &Divergence, voters: &BTreeSet<MemberId>) 
     }
 
     let is_routine = matches!(last.outcome, Outcome::Agree | Outcome::Unclear(_));
-    let may_be_rolling = view.world.incarnations.iter().any(|member| has_just_returned(view, member));
+    let may_be_rolling = view.world.members.iter().any(|member| has_just_returned(view, member));
     if is_routine && may_be_rolling {
         return false;
     }
@@ -140,7 +140,7 @@ fn have_voters_changed(view: &View<'_>, last: &Divergence, voters: &BTreeSet<Mem
     has_new_voter && !is_scaling_out
 }
 
-fn has_just_returned(view: &View<'_>, member: &Incarnation) -> bool {
+fn has_just_returned(view: &View<'_>, member: &Member) -> bool {
     let Some(returned) = member.returned else {
         return false;
     };

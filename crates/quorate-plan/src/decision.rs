@@ -8,7 +8,7 @@ use super::{
     name::MemberName,
     named::named_enum,
     step::Step,
-    world::{FailedMember, Failure, Incarnation},
+    world::{FailedMember, Failure, Member},
 };
 
 /// How soon to observe the cluster again while waiting for something that is expected to change.
@@ -108,11 +108,11 @@ impl Operation {
     }
 
     /// Returns an operation on a member, dated from when the member was drained.
-    pub(super) fn on_draining(kind: OperationKind, member: Option<&Incarnation>) -> Self {
+    pub(super) fn on_draining(kind: OperationKind, member: Option<&Member>) -> Self {
         Self {
             kind,
             member: member.map(|member| member.name.clone()),
-            since: member.and_then(Incarnation::draining_since),
+            since: member.and_then(Member::draining_since),
         }
     }
 }
@@ -158,7 +158,7 @@ impl Decision {
     }
 
     /// Marks the steps of this decision as giving up a member that has failed.
-    pub(super) fn giving_up(mut self, member: &Incarnation, failure: Failure) -> Self {
+    pub(super) fn giving_up(mut self, member: &Member, failure: Failure) -> Self {
         if let Self::Act { gives_up, .. } = &mut self {
             *gives_up = Some(FailedMember { name: member.name.clone(), failure });
         }

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 
 use crate::{
     maintenance::nearly_reaches_quota,
-    world::{Incarnation, Report, World, waited},
+    world::{Member, Report, World, waited},
 };
 
 /// The minimum database file size for defragmentation, in bytes. This is OpenShift's threshold.
@@ -19,14 +19,14 @@ const MIN_FREE_PERCENT_WHEN_FULL: i64 = 5;
 const PAUSE: Duration = Duration::from_secs(600);
 
 /// Returns whether a member should be defragmented, either routinely or to clear the NOSPACE alarm.
-pub fn is_due(world: &World, member: &Incarnation, now: Timestamp) -> bool {
+pub fn is_due(world: &World, member: &Member, now: Timestamp) -> bool {
     member.report.as_ref().is_some_and(|report| {
         is_fragmented(world, member, report, now) || may_reclaim_space(world, member, report, now)
     })
 }
 
 /// Returns whether a member has enough free space for a routine defragmentation.
-pub(crate) fn is_fragmented(world: &World, member: &Incarnation, report: &Report, now: Timestamp) -> bool {
+pub(crate) fn is_fragmented(world: &World, member: &Member, report: &Report, now: Timestamp) -> bool {
     let last_run = world.findings.defragmented.get(&member.name);
     let is_pause_over = last_run.is_none_or(|(at, _)| waited(*at, now) >= PAUSE);
 
@@ -37,12 +37,7 @@ pub(crate) fn is_fragmented(world: &World, member: &Incarnation, report: &Report
 }
 
 /// Returns whether defragmenting a member may help to clear the NOSPACE alarm.
-pub(crate) fn may_reclaim_space(
-    world: &World,
-    member: &Incarnation,
-    report: &Report,
-    now: Timestamp,
-) -> bool {
+pub(crate) fn may_reclaim_space(world: &World, member: &Member, report: &Report, now: Timestamp) -> bool {
     let may_help = match world.findings.defragmented.get(&member.name) {
         // etcd counts pages as free only after a later write, and writes are blocked, so defragment regardless.
         None => true,
@@ -60,6 +55,6 @@ pub(crate) fn unused_percent(report: &Report) -> i64 {
 }
 
 /// Returns whether the database file has reached 90% of the member's quota.
-pub(crate) fn is_near_quota(member: &Incarnation, report: &Report) -> bool {
+pub(crate) fn is_near_quota(member: &Member, report: &Report) -> bool {
     nearly_reaches_quota(&member.options, report.db_size)
 }

@@ -4,9 +4,9 @@
 use jiff::Timestamp;
 
 use crate::{
-    Admission, ClusterId, ClusterSize, ClusterState, Data, Desired, EtcdOptions, EtcdVersion, Incarnation,
-    Listed, MemberId, MemberName, MemberTemplate, Membership, Peer, PlatformKind, Policy, Process, Record,
-    Report, Sides, Transport, World,
+    Admission, ClusterId, ClusterSize, ClusterState, Data, Desired, EtcdOptions, EtcdVersion, Listed, Member,
+    MemberId, MemberName, MemberTemplate, Membership, Peer, PlatformKind, Policy, Process, Record, Report,
+    Sides, Transport, World,
     divergence::{Divergence, Outcome},
     version::Minor,
 };
@@ -58,7 +58,7 @@ pub fn report(serial: u64, leader: Option<u64>) -> Report {
 }
 
 /// Returns a member that is reserved but not admitted.
-pub fn reserved_member(serial: u64) -> Incarnation {
+pub fn reserved_member(serial: u64) -> Member {
     let template = MemberTemplate {
         version: version(),
         options: EtcdOptions::default(),
@@ -67,10 +67,10 @@ pub fn reserved_member(serial: u64) -> Incarnation {
     let created = ago(1000 - serial.cast_signed());
     let data = Data::known(false, false);
 
-    Incarnation {
+    Member {
         peer_url: url(serial),
         node: format!("node{serial}"),
-        ..Incarnation::new(name(serial), template, created, Process::NotStarted, data)
+        ..Member::new(name(serial), template, created, Process::NotStarted, data)
     }
 }
 
@@ -80,8 +80,8 @@ pub fn admission(state: ClusterState, serials: impl IntoIterator<Item = u64>) ->
 }
 
 /// Returns a healthy voter.
-pub fn member(serial: u64, leader: u64) -> Incarnation {
-    Incarnation {
+pub fn member(serial: u64, leader: u64) -> Member {
+    Member {
         admission: Some(admission(ClusterState::New, 1..=3)),
         process: Process::Running { since: ago(500) },
         data: Data::known(true, true),
@@ -91,12 +91,12 @@ pub fn member(serial: u64, leader: u64) -> Incarnation {
 }
 
 /// Returns the member list entry and the member of an admitted learner that has caught up.
-pub fn learner(serial: u64) -> (Listed, Incarnation) {
+pub fn learner(serial: u64) -> (Listed, Member) {
     let mut admission = admission(ClusterState::Existing, 1..=serial);
     admission.initial_cluster.sort();
     admission.id = Some(MemberId(serial));
 
-    let learner = Incarnation {
+    let learner = Member {
         admission: Some(admission),
         created: ago(10),
         process: Process::Running { since: ago(5) },
@@ -143,7 +143,7 @@ pub fn none(size: i64) -> World {
             pod: None,
         },
         record: Record::default(),
-        incarnations: Vec::new(),
+        members: Vec::new(),
         silent: Default::default(),
         missing_role: None,
         rejected_logins: [].into(),
@@ -181,7 +181,7 @@ pub fn compared(outcome: Outcome) -> Option<Divergence> {
 pub fn cluster(count: u64, size: i64) -> World {
     World {
         record: Record { cluster_id: Some(CLUSTER), serial: count, ..Record::default() },
-        incarnations: (1..=count).map(|serial| member(serial, 1)).collect(),
+        members: (1..=count).map(|serial| member(serial, 1)).collect(),
         membership: Membership::Known((1..=count).map(listed).collect()),
         divergence: compared(Outcome::Agree),
         ..none(size)

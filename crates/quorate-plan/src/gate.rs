@@ -5,7 +5,7 @@ use jiff::Timestamp;
 use crate::{
     name::MemberName,
     view::{ListedMember, View},
-    world::{Incarnation, Membership, World},
+    world::{Member, Membership, World},
 };
 
 /// Checks that the cluster keeps its quorum without `members`. `world` must be a current observation.
@@ -29,13 +29,13 @@ pub fn may_take_down(world: &World, members: &[MemberName], now: Timestamp) -> R
     view.may_lose_all(is_leaving)?;
 
     // The quorum must also hold without the voters that may go down for another reason.
-    let is_at_risk = |entry: &ListedMember<'_>| entry.incarnation.and_then(risk).is_some();
+    let is_at_risk = |entry: &ListedMember<'_>| entry.member.and_then(risk).is_some();
     let Err(mut refusal) = view.may_lose_all(|entry| is_leaving(entry) || is_at_risk(entry)) else {
         return Ok(());
     };
 
     let staying = view.voters.iter().filter(|entry| !is_leaving(entry));
-    for member in staying.filter_map(|entry| entry.incarnation) {
+    for member in staying.filter_map(|entry| entry.member) {
         if let Some(cause) = risk(member) {
             refusal += &format!("; {} may go down too: {cause}", member.name);
         }
@@ -44,7 +44,7 @@ pub fn may_take_down(world: &World, members: &[MemberName], now: Timestamp) -> R
 }
 
 /// Returns why a voter may go down soon.
-fn risk(member: &Incarnation) -> Option<String> {
+fn risk(member: &Member) -> Option<String> {
     if let Some(risk) = member.data.risk() {
         return Some(risk);
     }

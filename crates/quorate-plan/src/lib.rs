@@ -97,7 +97,7 @@ pub use version::EtcdVersion;
 pub use world::{
     Admission, Attempts, BackupReach, Blocker, CLOCKS_DIFFER, Change, ClusterState, Configuration,
     ConfigurationRecord, Contents, Data, Deferral, Desired, Draining, Drift, DriftCause, Eviction,
-    FailedMember, Failure, FormerCluster, InPlace, InPlaceChange, Incarnation, Listed, MemberConfig,
+    FailedMember, Failure, FormerCluster, InPlace, InPlaceChange, Listed, Member, MemberConfig,
     MemberTemplate, Membership, OldMember, Peer, PlatformKind, PodSettings, ProblemKind, Process, Record,
     Report, Resources, SecurityRecord, Shortage, Snapshot, SnapshotState, Space, SpecProblem, Stall,
     Successor, Trial, TrialError, Trials, World, elapsed,

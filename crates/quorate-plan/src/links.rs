@@ -30,7 +30,7 @@ const CACHE_LIMIT: Duration = Duration::from_secs(60);
 /// How long etcd may report a connection to a process that has exited: its read timeout of 5 s, and one failed dial.
 const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Returns the members whose [`crate::Incarnation::active_peers`] the next decision needs.
+/// Returns the members whose [`crate::Member::active_peers`] the next decision needs.
 pub fn due(world: &World, now: Timestamp) -> Vec<MemberName> {
     let Some(view) = confirmed_view(world, now) else {
         return Vec::new();
@@ -45,9 +45,7 @@ pub fn due(world: &World, now: Timestamp) -> Vec<MemberName> {
         return Vec::new();
     }
 
-    followers(&view)
-        .filter_map(|entry| Some(entry.incarnation?.name.clone()))
-        .collect()
+    followers(&view).filter_map(|entry| Some(entry.member?.name.clone())).collect()
 }
 
 /// Returns the voters that do not enter service yet.
@@ -60,7 +58,7 @@ pub fn withheld(world: &World, now: Timestamp) -> Vec<MemberName> {
         .iter()
         .filter(|entry| is_returning(&view, entry))
         .filter(|entry| !entry.is_serving(world) || missing(&view, entry).is_some())
-        .filter_map(|entry| Some(entry.incarnation?.name.clone()))
+        .filter_map(|entry| Some(entry.member?.name.clone()))
         .collect()
 }
 
@@ -75,7 +73,7 @@ pub fn reconnection(world: &World, now: Timestamp) -> Option<Step> {
 
     let inactive = followers(&view)
         .filter(|entry| entry.listed.id != *by && !active_peers.contains(&entry.listed.id))
-        .find_map(|entry| entry.incarnation)?;
+        .find_map(|entry| entry.member)?;
     Some(Step::Reconnect { name: inactive.name.clone(), peer: *by })
 }
 
@@ -169,12 +167,12 @@ fn proves_link(view: &View<'_>, from: &ListedMember<'_>, to: &ListedMember<'_>) 
 
 fn has_leader_waited(view: &View<'_>) -> bool {
     let leader = view.voters.iter().find(|entry| is_leader(view, entry));
-    let draining = leader.and_then(|entry| entry.incarnation?.draining);
+    let draining = leader.and_then(|entry| entry.member?.draining);
     draining.is_some_and(|draining| waited(draining.since, view.now) >= CACHE_LIMIT)
 }
 
 fn peers<'a>(entry: &ListedMember<'a>) -> Option<&'a BTreeSet<MemberId>> {
-    entry.incarnation?.active_peers.as_ref()
+    entry.member?.active_peers.as_ref()
 }
 
 /// Returns whether a member's previous address may still be cached.
@@ -184,7 +182,7 @@ fn is_new(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
 
 /// Returns how long a member's process has been running.
 fn age(view: &View<'_>, entry: &ListedMember<'_>) -> Option<Duration> {
-    let Process::Running { since } = entry.incarnation?.process else {
+    let Process::Running { since } = entry.member?.process else {
         return None;
     };
     Some(waited(since, view.now))
@@ -203,7 +201,7 @@ fn followers<'v, 'a>(view: &'v View<'a>) -> impl Iterator<Item = &'v ListedMembe
 /// Returns whether a voter is about to enter service while both its address and that of another voter may be new.
 fn is_returning(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
     let awaits_service = entry
-        .incarnation
+        .member
         .is_some_and(|member| member.awaits_service && member.draining.is_none());
     if !awaits_service || !is_new(view, entry) {
         return false;

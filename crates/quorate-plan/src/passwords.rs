@@ -19,7 +19,7 @@ use crate::{
 /// Returns whether a member accepts TLS clients without a certificate.
 pub fn has_server_only_member(world: &World) -> bool {
     world
-        .incarnations
+        .members
         .iter()
         .any(|member| !member.data.is_absent() && member.server_only)
 }
@@ -36,7 +36,7 @@ pub fn admin_is_ready(store: &AuthStore) -> bool {
 /// Returns why a certificate without a common name would give access to a client that has not logged in.
 pub(crate) fn gateway_hazard(world: &World, store: &AuthStore) -> Option<String> {
     let is_member = |name: &str| MemberName::is_of(&world.cluster, name);
-    if let Some(foreign) = world.incarnations.iter().find(|member| !is_member(&member.name.0)) {
+    if let Some(foreign) = world.members.iter().find(|member| !is_member(&member.name.0)) {
         return Some(format!(
             "users with spec.password are created after {} has been replaced, because Quorate did not issue its \
              certificate",

@@ -2,7 +2,7 @@
 
 use crate::{
     hosts::Host,
-    world::{Incarnation, PlatformKind, World},
+    world::{Member, PlatformKind, World},
 };
 
 /// Whether a member's process is running, as far as this pass could tell.
@@ -18,7 +18,7 @@ pub enum Presence {
 
 impl World {
     /// Returns what is known about a member's process.
-    pub fn presence(&self, member: &Incarnation) -> Presence {
+    pub fn presence(&self, member: &Member) -> Presence {
         let may_be_stale = self.silence(member).is_some() || (member.supervised && member.running());
         let is_confirmed = member.report.is_some() || member.supervisor_responded;
 
@@ -32,15 +32,15 @@ impl World {
     }
 
     /// Returns the node or host of a member, if the platform reports it.
-    pub(crate) fn host_of(&self, member: &Incarnation) -> Option<&Host> {
+    pub(crate) fn host_of(&self, member: &Member) -> Option<&Host> {
         self.hosts.iter().find(|host| host.name == member.node)
     }
 
     /// Returns how many of `members` are in the zone of `member`, and how many are on its node.
     pub(crate) fn neighbors<'m>(
         &self,
-        member: &Incarnation,
-        members: impl Iterator<Item = &'m Incarnation>,
+        member: &Member,
+        members: impl Iterator<Item = &'m Member>,
     ) -> (usize, usize) {
         let zone = |member| self.host_of(member).map(|host| host.zone.as_str());
 
@@ -65,7 +65,7 @@ impl World {
 
     /// Returns the platform's message if it has lost contact with a member's machine, so that it can neither
     /// stop nor start the member. The message names the command that gives up the machine.
-    pub(crate) fn silence(&self, member: &Incarnation) -> Option<&str> {
+    pub(crate) fn silence(&self, member: &Member) -> Option<&str> {
         // An agent that responds may report other problems.
         if self.assigns_hosts() && member.supervisor_responded {
             return None;
@@ -76,7 +76,7 @@ impl World {
 
     /// Like [`Self::silence`], but only for a Kubernetes node. A node is not ready only after a grace period, and
     /// may stop its Pods when it returns. An agent is silent after a single missed response, and stops nothing.
-    pub(crate) fn lost_node(&self, member: &Incarnation) -> Option<&str> {
+    pub(crate) fn lost_node(&self, member: &Member) -> Option<&str> {
         if self.assigns_hosts() {
             return None;
         }
@@ -85,7 +85,7 @@ impl World {
     }
 
     /// Describes why a member cannot be observed, or returns `None` if it can.
-    pub(crate) fn unobserved(&self, member: &Incarnation) -> Option<String> {
+    pub(crate) fn unobserved(&self, member: &Member) -> Option<String> {
         if self.presence(member) != Presence::Unobserved {
             return None;
         }

@@ -5,7 +5,7 @@ use crate::{
     maintenance::{nearly_reaches_quota, quota},
     options::EtcdOptions,
     status::amount,
-    world::{Incarnation, ProblemKind, SpecProblem, World},
+    world::{Member, ProblemKind, SpecProblem, World},
 };
 
 /// Returns why a database of this size must not be handed to members with these options.
@@ -68,9 +68,9 @@ fn strictest_options(world: &World) -> Option<&EtcdOptions> {
     of_members.or(known_good)
 }
 
-fn members(world: &World) -> impl Iterator<Item = &Incarnation> {
+fn members(world: &World) -> impl Iterator<Item = &Member> {
     world
-        .incarnations
+        .members
         .iter()
         .filter(|member| member.data.started && !member.has_unknown_template)
 }

@@ -12,7 +12,7 @@ use crate::{
     name::MemberName,
     quorum::quorum,
     voters::{Voters, voters},
-    world::{Contents, Incarnation, Listed, Membership, PlatformKind, World},
+    world::{Contents, Listed, Member, Membership, PlatformKind, World},
 };
 
 /// The next stage of a restore or recovery.
@@ -103,7 +103,7 @@ pub fn losses(world: &World) -> Result<Losses, Refusal> {
         return Err(Refusal::Serving(cluster));
     };
     // A single failed read of the member list does not prove an outage.
-    let mut reports = world.incarnations.iter().filter_map(|member| member.report.as_ref());
+    let mut reports = world.members.iter().filter_map(|member| member.report.as_ref());
     if reports.any(|report| report.ready && Some(report.cluster_id) == world.record.cluster_id) {
         return Err(Refusal::Serving(cluster));
     }
@@ -143,7 +143,7 @@ pub fn losses(world: &World) -> Result<Losses, Refusal> {
     }
 
     // A recovery removes the survivor's Pod before it reads the volume, which would complete the deletion of the PVC.
-    for member in &world.incarnations {
+    for member in &world.members {
         if member.data.contents == Contents::Terminating {
             for name in survivors.extract_if(.., |name| *name == member.name) {
                 lost.push(format!("{name} (its PVC is being deleted)"));
@@ -174,7 +174,7 @@ fn voter_count(world: &World, observed: usize, unconfirmed_members: &[Listed]) -
 }
 
 /// Returns the revision that a recovery gets from a member's database alone, if nothing shows that file to be unusable.
-pub fn usable_database(world: &World, member: &Incarnation) -> Option<i64> {
+pub fn usable_database(world: &World, member: &Member) -> Option<i64> {
     let is_usable = match member.data.contents {
         Contents::Inspected(integrity) => integrity != Integrity::CorruptDatabase,
         Contents::Present | Contents::Absent => true,
@@ -188,7 +188,7 @@ pub fn usable_database(world: &World, member: &Incarnation) -> Option<i64> {
 }
 
 /// Returns why a member cannot help to form a quorum, although it is not crash looping.
-fn loss_without_crash(world: &World, member: &Incarnation) -> Option<String> {
+fn loss_without_crash(world: &World, member: &Member) -> Option<String> {
     if let Some(reason) = unreachable_host(world, member) {
         return Some(reason);
     }
@@ -208,7 +208,7 @@ fn loss_without_crash(world: &World, member: &Incarnation) -> Option<String> {
 /// Returns the problem with a member's host if that host is silent. No rule treats this as data loss, but by
 /// requesting a recovery an administrator declares such hosts lost. A Kubernetes node is declared lost by deleting
 /// it, because its volumes may be usable elsewhere. A host whose etcd responds is not lost.
-fn unreachable_host(world: &World, member: &Incarnation) -> Option<String> {
+fn unreachable_host(world: &World, member: &Member) -> Option<String> {
     let is_silent = world.assigns_hosts() && world.silence(member).is_some() && member.report.is_none();
     is_silent.then(|| format!("its host {} is silent", member.node))
 }

@@ -15,7 +15,7 @@ use jiff::Timestamp;
 use crate::{
     decision::Decision,
     name::MemberName,
-    world::{Attempts, Failure, Incarnation, World, waited},
+    world::{Attempts, Failure, Member, World, waited},
 };
 
 /// How many members are given up in a row. The delays between them add up to an hour and a half.
@@ -47,7 +47,7 @@ pub fn after(world: &World, decision: &Decision, now: Timestamp) -> Option<Attem
 }
 
 /// Returns why a failed member is kept and what ends that, or `None` if the member may be given up.
-pub(crate) fn hold(world: &World, member: &Incarnation, failure: Failure, now: Timestamp) -> Option<String> {
+pub(crate) fn hold(world: &World, member: &Member, failure: Failure, now: Timestamp) -> Option<String> {
     let attempts = world.attempts.as_ref()?;
     if !is_further_attempt(world, attempts, &member.name) {
         return None;

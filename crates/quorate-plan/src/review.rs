@@ -18,7 +18,7 @@ use crate::{
     view::confirmed_view,
     world::{
         Blocker, Candidate, CandidateFailure, Change, Configuration, ConfigurationRecord, FailureKind,
-        Incarnation, Process, TrialError, World, waited,
+        Member, Process, TrialError, World, waited,
     },
 };
 
@@ -104,7 +104,7 @@ fn next_known_good(world: &World) -> Option<Box<Configuration>> {
     }
 }
 
-fn may_need(member: &Incarnation, known_good: &Configuration) -> bool {
+fn may_need(member: &Member, known_good: &Configuration) -> bool {
     // A recreated member stays drained until it serves.
     member.configuration() == *known_good || member.draining.is_some() || member.closed.is_some()
 }
@@ -121,12 +121,12 @@ fn find_failure(world: &World, now: Timestamp) -> Option<Review> {
 }
 
 /// Returns the cluster's members, and the first member of restored data.
-fn all_members(world: &World) -> impl Iterator<Item = &Incarnation> {
+fn all_members(world: &World) -> impl Iterator<Item = &Member> {
     let restored = world.successor.iter().filter_map(|successor| successor.member.as_ref());
-    world.incarnations.iter().chain(restored)
+    world.members.iter().chain(restored)
 }
 
-fn member_failure(world: &World, member: &Incarnation, now: Timestamp) -> Option<(FailureKind, String)> {
+fn member_failure(world: &World, member: &Member, now: Timestamp) -> Option<(FailureKind, String)> {
     // An update in place applies its part of an edit before the rest.
     if member.pod == world.desired.pod
         && let Some(harm) = in_place::harm(world, member, now)
@@ -156,7 +156,7 @@ fn member_failure(world: &World, member: &Incarnation, now: Timestamp) -> Option
 }
 
 /// A failed learner is replaced, and its successor would fail with the same configuration.
-fn learner_failure(world: &World, member: &Incarnation, now: Timestamp) -> Option<String> {
+fn learner_failure(world: &World, member: &Member, now: Timestamp) -> Option<String> {
     let view = confirmed_view(world, now)?;
     if !view.learners.iter().any(|entry| entry.is(&member.name)) {
         return None;
@@ -166,7 +166,7 @@ fn learner_failure(world: &World, member: &Incarnation, now: Timestamp) -> Optio
 }
 
 /// Returns whether something other than the edit explains the failure of a member.
-fn has_other_cause(world: &World, member: &Incarnation) -> bool {
+fn has_other_cause(world: &World, member: &Member) -> bool {
     if member.data_loss_evidence().is_some() {
         return true;
     }
@@ -184,7 +184,7 @@ fn has_other_cause(world: &World, member: &Incarnation) -> bool {
 }
 
 /// A failed trial rejects the candidate only if the member's own configuration passes. Otherwise, the member is at fault.
-fn trial_failure(world: &World, member: &Incarnation, now: Timestamp) -> Option<Review> {
+fn trial_failure(world: &World, member: &Member, now: Timestamp) -> Option<Review> {
     let result = world.trials.result(&member.name, &with_candidate(world, member))?;
     let Err(TrialError::Rejected(message)) = result else {
         return None;
@@ -214,7 +214,7 @@ fn first_trial(world: &World, now: Timestamp) -> Option<Review> {
 /// Retries a rejected candidate after its backoff, because the cause may have been outside the spec.
 fn reconsider(world: &World, failure: &CandidateFailure, now: Timestamp) -> Option<Review> {
     if is_retry_on_new_volume(world) {
-        for member in world.incarnations.iter().filter(|member| member.admission.is_none()) {
+        for member in world.members.iter().filter(|member| member.admission.is_none()) {
             if let Some((_, message)) = member_failure(world, member, now) {
                 return Some(reject(world, FailureKind::Member, member, message, now));
             }
@@ -245,7 +245,7 @@ fn reconsider(world: &World, failure: &CandidateFailure, now: Timestamp) -> Opti
 
 /// Returns whether a member is down, or is being replaced or added, and would be the first to get the candidate again.
 fn would_delay_repair(world: &World, now: Timestamp) -> bool {
-    let members = &world.incarnations;
+    let members = &world.members;
     if members.len() < world.desired_size() {
         return true;
     }
@@ -257,7 +257,7 @@ fn would_delay_repair(world: &World, now: Timestamp) -> bool {
 }
 
 /// Returns the member beside which the candidate is tried. A retry repeats the trial that has failed, if possible.
-fn member_for_trial(world: &World, now: Timestamp) -> Option<&Incarnation> {
+fn member_for_trial(world: &World, now: Timestamp) -> Option<&Member> {
     let last_failed = last_failure(world).map(|failure| &failure.member);
     let available = admitted(world).filter(|member| can_host_trial(world, member, now));
 
@@ -266,13 +266,13 @@ fn member_for_trial(world: &World, now: Timestamp) -> Option<&Incarnation> {
     })
 }
 
-fn can_host_trial(world: &World, member: &Incarnation, now: Timestamp) -> bool {
+fn can_host_trial(world: &World, member: &Member, now: Timestamp) -> bool {
     world.silence(member).is_none()
         && member.data_loss_evidence().is_none()
         && (is_open(member) || has_failed(world, member, now))
 }
 
-fn with_candidate(world: &World, member: &Incarnation) -> Change {
+fn with_candidate(world: &World, member: &Member) -> Change {
     Change::Restart(for_restart(world, member, candidate_for(world, member).configuration))
 }
 
@@ -280,7 +280,7 @@ fn accept(world: &World) -> Review {
     store(world, true, last_failure(world).cloned())
 }
 
-fn reject(world: &World, kind: FailureKind, member: &Incarnation, message: String, now: Timestamp) -> Review {
+fn reject(world: &World, kind: FailureKind, member: &Member, message: String, now: Timestamp) -> Review {
     let Backoff { first, factor, limit } = if kind == FailureKind::Trial {
         SHORT_BACKOFF
     } else {
@@ -297,7 +297,7 @@ fn reject(world: &World, kind: FailureKind, member: &Incarnation, message: Strin
 }
 
 /// Returns whether the member of the last failure now serves with the candidate, so that the retry was a success.
-fn is_overcome(world: &World, last: &CandidateFailure, failing: &Incarnation) -> bool {
+fn is_overcome(world: &World, last: &CandidateFailure, failing: &Member) -> bool {
     last.member != failing.name
         && admitted(world)
             .any(|member| member.name == last.member && has_candidate(world, member) && is_open(member))

@@ -6,7 +6,7 @@
 use crate::{
     certificates::Source,
     transport::{Channel, Listen, Side, Sides, Transport},
-    world::{Desired, Incarnation, SecurityRecord, World},
+    world::{Desired, Member, SecurityRecord, World},
 };
 
 /// What is known about how a cluster listens for peers, or for clients.
@@ -68,7 +68,7 @@ pub fn requires_auth(desired: &Desired, record: SecurityRecord) -> bool {
 /// Returns whether a member is known to accept TLS clients without a certificate, which proves that `serverOnly` was found
 /// to be safe. A member with an unknown template is only assumed to follow the spec.
 pub fn has_begun_server_only(world: &World) -> bool {
-    let mut known = world.incarnations.iter().filter(|member| !member.has_unknown_template);
+    let mut known = world.members.iter().filter(|member| !member.has_unknown_template);
     known.any(|member| member.server_only && !member.data.is_absent())
 }
 
@@ -80,7 +80,7 @@ pub(crate) fn next_record(world: &World) -> SecurityRecord {
     }
 
     let successor = world.successor.as_ref().and_then(|successor| successor.member.as_ref());
-    let members: Vec<&Incarnation> = world.incarnations.iter().chain(successor).collect();
+    let members: Vec<&Member> = world.members.iter().chain(successor).collect();
     if !members.is_empty() {
         record.plaintext = Sides::each(|side| {
             members.iter().all(|member| member.transport.get(side).listen == Listen::Plain)

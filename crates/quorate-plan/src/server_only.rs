@@ -7,7 +7,7 @@ use crate::{
     advisories::{anonymous_access, release},
     changes::template,
     version::EtcdVersion,
-    world::{Incarnation, ProblemKind, World},
+    world::{Member, ProblemKind, World},
 };
 
 /// Returns why `serverOnly` is not turned on with this etcd version, or `None` if the version is safe.
@@ -118,14 +118,14 @@ fn is_safe(version: EtcdVersion) -> bool {
     anonymous_access(version).is_none()
 }
 
-fn members(world: &World) -> impl Iterator<Item = &Incarnation> {
-    world.incarnations.iter().filter(|member| !member.data.is_absent())
+fn members(world: &World) -> impl Iterator<Item = &Member> {
+    world.members.iter().filter(|member| !member.data.is_absent())
 }
 
-fn reported_version(member: &Incarnation) -> Option<EtcdVersion> {
+fn reported_version(member: &Member) -> Option<EtcdVersion> {
     release(&member.report.as_ref()?.version)
 }
 
-fn effective_version(member: &Incarnation) -> EtcdVersion {
+fn effective_version(member: &Member) -> EtcdVersion {
     reported_version(member).unwrap_or(member.version)
 }

@@ -3,19 +3,19 @@
 use crate::{
     evidence,
     maintenance::quota,
-    world::{Incarnation, PlatformKind, Process, Space, World},
+    world::{Member, PlatformKind, Process, Space, World},
 };
 
 /// The space that etcd needs besides its database, in bytes: six WAL files of 64 MB, and small snapshots.
 pub const VOLUME_OVERHEAD: u64 = 400 << 20;
 
 /// Returns whether etcd has exited because its volume is full.
-pub fn is_full(member: &Incarnation) -> bool {
+pub fn is_full(member: &Member) -> bool {
     matches!(&member.process, Process::Exited { last_words: log, .. } if evidence::reports_full_disk(log))
 }
 
 /// Returns whether a fifth of the volume or less is left, and etcd could use that up before it reaches its quota.
-fn is_nearly_full(member: &Incarnation) -> bool {
+fn is_nearly_full(member: &Member) -> bool {
     let Some(Space { total, available }) = member.resources.space else {
         return false;
     };
@@ -27,7 +27,7 @@ fn is_nearly_full(member: &Incarnation) -> bool {
 /// Returns the warning for the `AtRisk` condition. It has no measurements, which would cause status updates.
 pub fn warning(world: &World) -> Option<String> {
     let affected: Vec<_> = world
-        .incarnations
+        .members
         .iter()
         .filter(|member| is_full(member) || is_nearly_full(member))
         .collect();
@@ -38,7 +38,7 @@ pub fn warning(world: &World) -> Option<String> {
 }
 
 /// Returns how to give a member more space.
-pub fn remedy(world: &World, member: &Incarnation) -> &'static str {
+pub fn remedy(world: &World, member: &Member) -> &'static str {
     match world.platform {
         PlatformKind::Kubernetes if member.ephemeral => "give the emptyDir more space",
         PlatformKind::Kubernetes => "expand the volumes by raising the storage request in spec.storage",

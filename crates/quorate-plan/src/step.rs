@@ -20,7 +20,7 @@ pub enum Step {
         /// The serial of the name. It is recorded first, so that the name is never reused.
         serial: u64,
         /// What the member is built from.
-        recipe: Box<MemberConfig>,
+        config: Box<MemberConfig>,
         /// The bootstrap configuration, on platforms where member addresses are known in advance.
         admission: Option<Admission>,
         /// The voter that the member is going to replace. The platform places the member as if that voter were gone.
@@ -79,7 +79,7 @@ pub enum Step {
     Recreate {
         name: MemberName,
         /// What the member is built from.
-        recipe: Box<MemberConfig>,
+        config: Box<MemberConfig>,
     },
     /// Try what would follow if a member went down, without disturbing the member.
     Try { name: MemberName, change: Box<Change> },

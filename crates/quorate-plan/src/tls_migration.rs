@@ -17,7 +17,7 @@ use crate::{
     security::desired_listeners,
     transport::{Channel, Listen, Scheme, Side, Transport},
     view::member_for,
-    world::{Incarnation, Membership, World},
+    world::{Member, Membership, World},
 };
 
 /// Returns the final peer or client settings for all members, or `None` while a certificate problem blocks
@@ -53,7 +53,7 @@ pub fn initial_transport(world: &World) -> Option<Transport> {
 /// one, the member gets the listeners of the spec, and cannot start until it has certificates.
 pub fn founding(world: &World) -> Transport {
     initial_transport(world)
-        .or_else(|| world.incarnations.first().map(|member| member.transport.clone()))
+        .or_else(|| world.members.first().map(|member| member.transport.clone()))
         .unwrap_or_else(|| desired_listeners(&world.desired))
 }
 
@@ -71,7 +71,7 @@ pub fn returning(world: &World, volume: &MemberName) -> Transport {
 }
 
 /// Returns the side on which a member accepts plaintext although an initial member would not.
-pub fn excess_plaintext(world: &World, member: &Incarnation) -> Option<Side> {
+pub fn excess_plaintext(world: &World, member: &Member) -> Option<Side> {
     let initial = initial_transport(world)?;
     let accepts_plaintext = |transport: &Transport, side| transport.get(side).listen.has(Scheme::Http);
 
@@ -81,7 +81,7 @@ pub fn excess_plaintext(world: &World, member: &Incarnation) -> Option<Side> {
 }
 
 /// Returns a member's next transport on the way to the spec, or its current transport if it must wait.
-pub fn next(world: &World, member: &Incarnation) -> Transport {
+pub fn next(world: &World, member: &Member) -> Transport {
     if world.record.cluster_id.is_none() {
         return initial_transport(world).unwrap_or_else(|| member.transport.clone());
     }
@@ -135,7 +135,7 @@ pub fn joining(world: &World) -> Transport {
     Transport::each(|side| joining_channel(world, &listed_members.members, side))
 }
 
-fn joining_channel(world: &World, members: &[&Incarnation], side: Side) -> Channel {
+fn joining_channel(world: &World, members: &[&Member], side: Side) -> Channel {
     let goal = goal(world, side);
     let channels = || members.iter().map(|member| member.transport.get(side));
 
@@ -156,7 +156,7 @@ fn joining_channel(world: &World, members: &[&Incarnation], side: Side) -> Chann
 }
 
 /// Returns the peer URL to register for a joining member, with a scheme that every listed member can dial.
-pub fn joining_url<'a>(world: &World, member: &'a Incarnation) -> &'a str {
+pub fn joining_url<'a>(world: &World, member: &'a Member) -> &'a str {
     let listed_members = ListedMembers::new(world);
     let desired = match goal(world, Side::Peer) {
         Some(goal) => scheme(goal.listen),
@@ -209,7 +209,7 @@ fn scheme(listen: Listen) -> Scheme {
 /// The members in etcd's member list, and the schemes of their peer URLs. Empty unless a quorum confirmed the
 /// list.
 struct ListedMembers<'a> {
-    members: Vec<&'a Incarnation>,
+    members: Vec<&'a Member>,
     urls: Vec<Scheme>,
 }
 

@@ -6,7 +6,7 @@ use crate::{
     certificates::Source,
     reason::Reason,
     transport::{AuthorityId, Listen, Side},
-    world::{Incarnation, PlatformKind, World},
+    world::{Member, PlatformKind, World},
 };
 
 /// A problem that prevents members from switching to the desired peer or client certificates.
@@ -106,7 +106,7 @@ fn lost_secrets(world: &World, side: Side) -> Option<String> {
         return None;
     }
 
-    let alternative = if world.incarnations.iter().any(|member| member.ephemeral) {
+    let alternative = if world.members.iter().any(|member| member.ephemeral) {
         "copy the keys to a new cluster"
     } else {
         "interrupt the clients for new CAs: set spec.deletionPolicy to Retain, delete the EtcdCluster, and create \
@@ -160,8 +160,8 @@ fn untrusted(world: &World, side: Side) -> Option<String> {
 }
 
 /// Returns the admitted members that have a TLS listener on `side`.
-fn listeners(world: &World, side: Side) -> impl Iterator<Item = &Incarnation> {
-    world.incarnations.iter().filter(move |member| {
+fn listeners(world: &World, side: Side) -> impl Iterator<Item = &Member> {
+    world.members.iter().filter(move |member| {
         member.admission.is_some() && member.transport.get(side).listen != Listen::Plain
     })
 }

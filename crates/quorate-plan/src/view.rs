@@ -7,7 +7,7 @@ use super::{
     evidence,
     name::{MemberId, MemberName},
     quorum::quorum,
-    world::{Incarnation, Listed, Membership, OldMember, Report, World},
+    world::{Listed, Member, Membership, OldMember, Report, World},
 };
 
 /// etcd's member list, with each entry matched to its member on the platform.
@@ -23,7 +23,7 @@ pub(super) struct View<'a> {
 pub(super) struct ListedMember<'a> {
     pub(super) listed: &'a Listed,
     /// The member on the platform, or `None` if there is none for this entry.
-    pub(super) incarnation: Option<&'a Incarnation>,
+    pub(super) member: Option<&'a Member>,
     /// Whether the member was added outside Quorate: it does not exist on the platform, and Quorate assigned
     /// neither its name nor a peer URL.
     pub(super) unmanaged: bool,
@@ -39,9 +39,9 @@ impl<'a> View<'a> {
     }
 
     /// Returns the members on the platform that are not in etcd's member list.
-    pub(super) fn unlisted(&self) -> impl Iterator<Item = &'a Incarnation> {
+    pub(super) fn unlisted(&self) -> impl Iterator<Item = &'a Member> {
         self.world
-            .incarnations
+            .members
             .iter()
             .filter(|member| !self.listed_members().any(|entry| entry.is(&member.name)))
     }
@@ -137,7 +137,7 @@ impl<'a> View<'a> {
 
 impl<'a> ListedMember<'a> {
     fn new(world: &'a World, listed: &'a Listed) -> Self {
-        let incarnation = member_for(world, listed);
+        let member = member_for(world, listed);
         let unmanaged = is_unmanaged(world, listed);
         let source_member = if unmanaged {
             source_member_for(world, listed)
@@ -145,12 +145,12 @@ impl<'a> ListedMember<'a> {
             None
         };
 
-        Self { listed, incarnation, unmanaged, source_member }
+        Self { listed, member, unmanaged, source_member }
     }
 
     /// Returns the status that the member reported in this pass.
     pub(super) fn report(&self) -> Option<&'a Report> {
-        match self.incarnation {
+        match self.member {
             Some(member) => member.report.as_ref(),
             None => self.source_member?.report.as_ref(),
         }
@@ -158,12 +158,12 @@ impl<'a> ListedMember<'a> {
 
     /// Returns whether this entry belongs to the member `name`.
     pub(super) fn is(&self, name: &MemberName) -> bool {
-        self.incarnation.is_some_and(|member| member.name == *name)
+        self.member.is_some_and(|member| member.name == *name)
     }
 
     /// Returns the member's name for messages, or its ID if it has no name yet.
     pub(super) fn label(&self) -> String {
-        match self.incarnation {
+        match self.member {
             Some(member) => member.name.0.clone(),
             None if !self.listed.name.is_empty() => self.listed.name.clone(),
             None => format!("member {}", self.listed.id),
@@ -173,7 +173,7 @@ impl<'a> ListedMember<'a> {
     /// Returns whether the member is drained. Rules finish with a drained member before they start on
     /// another.
     pub(super) fn is_drained(&self) -> bool {
-        self.incarnation.is_some_and(|member| member.draining.is_some())
+        self.member.is_some_and(|member| member.draining.is_some())
     }
 
     /// Returns whether the member serves linearizable reads as a voter, with the expected member ID and
@@ -183,7 +183,7 @@ impl<'a> ListedMember<'a> {
             return false;
         };
 
-        let is_running = self.incarnation.is_none_or(Incarnation::running);
+        let is_running = self.member.is_none_or(Member::running);
         let has_expected_ids =
             report.id == self.listed.id && world.record.cluster_id == Some(report.cluster_id);
         is_running && report.ready && has_expected_ids
@@ -196,13 +196,13 @@ impl<'a> ListedMember<'a> {
 
     /// Returns whether the member is healthy and can be expected to stay so.
     fn is_dependable(&self, world: &World) -> bool {
-        self.is_healthy(world) && self.incarnation.is_none_or(|member| world.lost_node(member).is_none())
+        self.is_healthy(world) && self.member.is_none_or(|member| world.lost_node(member).is_none())
     }
 
     /// Returns whether the member keeps failing etcd's initial corruption check, and may be replaced if the
     /// other voters agree on their data.
     pub(super) fn awaits_comparison(&self, world: &World) -> bool {
-        let crash_log = self.incarnation.and_then(Incarnation::crash_loop_log);
+        let crash_log = self.member.and_then(Member::crash_loop_log);
         world.may_outvote() && crash_log.is_some_and(evidence::reports_divergence)
     }
 
@@ -219,7 +219,7 @@ impl<'a> ListedMember<'a> {
 
     /// Returns the evidence that the member's data is lost, if there is any.
     pub(super) fn data_loss_evidence(&self) -> Option<String> {
-        match self.incarnation {
+        match self.member {
             Some(member) => member.data_loss_evidence(),
             None if self.unmanaged => None,
             None => Some("the member no longer exists".into()),
@@ -245,8 +245,8 @@ fn is_managed(world: &World, listed: &Listed) -> bool {
 
 /// Returns the platform member for an entry. It is matched by its recorded ID, else by name once it has
 /// started, else by peer URL.
-pub(super) fn member_for<'a>(world: &'a World, listed: &Listed) -> Option<&'a Incarnation> {
-    let members = &world.incarnations;
+pub(super) fn member_for<'a>(world: &'a World, listed: &Listed) -> Option<&'a Member> {
+    let members = &world.members;
     let by_id = members.iter().find(|member| {
         member
             .admission

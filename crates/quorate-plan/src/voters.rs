@@ -2,7 +2,7 @@
 
 use crate::{
     presence::Presence,
-    world::{Incarnation, Listed, World},
+    world::{Listed, Member, World},
 };
 
 /// What is known about the voters without a confirmed member list.
@@ -12,18 +12,18 @@ pub struct Voters<'a> {
     /// Whether a member has returned its member list.
     pub has_member_list: bool,
     /// The voters that lost their data, each with the evidence.
-    pub lost: Vec<(&'a Incarnation, String)>,
+    pub lost: Vec<(&'a Member, String)>,
     /// The number of voters that are known to be running with intact data.
     pub running: usize,
     /// The voters of `intact` that may or may not be running.
-    pub unobserved: Vec<&'a Incarnation>,
+    pub unobserved: Vec<&'a Member>,
     /// The voters without evidence of data loss.
-    pub intact: Vec<&'a Incarnation>,
+    pub intact: Vec<&'a Member>,
 }
 
 pub fn voters<'a>(world: &'a World, unconfirmed_members: &[Listed]) -> Voters<'a> {
     let members: Vec<_> = world
-        .incarnations
+        .members
         .iter()
         .filter(|member| is_voter(member, unconfirmed_members))
         .collect();
@@ -51,7 +51,7 @@ pub fn voters<'a>(world: &'a World, unconfirmed_members: &[Listed]) -> Voters<'a
     }
 }
 
-fn is_voter(member: &Incarnation, unconfirmed_members: &[Listed]) -> bool {
+fn is_voter(member: &Member, unconfirmed_members: &[Listed]) -> bool {
     // A member with data counts even if its admission cannot be read.
     let is_only_reserved = member.admission.is_none() && member.data.is_absent();
     if is_only_reserved {

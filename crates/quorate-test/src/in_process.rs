@@ -109,7 +109,7 @@ pub async fn drive(
 
 /// Returns a predicate that holds when the cluster matches the spec and has `size` members.
 pub fn settled(size: usize) -> impl FnMut(&World, &Decision) -> bool {
-    move |world, decision| matches!(decision, Decision::Settled) && world.incarnations.len() == size
+    move |world, decision| matches!(decision, Decision::Settled) && world.members.len() == size
 }
 
 pub fn runtime() -> tokio::runtime::Runtime {

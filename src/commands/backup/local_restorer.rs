@@ -257,7 +257,7 @@ async fn replace_while_running(
 /// Prints the client URLs of a restored cluster, because its new members never have the ports of the old ones.
 async fn print_endpoints(dir: &ClusterDir) -> Result<(), CommandError> {
     // The restore has succeeded, even if the members cannot be read now.
-    let members = dir.observed().await.map(|observed| observed.incarnations).unwrap_or_default();
+    let members = dir.observed().await.map(|observed| observed.members).unwrap_or_default();
     let urls = Vec::from_iter(members.iter().map(|member| member.client_url.as_str()));
     if !urls.is_empty() {
         exit::print(&format!("endpoints {}\n", urls.join(",")))?;

@@ -117,11 +117,7 @@ pub async fn for_cluster(cluster: &impl ClusterAccess, args: &VerifyArgs) -> Res
     let record = cluster.read_record().await?;
     let url = reachable_url(cluster, &args.store(record.spec.backup.as_ref())?).await?;
 
-    let mut members = cluster
-        .observed()
-        .await
-        .map(|observed| observed.incarnations)
-        .unwrap_or_default();
+    let mut members = cluster.observed().await.map(|observed| observed.members).unwrap_or_default();
     members.sort_by_key(|member| Reverse(member.version));
     let etcd = members.iter().find_map(|member| cluster.etcd(member).ok());
 

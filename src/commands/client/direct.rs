@@ -6,7 +6,7 @@ use quorate_hosts::{
     hosts::admin::{self, Admin},
     supervisor::{Members, binaries::Binaries, cluster_dir::ClusterDir},
 };
-use quorate_plan::{Incarnation, status::Status};
+use quorate_plan::{Member, status::Status};
 use quorate_util::files;
 
 use super::local::check_running;
@@ -21,7 +21,7 @@ pub(in crate::commands) trait Direct: ClusterAccess {
     async fn missing_reconciler(&self) -> Option<String>;
 
     /// Returns the etcd flags that a member would start with.
-    async fn flags_of(&self, member: &Incarnation) -> Result<Option<Vec<String>>, CommandError>;
+    async fn flags_of(&self, member: &Member) -> Result<Option<Vec<String>>, CommandError>;
 }
 
 impl Direct for ClusterDir {
@@ -35,7 +35,7 @@ impl Direct for ClusterDir {
         check_running(self).err().map(|error| error.to_string())
     }
 
-    async fn flags_of(&self, member: &Incarnation) -> Result<Option<Vec<String>>, CommandError> {
+    async fn flags_of(&self, member: &Member) -> Result<Option<Vec<String>>, CommandError> {
         Ok(Members::new(self.clone(), Binaries::default()).flags(&member.name)?)
     }
 }
@@ -52,7 +52,7 @@ impl Direct for Admin {
         self.survey().await.ok()?.engine.err()
     }
 
-    async fn flags_of(&self, member: &Incarnation) -> Result<Option<Vec<String>>, CommandError> {
+    async fn flags_of(&self, member: &Member) -> Result<Option<Vec<String>>, CommandError> {
         let survey = self.survey().await?;
         let host = survey.replica.register.host(&member.node)?;
         Ok(self.flags(host, &member.name).await)

@@ -71,7 +71,7 @@ impl Client for Admin {
 
         if let Request::RotateCertificates = request {
             // The status can lag behind the loss of a host.
-            let members = admin::observe(self, &survey.replica).await?.incarnations;
+            let members = admin::observe(self, &survey.replica).await?.members;
             let reports = members.iter().filter_map(|member| member.report.as_ref());
             status.ready_members = reports.map(|report| i64::from(report.ready)).sum();
         }

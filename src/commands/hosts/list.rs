@@ -63,7 +63,7 @@ pub(super) async fn run(admin: &Admin, output: Format) -> Result<(), CommandErro
         let member = status.members.iter().find(|member| member.node == observed_host.name);
         // The agent's report is newer than the status.
         let is_running = observed
-            .incarnations
+            .members
             .iter()
             .any(|member| member.node == observed_host.name && member.running());
         let (state, message) =

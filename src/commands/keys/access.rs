@@ -79,7 +79,7 @@ impl<'a, C: ClusterAccess> Direct<'a, C> {
 
     /// Returns the named binaries, or else those of the newest member, which can open the data of all others.
     async fn etcd_binaries(&self, etcd: &[PathBuf]) -> Result<EtcdBinaries, CommandError> {
-        let members = self.cluster.observed().await?.incarnations;
+        let members = self.cluster.observed().await?.members;
         let newest = members
             .iter()
             .filter(|member| member.running())
@@ -108,7 +108,7 @@ impl<C: ClusterAccess> KeyAccess for Direct<'_, C> {
 
         // A member that was too slow to report may still serve, so it is only tried last.
         let mut voters: Vec<_> = world
-            .incarnations
+            .members
             .iter()
             .filter(|member| member.report.as_ref().map_or(member.running(), |report| !report.learner))
             .collect();

@@ -37,7 +37,7 @@ fn certificates_are_renewed_without_a_restart(minor: Minor) {
     let pids = processes_below(&up.dir());
 
     let tls = up.dir().join("tls");
-    let names: Vec<_> = world.incarnations.iter().map(|member| member.name.clone()).collect();
+    let names: Vec<_> = world.members.iter().map(|member| member.name.clone()).collect();
     let expiries = || {
         let of_member = |name: &MemberName| {
             ["peer", "client"].map(|side| up.member_dir(&name.0).join("tls").join(side).join("tls.crt"))
@@ -49,7 +49,7 @@ fn certificates_are_renewed_without_a_restart(minor: Minor) {
     };
     let first = expiries();
 
-    let urls: Vec<_> = world.incarnations.iter().map(|member| member.client_url.clone()).collect();
+    let urls: Vec<_> = world.members.iter().map(|member| member.client_url.clone()).collect();
     let load = Load::secured(Arc::new(move || urls.clone()), tls.clone(), RATE);
     // Run until all of the original certificates have expired.
     let end = *first.iter().max().unwrap() + SECONDS(1);
@@ -69,11 +69,11 @@ fn certificates_are_renewed_without_a_restart(minor: Minor) {
     let world = runtime.block_on(reconcile_until(&up, |world, decision| {
         settled(world, decision)
             && up.member_pid(&restarted.0) != old
-            && world.incarnations.iter().all(|member| member.report.is_some())
+            && world.members.iter().all(|member| member.report.is_some())
     }));
 
     let url = &world
-        .incarnations
+        .members
         .iter()
         .find(|member| member.name == *restarted)
         .unwrap()

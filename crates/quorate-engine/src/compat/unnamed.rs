@@ -37,7 +37,7 @@ quorate_plan::released! {
     }
     to_released(observed) {
         desired: Desired = (&observed.desired).into(),
-        incarnations: Vec<Incarnation> = observed.incarnations.iter().map(Into::into).collect(),
+        incarnations: Vec<Incarnation> = observed.members.iter().map(Into::into).collect(),
         successor: Option<Successor> = observed.successor.as_ref().map(Into::into),
     }
     to_current(observed) {
@@ -49,7 +49,7 @@ quorate_plan::released! {
         replaced_exposed_members: false,
         user_passwords: BTreeMap::new(),
         plaintext_volumes: observed.orphaned_volumes.iter().cloned().collect(),
-        incarnations: observed.incarnations.iter().map(Into::into).collect(),
+        members: observed.incarnations.iter().map(Into::into).collect(),
         successor: observed.successor.as_ref().map(Into::into),
     }
 }

@@ -17,7 +17,7 @@ use quorate_backup::{
 };
 use quorate_engine::{Clients, observe_world};
 use quorate_etcd::{MemberClient, http::Http};
-use quorate_plan::{Incarnation, Policy, backups::StoreCheck};
+use quorate_plan::{Member, Policy, backups::StoreCheck};
 use tokio::time::timeout;
 
 pub use self::secrets::BackupAccess;
@@ -180,7 +180,7 @@ async fn check_for_repair(
         (Err(error), _) => StoreCheck::failed(expected, &error).into(),
     };
 
-    let versions = observed.incarnations.iter().map(|member| member.version);
+    let versions = observed.members.iter().map(|member| member.version);
     Ok((checked, is_downgrading(version, versions)))
 }
 
@@ -223,7 +223,7 @@ async fn open_protected(cluster: &impl BackupAccess, store: &BackupStore) -> Res
 
 /// The healthy voters of a cluster.
 struct Voters {
-    first: Incarnation,
+    first: Member,
     client: MemberClient,
     others: Vec<MemberClient>,
 }
@@ -237,7 +237,7 @@ async fn voters(cluster: &impl ClusterAccess, leader_first: bool) -> Result<Vote
     check_clock(&world)?;
 
     let reports = world
-        .incarnations
+        .members
         .iter()
         .filter_map(|member| Some((member, member.report.as_ref()?)));
     let mut voters = quorate_backup::sources(reports);
@@ -261,12 +261,12 @@ async fn voters(cluster: &impl ClusterAccess, leader_first: bool) -> Result<Vote
     Ok(Voters { first: first.clone(), client, others: clients.map(|(_, client)| client).collect() })
 }
 
-fn is_leader(member: &Incarnation) -> bool {
+fn is_leader(member: &Member) -> bool {
     member.report.as_ref().is_some_and(|report| report.leader == Some(report.id))
 }
 
 /// Returns the etcd and etcdutl binaries of the exact version that `member` runs.
-fn etcd_binaries(cluster: &impl ClusterAccess, member: &Incarnation) -> Result<EtcdBinaries, HostsError> {
+fn etcd_binaries(cluster: &impl ClusterAccess, member: &Member) -> Result<EtcdBinaries, HostsError> {
     EtcdBinaries::locate(&cluster.etcd(member)?).map_err(|error| {
         HostsError::Failed(format!("{error}, or skip verification with --skip-verification"))
     })

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use quorate_api::BackupStore;
 use quorate_backup::{ClusterCredentials, Protection};
 use quorate_engine::Observed;
-use quorate_plan::{Incarnation, Sides};
+use quorate_plan::{Member, Sides};
 
 use super::{
     ChangeRequest,
@@ -35,7 +35,7 @@ impl ClusterAccess for Admin {
         admin::probe(self, &self.survey().await?.replica).await
     }
 
-    fn etcd(&self, Incarnation { version, .. }: &Incarnation) -> Result<PathBuf, HostsError> {
+    fn etcd(&self, Member { version, .. }: &Member) -> Result<PathBuf, HostsError> {
         self.folder.binaries().compatible(*version).map(PathBuf::from).ok_or_else(|| {
             HostsError::Failed(format!(
                 "no etcd {version} binary is known for this cluster directory; add one with \

@@ -9,7 +9,7 @@ use jiff::{SignedDuration, Timestamp};
 use quorate_engine::Observed;
 use quorate_etcd::{Credentials, OperatorCredentials, OperatorIdentity};
 use quorate_plan::{
-    Blocker, Data, Desired, Draining, Drift, DriftCause, EtcdVersion, Incarnation, PlatformKind, Policy,
+    Blocker, Data, Desired, Draining, Drift, DriftCause, EtcdVersion, Member, PlatformKind, Policy,
     ProblemKind, Process, Resources, Side, Sides, Snapshot, SnapshotState,
     backups::Backups,
     certificates::{Leaf, Source},
@@ -75,7 +75,7 @@ pub(super) fn observed(
         configurations: stored_state.extras.configurations.clone(),
         user_cas: user_cas(stored_state, &desired),
         desired,
-        incarnations: Vec::new(),
+        members: Vec::new(),
         certificates,
         snapshots: Vec::new(),
         orphaned_volumes: Vec::new(),
@@ -128,29 +128,29 @@ fn add_member(
     now: Timestamp,
 ) {
     let problem = problem(state, host, response, observed.desired.version);
-    let mut incarnation = incarnation(state, member, host, response, problem, now);
-    let mut endpoint = state.site(&host.spec).endpoint(&incarnation.transport);
+    let mut observation = member_from_report(state, member, host, response, problem, now);
+    let mut endpoint = state.site(&host.spec).endpoint(&observation.transport);
 
     if let Some(peer_url) = &member.by_hand {
         // The options of a manually started member can be neither read nor changed.
         let assumed = configuration::assumed(
             &observed.desired,
             &observed.configurations,
-            incarnation.transport.clone(),
+            observation.transport.clone(),
         );
-        incarnation.options = assumed.options;
-        incarnation.server_only = observed.desired.server_only;
-        incarnation.has_unknown_template = true;
-        incarnation.peer_url.clone_from(peer_url);
-        incarnation.misplaced = Some("it was started manually".into());
-        incarnation.keeps_address = true;
+        observation.options = assumed.options;
+        observation.server_only = observed.desired.server_only;
+        observation.has_unknown_template = true;
+        observation.peer_url.clone_from(peer_url);
+        observation.misplaced = Some("it was started manually".into());
+        observation.keeps_address = true;
         endpoint.metrics_url = None;
-    } else if incarnation.data.started && (!member.started || incarnation.template() != member.recipe) {
-        observed.first_starts.push(incarnation.name.clone());
+    } else if observation.data.started && (!member.started || observation.template() != member.recipe) {
+        observed.first_starts.push(observation.name.clone());
     }
 
-    observed.endpoints.insert(incarnation.name.clone(), endpoint);
-    observed.incarnations.push(incarnation);
+    observed.endpoints.insert(observation.name.clone(), endpoint);
+    observed.members.push(observation);
 }
 
 fn add_snapshots_and_certificates(
@@ -332,14 +332,14 @@ fn not_installed(version: EtcdVersion, host: &str) -> String {
 
 /// Returns the observed state of a member. A member is reported even if its host is unreachable, because the
 /// planner would replace a missing member.
-fn incarnation(
+fn member_from_report(
     state: &StoredState,
     member: &MemberEntry,
     host: &HostEntry,
     response: &ReportResult,
     problem: Option<String>,
     now: Timestamp,
-) -> Incarnation {
+) -> Member {
     let name = &host.spec.name;
     let site = state.site(&host.spec);
     let report = response.as_ref().ok().map(|(report, _)| report);
@@ -386,7 +386,7 @@ fn incarnation(
     };
     let mut peer_urls = site.urls(Side::Peer, template.transport.peer.listen).into_iter();
 
-    Incarnation {
+    Member {
         peer_url: peer_urls.next().unwrap_or_default(),
         second_peer_url: peer_urls.next(),
         client_url: site.endpoint(&template.transport).client_url,
@@ -405,7 +405,7 @@ fn incarnation(
         restart_requested: member.restart.then_some(now),
         replace_requested: member.replace,
         node: name.clone(),
-        ..Incarnation::new(member.name.clone(), template, member.created, process, data)
+        ..Member::new(member.name.clone(), template, member.created, process, data)
     }
 }
 

@@ -19,7 +19,7 @@ use quorate_etcd::OperatorCredentials;
 use quorate_pki::Password;
 use quorate_pki::{Authorities, Entries};
 use quorate_plan::{
-    Admission, Change, ClusterId, Incarnation, MemberName, MemberTemplate, Side, Step, TrialError, World,
+    Admission, Change, ClusterId, Member, MemberName, MemberTemplate, Side, Step, TrialError, World,
     auth::AuthStore,
     backups::{Recording, StoreCheck},
     configuration::{ConfigurationRecord, MemberConfig},
@@ -68,7 +68,7 @@ pub(super) struct HostsPlatform {
     /// The hosts from the last observation.
     observed_hosts: RefCell<Vec<Host>>,
     /// The members from the last observation.
-    observed_members: RefCell<Vec<Incarnation>>,
+    observed_members: RefCell<Vec<Member>>,
     user_files: RefCell<Option<UserFiles>>,
     fenced: Cell<bool>,
     /// Whether this leader has made sure that etcd has the current admin password.
@@ -346,7 +346,7 @@ impl Platform for &HostsPlatform {
         observed.backlog = self.backlog.backlog();
 
         self.observed_hosts.replace(observed.hosts.clone());
-        self.observed_members.replace(observed.incarnations.clone());
+        self.observed_members.replace(observed.members.clone());
         Ok(observed)
     }
 
@@ -381,7 +381,7 @@ impl Platform for &HostsPlatform {
         name: &MemberName,
         serial: u64,
         template: &MemberConfig,
-        predecessor: &Incarnation,
+        predecessor: &Member,
     ) -> Result<()> {
         let hosts = hosts::vacating(&self.observed_hosts.borrow(), &predecessor.node);
         self.reserve_among(hosts, name, serial, template).await
@@ -407,7 +407,7 @@ impl Platform for &HostsPlatform {
         self.order(name, Order::Start(name.clone())).await
     }
 
-    async fn prepare(&self, member: &Incarnation, change: &Change) -> std::result::Result<(), TrialError> {
+    async fn prepare(&self, member: &Member, change: &Change) -> std::result::Result<(), TrialError> {
         let (Change::Restart(config) | Change::Replace(config)) = change;
         let template = MemberTemplate::clone(config);
         let trial = match change {

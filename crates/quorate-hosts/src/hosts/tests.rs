@@ -216,13 +216,13 @@ fn unreachable_members_are_not_lost_and_timestamps_use_the_local_clock() {
         now,
     )
     .unwrap();
-    assert_eq!(seen.incarnations[0].process, Process::Running { since: now });
+    assert_eq!(seen.members[0].process, Process::Running { since: now });
     assert!(
-        seen.incarnations
+        seen.members
             .iter()
             .all(|member| member.running() && member.data == data.into() && member.misplaced.is_none())
     );
-    assert_eq!(seen.incarnations[2].peer_url, "http://[fd00::3]:2380");
+    assert_eq!(seen.members[2].peer_url, "http://[fd00::3]:2380");
     assert!(
         seen.desired
             .unfit()

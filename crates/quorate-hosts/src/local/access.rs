@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use quorate_backup::{ClusterCredentials, Protection};
 use quorate_engine::Observed;
-use quorate_plan::{Incarnation, Side, Sides};
+use quorate_plan::{Member, Side, Sides};
 use quorate_util::files;
 
 use super::{ProcessPlatform, manifest, probe};
@@ -36,7 +36,7 @@ impl ClusterAccess for ClusterDir {
         Ok(probe(&ProcessPlatform::new(self.clone(), Binaries::default(), 0))?)
     }
 
-    fn etcd(&self, Incarnation { name, version, .. }: &Incarnation) -> Result<PathBuf, HostsError> {
+    fn etcd(&self, Member { name, version, .. }: &Member) -> Result<PathBuf, HostsError> {
         let path = Members::new(self.clone(), Binaries::default()).program(name).ok_or_else(|| {
             HostsError::Failed(format!("the etcd process of member {name} has just exited; try again"))
         })?;

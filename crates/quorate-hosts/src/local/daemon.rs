@@ -114,7 +114,7 @@ async fn publish_stopped(mut engine: Engine<ProcessPlatform>) -> Result<(), Proc
     files::remove(&engine.platform().dir().heartbeat())?;
 
     let (mut world, generation) = engine.observe().await?;
-    for member in &mut world.incarnations {
+    for member in &mut world.members {
         member.blocker.get_or_insert(plan::Blocker::Stopped);
     }
 

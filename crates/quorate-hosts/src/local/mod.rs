@@ -34,8 +34,8 @@ use quorate_backup::backlog::BacklogMeter;
 use quorate_engine::{Observed, Platform};
 use quorate_pki::{Authorities, Password, create_authority};
 use quorate_plan::{
-    Admission, Change, ClusterId, Incarnation, MemberName, PlatformKind, Policy, Record, Side, Step,
-    TrialError, World,
+    Admission, Change, ClusterId, Member, MemberName, PlatformKind, Policy, Record, Side, Step, TrialError,
+    World,
     auth::AuthStore,
     backups::{Backups, Recording, StoreCheck},
     configuration::{self, ConfigurationRecord, MemberConfig},
@@ -181,7 +181,7 @@ impl ProcessPlatform {
             &configurations,
             observe::assumed_transport(&self.dir, &desired)?,
         );
-        let (incarnations, endpoints) = observe::members(&self.members, &assumed, Timestamp::now())?;
+        let (members, endpoints) = observe::members(&self.members, &assumed, Timestamp::now())?;
         let certificates = self.members.observe_certificates()?;
 
         let BackupsFile { newest, failure, .. } = BackupsFile::read(&self.dir);
@@ -204,7 +204,7 @@ impl ProcessPlatform {
             desired,
             record: record.record,
             configurations,
-            incarnations,
+            members,
             certificates,
             credentials: self.members.credentials()?,
             snapshots: self.members.snapshots.seen(),
@@ -325,7 +325,7 @@ impl Platform for ProcessPlatform {
         self.members.start(name, InitialCheck { has_quorum: check, is_required })
     }
 
-    async fn prepare(&self, member: &Incarnation, change: &Change) -> Result<(), TrialError> {
+    async fn prepare(&self, member: &Member, change: &Change) -> Result<(), TrialError> {
         match change {
             Change::Restart(config) => self.members.try_restart(&member.name, config, None).await,
             Change::Replace(config) => {

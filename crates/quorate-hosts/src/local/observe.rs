@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use quorate_etcd::Endpoint;
 use quorate_member::data::{contents, database_revision, database_size};
 use quorate_plan::{
-    Blocker, Data, Desired, Draining, Incarnation, MemberName, MemberTemplate, Process, Resources, Side,
+    Blocker, Data, Desired, Draining, Member, MemberName, MemberTemplate, Process, Resources, Side,
     Transport, security,
 };
 use quorate_util::files::{self, FileError};
@@ -46,8 +46,8 @@ pub(super) fn members(
     supervisor: &Members,
     assumed: &MemberTemplate,
     now: Timestamp,
-) -> Result<(Vec<Incarnation>, BTreeMap<MemberName, Endpoint>), ProcessError> {
-    let mut incarnations = Vec::new();
+) -> Result<(Vec<Member>, BTreeMap<MemberName, Endpoint>), ProcessError> {
+    let mut observed = Vec::new();
     let mut endpoints = BTreeMap::new();
     for name in member_names(&supervisor.dir)? {
         let member_dir = supervisor.dir.member(&name);
@@ -56,13 +56,7 @@ pub(super) fn members(
             // Neither a record nor data: the member is being deleted manually, or has been.
             Ok(None) if !member_dir.data_present() => continue,
             unreadable => {
-                incarnations.push(unreadable_incarnation(
-                    &member_dir,
-                    name,
-                    assumed.clone(),
-                    unreadable.err(),
-                    now,
-                ));
+                observed.push(unreadable_member(&member_dir, name, assumed.clone(), unreadable.err(), now));
                 continue;
             }
         };
@@ -78,10 +72,10 @@ pub(super) fn members(
         }
 
         endpoints.insert(name, file.ports.endpoint(&file.transport));
-        incarnations.push(Incarnation { resources, ..incarnation(&member_dir, file, process, data) });
+        observed.push(Member { resources, ..member_from_files(&member_dir, file, process, data) });
     }
 
-    Ok((incarnations, endpoints))
+    Ok((observed, endpoints))
 }
 
 /// Returns a member's client URL, preferring TLS.
@@ -92,13 +86,13 @@ fn client_url(file: &MemberFile) -> String {
 /// Returns the observed state of a member whose `member.yaml` is unreadable. Its data may be intact, so the
 /// member is reported as unable to start and is replaced only on request. The other members are still
 /// managed.
-fn unreadable_incarnation(
+fn unreadable_member(
     member_dir: &MemberDir,
     name: MemberName,
     template: MemberTemplate,
     error: Option<FileError>,
     now: Timestamp,
-) -> Incarnation {
+) -> Member {
     let problem = match error {
         Some(error) => error.to_string(),
         None => format!(
@@ -112,20 +106,20 @@ fn unreadable_incarnation(
     let process = Process::Blocked { why: reason, at: now };
     let data = Data { started: false, contents: contents(&member_dir.data()) };
 
-    Incarnation {
+    Member {
         has_unknown_template: true,
         blocker: Some(Blocker::Manual),
         replace_requested: requests::replace_requested(member_dir),
-        ..Incarnation::new(name, template, Timestamp::UNIX_EPOCH, process, data)
+        ..Member::new(name, template, Timestamp::UNIX_EPOCH, process, data)
     }
 }
 
-fn incarnation(member_dir: &MemberDir, file: MemberFile, process: Process, data: Data) -> Incarnation {
+fn member_from_files(member_dir: &MemberDir, file: MemberFile, process: Process, data: Data) -> Member {
     let mut peer_urls = file.ports.urls(Side::Peer, file.transport.peer.listen).into_iter();
     let client_url = client_url(&file);
     let template = file.template();
 
-    Incarnation {
+    Member {
         restart_requested: requests::restart_requested(member_dir),
         replace_requested: requests::replace_requested(member_dir),
         client_url,
@@ -134,6 +128,6 @@ fn incarnation(member_dir: &MemberDir, file: MemberFile, process: Process, data:
         admission: file.admission,
         draining: file.draining.map(Draining::seen),
         returned: file.returned,
-        ..Incarnation::new(file.name, template, file.created, process, data)
+        ..Member::new(file.name, template, file.created, process, data)
     }
 }

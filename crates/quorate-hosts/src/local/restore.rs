@@ -177,7 +177,7 @@ fn client_access(dir: &ClusterDir, record: &RecordFile) -> Result<ClientAccess, 
 /// Adds the raft indexes of the members that are being replaced, as far as they can be read.
 #[expect(clippy::disallowed_methods, reason = "a restore must work on a cluster that cannot be observed")]
 async fn with_former_members(mut clients: ClientAccess, dir: &ClusterDir) -> ClientAccess {
-    for member in observe(dir).await.map(|world| world.incarnations).unwrap_or_default() {
+    for member in observe(dir).await.map(|world| world.members).unwrap_or_default() {
         clients = match &member.report {
             Some(report) => clients.with_reports([report]),
             None => {
@@ -336,7 +336,7 @@ async fn reserve_seed(engine: &mut Engine<ProcessPlatform>, seed: &Seed) -> Resu
         }
 
         for step in decision.steps() {
-            if let Step::Reserve { name, serial, recipe: config, .. } = step {
+            if let Step::Reserve { name, serial, config, .. } = step {
                 let config = seed.config_with(config.transport.clone());
                 engine.platform().reserve(name, *serial, &config, None).await?;
                 return Ok(name.clone());

@@ -8,7 +8,7 @@ use std::{fs, path::PathBuf};
 use quorate_backup::{EtcdBinaries, OnProgress, Origin, Restored, Salvaged, salvage};
 use quorate_member::{damage::Inspection, newest_member_list};
 use quorate_plan::{
-    Contents, EtcdVersion, Incarnation, MemberName, Membership, World,
+    Contents, EtcdVersion, Member, MemberName, Membership, World,
     backups::StoreCheck,
     reading::Reading,
     recovery::{Finding, Position, Remains, Survivor, narrow},
@@ -92,7 +92,7 @@ impl Cluster<'_> {
 
         let mut survivors = Vec::new();
         for name in &losses.survivors {
-            if let Some(member) = world.incarnations.iter().find(|member| member.name == *name) {
+            if let Some(member) = world.members.iter().find(|member| member.name == *name) {
                 survivors.push(Box::pin(self.survivor(member, work, on_progress)).await);
             }
         }
@@ -101,12 +101,7 @@ impl Cluster<'_> {
         Ok(Remains { survivors, lost: losses.lost, revision: last_revision(self.dir), store })
     }
 
-    async fn survivor(
-        &self,
-        member: &Incarnation,
-        work: &WorkDir,
-        on_progress: OnProgress<'_>,
-    ) -> Survivor<Data> {
+    async fn survivor(&self, member: &Member, work: &WorkDir, on_progress: OnProgress<'_>) -> Survivor<Data> {
         let name = member.name.clone();
 
         // A killed `quorate up` leaves its members running.
@@ -282,7 +277,7 @@ async fn observe(dir: &ClusterDir) -> Result<World> {
     if let Membership::Unknown { hearsay: unconfirmed_members, .. } = &mut world.membership
         && unconfirmed_members.is_empty()
     {
-        let stopped = world.incarnations.iter().filter(|member| !member.running());
+        let stopped = world.members.iter().filter(|member| !member.running());
         let data_dirs: Vec<_> = stopped.map(|member| dir.member(&member.name).data()).collect();
         *unconfirmed_members = newest_member_list(&data_dirs).await;
     }
@@ -294,7 +289,7 @@ async fn observe(dir: &ClusterDir) -> Result<World> {
 async fn inspect(dir: &ClusterDir) -> Result<World> {
     let observed = Box::pin(observe(dir)).await?;
     let mut world = observed.clone();
-    for member in &mut world.incarnations {
+    for member in &mut world.members {
         if !member.running() && member.data.contents == Contents::Present {
             let inspection = Inspection::start(&dir.member(&member.name).data(), member.version.minor());
             member.data.contents = inspection.finish().await;

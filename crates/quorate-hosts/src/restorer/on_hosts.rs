@@ -88,7 +88,7 @@ impl<'a> Cluster<'a> {
     /// Returns the hosts of members whose agents do not respond. They do not learn about the new data, and could still
     /// form a quorum with the old data.
     pub async fn unreachable_hosts(&self) -> Result<Vec<String>> {
-        let members = &self.world().await?.incarnations;
+        let members = &self.world().await?.members;
         Ok(members
             .iter()
             .filter(|member| !member.supervisor_responded)
@@ -284,7 +284,7 @@ impl<'a> Cluster<'a> {
 
 fn highest_revision(world: &World) -> Option<i64> {
     world
-        .incarnations
+        .members
         .iter()
         .filter_map(|member| Some(member.report.as_ref()?.revision))
         .max()

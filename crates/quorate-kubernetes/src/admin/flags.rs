@@ -13,7 +13,7 @@ use quorate_member::{
 };
 use quorate_plan::status::{ClusterStatus, quorum_serves};
 
-use crate::{cache::cached::MemberView, platform::incarnation, render};
+use crate::{cache::cached::MemberView, platform::member, render};
 
 /// Returns the flags that a member's guard would pass to etcd at the next start, or `None` if the member is not
 /// admitted.
@@ -24,8 +24,7 @@ pub fn for_member(object: &EtcdMember, status: &ClusterStatus, pod: Option<&Pod>
     let admission = object.spec.admission.as_ref()?;
     let domain = domain(object, status)?;
 
-    let has_started =
-        incarnation::started(&MemberView::of(object.clone()), status.cluster_id.is_some(), None);
+    let has_started = member::started(&MemberView::of(object.clone()), status.cluster_id.is_some(), None);
     let assignment = render::assignment(object, has_started, domain);
 
     let pod_ip = pod.and_then(|pod| pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok());

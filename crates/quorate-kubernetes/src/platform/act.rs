@@ -9,7 +9,7 @@ use quorate_engine::{Observed, Platform};
 use quorate_etcd::{IdleStream, MemberClient};
 use quorate_member::guard::protocol::Phase;
 use quorate_plan::{
-    Admission, Change, ClusterId, ConfigurationRecord, Incarnation, MemberConfig, MemberName, Side, Step,
+    Admission, Change, ClusterId, ConfigurationRecord, Member, MemberConfig, MemberName, Side, Step,
     TrialError, World,
     auth::AuthStore,
     join::Join,
@@ -97,7 +97,7 @@ impl Platform for KubernetesPlatform {
         name: &MemberName,
         serial: u64,
         config: &MemberConfig,
-        predecessor: &Incarnation,
+        predecessor: &Member,
     ) -> Result<(), KubernetesError> {
         self.create_member(name, serial, config, None, Some(&predecessor.name)).await
     }
@@ -142,7 +142,7 @@ impl Platform for KubernetesPlatform {
         Ok(())
     }
 
-    async fn prepare(&self, member: &Incarnation, change: &Change) -> Result<(), TrialError> {
+    async fn prepare(&self, member: &Member, change: &Change) -> Result<(), TrialError> {
         let coverage = Box::pin(self.try_change(member, change)).await.map_err(classify)?;
         Box::pin(self.check_room(member, change)).await?;
 

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use quorate_plan::{Blocker, Drift, DriftCause, Incarnation, MemberName, Process, status::ConditionType};
+use quorate_plan::{Blocker, Drift, DriftCause, Member, MemberName, Process, status::ConditionType};
 
 use super::{cluster::KubernetesPlatform, formed::formed_with, parsed::ParsedCluster};
 use crate::{cache::cached::MemberView, error::ExceededQuota, labels};
@@ -38,13 +38,13 @@ impl KubernetesPlatform {
         &self,
         parsed: &ParsedCluster,
         members: &[Arc<MemberView>],
-        incarnations: &mut [Incarnation],
+        observed_members: &mut [Member],
     ) {
         let held_pvc = self.held_pvc(parsed, members).await;
 
         for member in members {
             let name = &member.identity.name;
-            let Some(observed) = incarnations.iter_mut().find(|item| item.name.0 == *name) else {
+            let Some(observed) = observed_members.iter_mut().find(|item| item.name.0 == *name) else {
                 continue;
             };
 

@@ -12,7 +12,7 @@ use std::{
 use kube::{ResourceExt, api::ListParams};
 use parking_lot::Mutex;
 use quorate_plan::{
-    Incarnation,
+    Member,
     hosts::{Host, out_of_service},
 };
 use serde_json::Value;
@@ -107,7 +107,7 @@ impl Nodes {
         &self,
         writer: &ApiWriter,
         used: &[Host],
-        members: &[Incarnation],
+        members: &[Member],
         is_idle: bool,
     ) -> Option<Host> {
         let first = used.first()?;

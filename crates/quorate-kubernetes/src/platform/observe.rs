@@ -85,7 +85,7 @@ impl KubernetesPlatform {
         desired.report(ProblemKind::NotApplied, self.in_place.failure());
         desired.report(ProblemKind::Warning, ignored_variables_warning(&observations));
 
-        let name = |member: &ObservedMember| member.incarnation.name.clone();
+        let name = |member: &ObservedMember| member.member.name.clone();
         let endpoints = observations
             .iter()
             .filter_map(|member| Some((name(member), member.endpoint.clone()?)))
@@ -97,11 +97,12 @@ impl KubernetesPlatform {
         let first_starts = observations.iter().filter(|member| member.first_start).map(name).collect();
         let mut hosts = distinct_hosts(&observations);
 
-        let mut incarnations: Vec<_> = observations.into_iter().map(|member| member.incarnation).collect();
-        Box::pin(self.observe_former_data(&parsed, &members, &mut incarnations)).await;
-        volumes.complete(&mut incarnations);
+        let mut observed_members: Vec<_> =
+            observations.into_iter().map(|observation| observation.member).collect();
+        Box::pin(self.observe_former_data(&parsed, &members, &mut observed_members)).await;
+        volumes.complete(&mut observed_members);
         if volumes.missing_class.is_none() {
-            Box::pin(self.find_taken_room(&members, &hosts, &mut incarnations)).await;
+            Box::pin(self.find_taken_room(&members, &hosts, &mut observed_members)).await;
         }
 
         desired.report(ProblemKind::NotApplied, self.unapplied_drain_policy());
@@ -110,27 +111,27 @@ impl KubernetesPlatform {
             // In a formed cluster, a PVC that has lost its EtcdMember still holds a member's data, so it counts as a
             // member.
             let orphans = without_member(&owned, &members).map(|pvc| self.orphan(pvc, &domain, &parsed));
-            incarnations.extend(orphans);
+            observed_members.extend(orphans);
             Box::pin(self.former_pvcs(&parsed)).await.into_iter().collect()
         } else {
             desired.former = Box::pin(self.observe_former_cluster(&cluster)).await?;
             self.leftovers_of_earlier_cluster(&owned, &former, &members)
         };
 
-        let successor = successor(&parsed, &members, &mut incarnations);
+        let successor = successor(&parsed, &members, &mut observed_members);
         let backups = self.backups(&record);
-        self.record_data_loss(&mut incarnations);
-        self.renew_old_guard(&mut desired, &mut incarnations);
+        self.record_data_loss(&mut observed_members);
+        self.renew_old_guard(&mut desired, &mut observed_members);
 
         if record.cluster_id.is_some() {
-            let search = self
-                .nodes
-                .alternative(&self.objects.writer, &hosts, &incarnations, self.is_idle());
+            let search =
+                self.nodes
+                    .alternative(&self.objects.writer, &hosts, &observed_members, self.is_idle());
             let alternative = Box::pin(search).await;
             hosts.extend(alternative);
         }
 
-        incarnations.sort_by(|a, b| (a.created, &a.name).cmp(&(b.created, &b.name)));
+        observed_members.sort_by(|a, b| (a.created, &a.name).cmp(&(b.created, &b.name)));
         let key = Key::new(&self.objects.namespace, &self.objects.name);
         let backlog = self.shared.backlogs.lock().get(&key).copied();
 
@@ -143,7 +144,7 @@ impl KubernetesPlatform {
             desired,
             record: Record { serial: serial(&cluster, &members, &owned), ..record },
             configurations: parsed.configurations.clone(),
-            incarnations,
+            members: observed_members,
             certificates: tls.certificates,
             credentials,
             snapshots,

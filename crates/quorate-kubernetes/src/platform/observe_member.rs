@@ -10,9 +10,9 @@ use quorate_member::guard::protocol::{
     ResourceReport,
 };
 use quorate_plan::{
-    Admission, ClusterState, Contents, Data, Desired, Drift, DriftCause, Incarnation, MemberName,
-    MemberTemplate, PeerDomain, Process, Scheme, Snapshot, Transport, configuration, elapsed, hosts::Host,
-    security, transport::Listen,
+    Admission, ClusterState, Contents, Data, Desired, Drift, DriftCause, Member, MemberName, MemberTemplate,
+    PeerDomain, Process, Scheme, Snapshot, Transport, configuration, elapsed, hosts::Host, security,
+    transport::Listen,
 };
 
 use super::{
@@ -20,7 +20,7 @@ use super::{
     desired::annotation,
     formed::formed_with,
     guards,
-    incarnation::{self, Facts},
+    member::{self, Facts},
     parsed::ParsedCluster,
     velero,
     volumes::{VolumeLocation, compare},
@@ -36,7 +36,7 @@ const POD_STARTUP: Duration = Duration::from_secs(15);
 /// The observed state of one member.
 pub(crate) struct ObservedMember {
     /// The member as the planner sees it.
-    pub(crate) incarnation: Incarnation,
+    pub(crate) member: Member,
     /// The member's node, once it has one.
     pub(crate) host: Option<Host>,
     /// The URLs at which the operator reaches the member, once its Pod has an IP address.
@@ -246,20 +246,20 @@ impl KubernetesPlatform {
             now,
         };
 
-        let mut incarnation = Incarnation {
+        let mut observed = Member {
             resources: self.resources(member, pod.as_deref(), cluster, resource_report, space),
             in_place: self.in_place.observe(&self.objects, cluster, member, creation_error.is_some()),
             pod: Some(render::member_pod(&member.object.spec)),
             on_cloud_node: node.as_deref().is_some_and(|node| self.nodes.is_in_cloud(node)),
             node: node.unwrap_or_default(),
-            ..incarnation::incarnation(&facts)
+            ..member::from_facts(&facts)
         };
         // The data goes with the Pod, whose deletion cannot be canceled.
-        if is_lingering && incarnation.ephemeral {
-            incarnation.data.contents = Contents::Absent;
+        if is_lingering && observed.ephemeral {
+            observed.data.contents = Contents::Absent;
         }
 
-        let first_start = is_first_start(member, guard.as_ref()) && !incarnation.data.is_unreadable();
+        let first_start = is_first_start(member, guard.as_ref()) && !observed.data.is_unreadable();
         let ready = pod.as_ref().is_some_and(|pod| !pod.identity.deleting && pod.ready.is);
         let endpoint = pod.and_then(|pod| endpoint(member, &pod));
 
@@ -273,7 +273,7 @@ impl KubernetesPlatform {
         }
 
         ObservedMember {
-            incarnation,
+            member: observed,
             host,
             endpoint,
             snapshots,
@@ -368,7 +368,7 @@ impl KubernetesPlatform {
     }
 
     /// Describes a member of a formed cluster whose EtcdMember was deleted externally, but whose PVC remains.
-    pub(crate) fn orphan(&self, pvc: &PvcView, domain: &PeerDomain, parsed: &ParsedCluster) -> Incarnation {
+    pub(crate) fn orphan(&self, pvc: &PvcView, domain: &PeerDomain, parsed: &ParsedCluster) -> Member {
         let name = MemberName(pvc.identity.name.clone());
         let transport = self.transport_on_volume(&name, &parsed.desired);
         let (peer_url, second_peer_url) = domain.peer_urls(&name, transport.peer.listen);
@@ -389,12 +389,12 @@ impl KubernetesPlatform {
         let process = Process::Blocked { why: reason, at: Timestamp::UNIX_EPOCH };
         let data = Data::known(true, true);
 
-        Incarnation {
+        Member {
             peer_url,
             second_peer_url,
             has_unknown_template: true,
             admission: Some(Admission::over_data()),
-            ..Incarnation::new(name, member_template, created, process, data)
+            ..Member::new(name, member_template, created, process, data)
         }
     }
 
@@ -430,9 +430,9 @@ impl KubernetesPlatform {
     }
 
     /// Records when each member's data was first observed to be lost, and sets `lost_since`.
-    pub(crate) fn record_data_loss(&self, incarnations: &mut [Incarnation]) {
+    pub(crate) fn record_data_loss(&self, members: &mut [Member]) {
         let mut lost = self.data_lost_since.lock();
-        for member in incarnations.iter_mut() {
+        for member in members.iter_mut() {
             let contents = &member.data.contents;
             let previous = lost.remove(&member.name);
 

@@ -9,7 +9,7 @@ use quorate_api::{
     added::{self, Extended},
 };
 use quorate_member::guard::protocol::TryOptions;
-use quorate_plan::{Change, Incarnation, MemberName, PodSettings, TrialError};
+use quorate_plan::{Change, Member, MemberName, PodSettings, TrialError};
 
 use super::{
     cluster::KubernetesPlatform,
@@ -50,7 +50,7 @@ impl KubernetesPlatform {
     /// Checks that the Pod that follows a member's Pod can be created, and has its Secrets and ConfigMaps.
     pub(super) async fn try_change(
         &self,
-        observed: &Incarnation,
+        observed: &Member,
         change: &Change,
     ) -> Result<Coverage, KubernetesError> {
         let name = &observed.name;
@@ -124,7 +124,7 @@ impl KubernetesPlatform {
     }
 
     /// Checks that the spec's CPU and memory fit on the node of a member whose next Pod could use no other.
-    pub(super) async fn check_room(&self, observed: &Incarnation, change: &Change) -> Result<(), TrialError> {
+    pub(super) async fn check_room(&self, observed: &Member, change: &Change) -> Result<(), TrialError> {
         match self.room_on_own_node(observed, change).await.map_err(classify)? {
             Room::NotLacking => Ok(()),
             Room::Lacking(cause) => Err(TrialError::NoRoom(format!(
@@ -137,11 +137,7 @@ impl KubernetesPlatform {
         }
     }
 
-    async fn room_on_own_node(
-        &self,
-        observed: &Incarnation,
-        change: &Change,
-    ) -> Result<Room, KubernetesError> {
+    async fn room_on_own_node(&self, observed: &Member, change: &Change) -> Result<Room, KubernetesError> {
         let parsed = self.parsed()?;
         let name = &observed.name;
         let follows_spec =
@@ -172,7 +168,7 @@ impl KubernetesPlatform {
     /// Tries a member's next options in its current Pod. That requires the same image, volumes and environment.
     async fn try_in_pod(
         &self,
-        observed: &Incarnation,
+        observed: &Member,
         member: &MemberView,
         next: &EtcdMember,
         settings: &PodSettings,
@@ -234,7 +230,7 @@ impl KubernetesPlatform {
     }
 }
 
-fn is_serving(member: &Incarnation) -> bool {
+fn is_serving(member: &Member) -> bool {
     member.report.as_ref().is_some_and(|report| report.ready)
 }
 

@@ -7,7 +7,7 @@ use futures::future::join_all;
 use kube::ResourceExt;
 use quorate_api::EtcdCluster;
 use quorate_backup::timeline::{Intent, Provenance};
-use quorate_plan::{Blocker, Incarnation, MemberName, Successor, status::RestoreStatus};
+use quorate_plan::{Blocker, Member, MemberName, Successor, status::RestoreStatus};
 use serde_json::json;
 
 use super::{cluster::KubernetesPlatform, parsed::ParsedCluster, recreation::falls_back_on_own_backups};
@@ -17,11 +17,11 @@ use crate::{
     labels, render,
 };
 
-/// Returns the cluster that is to replace this cluster's data, and removes its member from `incarnations`.
+/// Returns the cluster that is to replace this cluster's data, and removes its member from `observed_members`.
 pub(super) fn successor(
     parsed: &ParsedCluster,
     members: &[Arc<MemberView>],
-    incarnations: &mut Vec<Incarnation>,
+    observed_members: &mut Vec<Member>,
 ) -> Option<Successor> {
     let has_formed = parsed.record.cluster_id.is_some();
     if !has_formed {
@@ -32,13 +32,13 @@ pub(super) fn successor(
 
     let mut member = None;
     if let Some(next) = members.iter().find(|member| render::succeeds(&member.object, &parsed.cluster))
-        && let Some(index) = incarnations.iter().position(|member| member.name.0 == next.identity.name)
+        && let Some(index) = observed_members.iter().position(|member| member.name.0 == next.identity.name)
     {
-        member = Some(incarnations.remove(index));
+        member = Some(observed_members.remove(index));
     }
 
     // A volume without data is not worth removing any member for.
-    let source = incarnations.iter().find(|member| Some(&member.name.0) == volume);
+    let source = observed_members.iter().find(|member| Some(&member.name.0) == volume);
     let waits_for_volume =
         source.is_some_and(|member| !member.data.is_absent() || member.resources.database_revision.is_some());
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use kube::ResourceExt;
 use quorate_api::{Amount, Quantity};
-use quorate_plan::{Blocker, Incarnation, Process, hosts::Host};
+use quorate_plan::{Blocker, Member, Process, hosts::Host};
 
 use super::{cluster::KubernetesPlatform, volumes};
 use crate::{
@@ -79,11 +79,12 @@ impl KubernetesPlatform {
         &self,
         members: &[Arc<MemberView>],
         hosts: &[Host],
-        incarnations: &mut [Incarnation],
+        observed_members: &mut [Member],
     ) {
         for successor in members.iter().filter(|member| member.object.spec.admission.is_none()) {
             let name = successor.object.annotations().get(labels::SUCCEEDS);
-            let Some(predecessor) = incarnations.iter().find(|member| Some(&member.name.0) == name) else {
+            let Some(predecessor) = observed_members.iter().find(|member| Some(&member.name.0) == name)
+            else {
                 continue;
             };
             if !self.takes_room(predecessor, successor).await {
@@ -99,7 +100,7 @@ impl KubernetesPlatform {
             }
 
             let blocker = Blocker::RoomTakenBy(predecessor.name.clone());
-            let waiting = incarnations.iter_mut().find(|member| {
+            let waiting = observed_members.iter_mut().find(|member| {
                 member.name.0 == successor.identity.name && matches!(member.process, Process::Blocked { .. })
             });
             if let Some(waiting) = waiting {
@@ -109,7 +110,7 @@ impl KubernetesPlatform {
     }
 
     /// Only an identical Pod is certain to fit into the same room.
-    fn has_same_pod(&self, predecessor: &Incarnation, successor: &MemberView) -> bool {
+    fn has_same_pod(&self, predecessor: &Member, successor: &MemberView) -> bool {
         let spec = &successor.object.spec;
         let has_own_drift = predecessor.drift.as_ref().is_some_and(|drift| !drift.is_from_spec());
         if has_own_drift || predecessor.pod != Some(render::member_pod(spec)) {
@@ -123,7 +124,7 @@ impl KubernetesPlatform {
         })
     }
 
-    async fn takes_room(&self, predecessor: &Incarnation, successor: &MemberView) -> bool {
+    async fn takes_room(&self, predecessor: &Member, successor: &MemberView) -> bool {
         if !self.has_same_pod(predecessor, successor) {
             return false;
         }

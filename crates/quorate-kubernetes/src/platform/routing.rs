@@ -1,6 +1,6 @@
 //! Moves members into and out of the client Service.
 
-use quorate_plan::{Incarnation, MemberName, World};
+use quorate_plan::{Member, MemberName, World};
 use tracing::{info, warn};
 
 use super::cluster::KubernetesPlatform;
@@ -47,7 +47,7 @@ impl KubernetesPlatform {
             return;
         }
 
-        for member in world.incarnations.iter().filter(|member| is_down_with_its_node(world, member)) {
+        for member in world.members.iter().filter(|member| is_down_with_its_node(world, member)) {
             let Some(pod) = self.objects.pod(&member.name.0) else {
                 continue;
             };
@@ -71,7 +71,7 @@ impl KubernetesPlatform {
 
 /// Neither sign is enough: the operator may be cut off from a healthy member, and a member may serve on a node that is
 /// not ready.
-fn is_down_with_its_node(world: &World, member: &Incarnation) -> bool {
+fn is_down_with_its_node(world: &World, member: &Member) -> bool {
     let has_node_failed = world
         .hosts
         .iter()

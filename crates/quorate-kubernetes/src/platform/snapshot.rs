@@ -1,7 +1,7 @@
 //! Asks a member's guard for the snapshot before a minor version change.
 
 use quorate_member::guard::protocol::{TakeSealedSnapshot, TakeSnapshot};
-use quorate_plan::{Desired, Drift, DriftCause, Incarnation, MemberName, Scheme, version::Minor};
+use quorate_plan::{Desired, Drift, DriftCause, Member, MemberName, Scheme, version::Minor};
 
 use super::cluster::KubernetesPlatform;
 use crate::error::{GuardError, KubernetesError};
@@ -41,7 +41,7 @@ impl KubernetesPlatform {
     }
 
     /// Defers the version change until the Pod whose guard could not take the snapshot has been recreated.
-    pub(super) fn renew_old_guard(&self, desired: &mut Desired, members: &mut [Incarnation]) {
+    pub(super) fn renew_old_guard(&self, desired: &mut Desired, members: &mut [Member]) {
         let Some(uid) = self.old_guard.lock().clone() else {
             return;
         };

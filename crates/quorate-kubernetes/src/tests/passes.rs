@@ -152,7 +152,7 @@ async fn the_previous_data_is_kept_if_a_restore_is_canceled_during_the_switch() 
 #[tokio::test]
 async fn a_new_member_gets_the_observed_spec() {
     let (api, platform) = Api::start(None, &[]).await;
-    let template = platform.observe().await.unwrap().incarnations[0].template();
+    let template = platform.observe().await.unwrap().members[0].template();
     api.edit(&json!({ "spec": { "imagePullPolicy": "Never" } }));
     api.deliver();
     let name = MemberName("demo-b".into());
@@ -242,7 +242,7 @@ async fn the_time_without_a_pod_counts_from_the_last_change_of_the_member() {
             .members
             .learn(MemberEntry::of(Ok(serde_json::from_value(without_pod).unwrap())));
 
-        let members = platform.observe().await.unwrap().incarnations;
+        let members = platform.observe().await.unwrap().members;
         members.into_iter().find(|member| member.name.0 == "demo-c").unwrap()
     };
 

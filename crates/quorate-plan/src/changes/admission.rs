@@ -2,21 +2,18 @@
 
 use crate::{
     view::{ListedMember, View},
-    world::{Admission, ClusterState, Incarnation, Listed, Peer},
+    world::{Admission, ClusterState, Listed, Member, Peer},
 };
 
 /// Returns whether a learner's initial member list is missing or out of date. etcd refuses to start with a
 /// stale list, and the new member would have to be discarded.
 pub fn needs_admission(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
-    entry.listed.learner
-        && entry
-            .incarnation
-            .is_some_and(|member| admission_due(view, entry, member).is_some())
+    entry.listed.learner && entry.member.is_some_and(|member| admission_due(view, entry, member).is_some())
 }
 
 /// Returns the configuration to give to a learner, if it has none yet or if the membership changed before its
 /// first start.
-pub fn admission_due(view: &View<'_>, entry: &ListedMember<'_>, member: &Incarnation) -> Option<Admission> {
+pub fn admission_due(view: &View<'_>, entry: &ListedMember<'_>, member: &Member) -> Option<Admission> {
     let mut initial_cluster: Vec<Peer> = view.listed_members().flat_map(initial_cluster_entries).collect();
     initial_cluster.sort();
 
@@ -38,7 +35,7 @@ pub fn admission_due(view: &View<'_>, entry: &ListedMember<'_>, member: &Incarna
 /// with its member list, and accepts any unique name.
 fn initial_cluster_entries(entry: &ListedMember<'_>) -> Vec<Peer> {
     let Listed { id, name, peer_urls, .. } = entry.listed;
-    let name = entry.incarnation.map_or(name, |member| &member.name.0);
+    let name = entry.member.map_or(name, |member| &member.name.0);
     let name = if name.is_empty() || entry.source_member.is_some() {
         id.to_string()
     } else {

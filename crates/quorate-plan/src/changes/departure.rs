@@ -11,7 +11,7 @@ use crate::{
     name::MemberName,
     step::Step,
     view::{ListedMember, View},
-    world::{Incarnation, Process, waited},
+    world::{Member, Process, waited},
 };
 
 /// Why a voter is taken down.
@@ -37,7 +37,7 @@ pub fn decide(view: &View<'_>, entry: &ListedMember<'_>, purpose: Purpose, cause
     }
 
     let operation = operation(view, entry, purpose);
-    let step = match (purpose, entry.incarnation) {
+    let step = match (purpose, entry.member) {
         (Purpose::Change, Some(member)) => recreate::change(view.world, member),
         (Purpose::Defragment, Some(member)) => Step::Defragment { name: member.name.clone() },
         (Purpose::Defragment, None) => {
@@ -63,7 +63,7 @@ pub fn prepare(view: &View<'_>, entry: &ListedMember<'_>, purpose: Purpose, caus
 
     // The restart would take effect when the machine returns, possibly together with that of another member.
     if purpose == Purpose::Change
-        && let Some(member) = entry.incarnation
+        && let Some(member) = entry.member
         && let Some(silence) = view.world.silence(member)
     {
         return wait(WaitingOn::Member, format!("{cause}; waiting because {silence}"));
@@ -72,7 +72,7 @@ pub fn prepare(view: &View<'_>, entry: &ListedMember<'_>, purpose: Purpose, caus
         return wait(WaitingOn::Quorum, format!("{cause}; waiting to protect quorum: {refusal}"));
     }
 
-    let member = entry.incarnation?;
+    let member = entry.member?;
     if !member.running() {
         return None;
     }
@@ -100,7 +100,7 @@ pub fn prepare(view: &View<'_>, entry: &ListedMember<'_>, purpose: Purpose, caus
 fn prepare_restart(
     view: &View<'_>,
     entry: &ListedMember<'_>,
-    member: &Incarnation,
+    member: &Member,
     cause: &str,
 ) -> Option<Decision> {
     if entry.is_healthy(view.world) && outgoing::is_on_drained_node(view.world, member) {
@@ -123,12 +123,7 @@ fn prepare_restart(
 
 /// Returns the next step of draining a member, or `None` once its clients have had time to move. A closed member has
 /// none, and is drained only so that it gets none in the meantime.
-fn drain_clients(
-    view: &View<'_>,
-    member: &Incarnation,
-    operation: Operation,
-    cause: &str,
-) -> Option<Decision> {
+fn drain_clients(view: &View<'_>, member: &Member, operation: Operation, cause: &str) -> Option<Decision> {
     let Some(draining) = member.draining else {
         let drain = Step::Drain { name: member.name.clone() };
         return Some(Decision::act(operation, vec![drain], format!("{cause}; draining its clients first")));
@@ -244,7 +239,7 @@ pub fn await_comparison(
 fn wait_for_other_members(
     view: &View<'_>,
     entry: &ListedMember<'_>,
-    leaving: &Incarnation,
+    leaving: &Member,
     purpose: Purpose,
 ) -> Option<Decision> {
     let operation = operation(view, entry, purpose);
@@ -257,7 +252,7 @@ fn wait_for_other_members(
         .filter(|other| is_handover || !other.listed.learner)
         .filter(|other| !other.is(&leaving.name))
         .collect();
-    let members = || others.iter().filter_map(|other| other.incarnation);
+    let members = || others.iter().filter_map(|other| other.member);
 
     // Another member may stay closed to clients indefinitely. A drained member that is being scaled in need
     // not wait for that, and an unhealthy member must not.
@@ -298,7 +293,7 @@ fn wait_for_other_members(
 }
 
 /// Returns when a running member started or got its clients back, whichever is later.
-fn back_since(member: &Incarnation, counts_only_start: bool) -> Option<Timestamp> {
+fn back_since(member: &Member, counts_only_start: bool) -> Option<Timestamp> {
     let Process::Running { since } = member.process else {
         return None;
     };
@@ -320,7 +315,7 @@ pub fn transfer_leadership(
     let candidate = view
         .healthy()
         .filter(|other| other.listed.id != entry.listed.id && links::missing(view, other).is_none())
-        .filter_map(|other| other.incarnation.map(|member| (other.listed.id, member)))
+        .filter_map(|other| other.member.map(|member| (other.listed.id, member)))
         .filter(|(_, member)| member.draining.is_none())
         .min_by_key(|(_, member)| (outgoing::cause(view.world, member).is_some(), member.created))
         .map(|(id, member)| (id, member.name.clone()));
@@ -351,7 +346,7 @@ fn operation(view: &View<'_>, entry: &ListedMember<'_>, purpose: Purpose) -> Ope
         Purpose::ScaleIn => OperationKind::ScaleIn,
         Purpose::Replace | Purpose::Move => OperationKind::Replace,
         Purpose::Defragment => OperationKind::Defragment,
-        Purpose::Change => template::kind(view.world, entry.incarnation),
+        Purpose::Change => template::kind(view.world, entry.member),
     };
-    Operation::on_draining(kind, entry.incarnation)
+    Operation::on_draining(kind, entry.member)
 }

@@ -24,7 +24,7 @@ pub fn prepare(world: &World, operation: Operation) -> Option<Decision> {
         return Some(Decision::act(operation, steps, reason));
     }
 
-    if !world.incarnations.is_empty() {
+    if !world.members.is_empty() {
         return None;
     }
 

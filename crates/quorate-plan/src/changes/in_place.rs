@@ -10,7 +10,7 @@ use super::roll::progress;
 use crate::{
     configuration,
     view::View,
-    world::{DriftCause, InPlaceChange, Incarnation, Process, Shortage, World, waited},
+    world::{DriftCause, InPlaceChange, Member, Process, Shortage, World, waited},
 };
 
 /// How long a guard needs to report a shortage: four samples of 5 s, and a margin.
@@ -29,12 +29,7 @@ pub enum Unproven {
 }
 
 /// Returns why `member` holds up this change of another member.
-pub fn unproven(
-    world: &World,
-    member: &Incarnation,
-    next: InPlaceChange,
-    now: Timestamp,
-) -> Option<Unproven> {
+pub fn unproven(world: &World, member: &Member, next: InPlaceChange, now: Timestamp) -> Option<Unproven> {
     let needs_new_pod = member
         .drift
         .as_ref()
@@ -76,7 +71,7 @@ pub fn unproven(
 
 /// Returns whether [`harm`] would have shown by now. A restart resets the guard's measurements, and the guard may itself
 /// be too throttled to respond.
-fn is_measured(world: &World, member: &Incarnation, now: Timestamp) -> bool {
+fn is_measured(world: &World, member: &Member, now: Timestamp) -> bool {
     let has_run_long_enough =
         matches!(member.process, Process::Running { since } if waited(since, now) >= SHORTAGE_DELAY);
     let is_undecided = reached_limit(world, member).is_some() && may_report_old_shortage(member, now);
@@ -85,7 +80,7 @@ fn is_measured(world: &World, member: &Incarnation, now: Timestamp) -> bool {
 }
 
 /// The correction of an edit raises the limit of the first member, while it lowers that of the others.
-fn may_report_old_shortage(member: &Incarnation, now: Timestamp) -> bool {
+fn may_report_old_shortage(member: &Member, now: Timestamp) -> bool {
     member.resources.has_raised_limit
         && member.in_place.changed.is_some_and(|at| waited(at, now) < RECOVERY_DELAY)
 }
@@ -93,7 +88,7 @@ fn may_report_old_shortage(member: &Incarnation, now: Timestamp) -> bool {
 /// Returns the evidence that a lower limit hurts `member`, while other members have yet to get that limit.
 ///
 /// A restart of the member erases this evidence, so the caller has to store it.
-pub fn harm(world: &World, member: &Incarnation, now: Timestamp) -> Option<String> {
+pub fn harm(world: &World, member: &Member, now: Timestamp) -> Option<String> {
     let resources = &member.resources;
     let lacks_change = member.in_place.due.is_some()
         || resources.awaits_lower_cpu_limit
@@ -119,7 +114,7 @@ pub fn harm(world: &World, member: &Incarnation, now: Timestamp) -> Option<Strin
 }
 
 /// Names a limit that `member` reaches, and that is about to be lowered for another member.
-fn reached_limit(world: &World, member: &Incarnation) -> Option<&'static str> {
+fn reached_limit(world: &World, member: &Member) -> Option<&'static str> {
     let shortages = &member.resources.shortages;
     if shortages.contains(&Shortage::NearMemoryLimit) && is_lowering_memory_limit(world) {
         return Some("resources.limits.memory");
@@ -132,18 +127,15 @@ fn reached_limit(world: &World, member: &Incarnation) -> Option<&'static str> {
 }
 
 fn is_lowering_memory_limit(world: &World) -> bool {
-    world
-        .incarnations
-        .iter()
-        .any(|member| member.resources.awaits_lower_memory_limit)
+    world.members.iter().any(|member| member.resources.awaits_lower_memory_limit)
 }
 
 fn is_lowering_cpu_limit(world: &World) -> bool {
-    world.incarnations.iter().any(|member| member.resources.awaits_lower_cpu_limit)
+    world.members.iter().any(|member| member.resources.awaits_lower_cpu_limit)
 }
 
 /// Returns when a member last got new settings. A recreated member stays drained until it serves.
-pub fn changed_at(member: &Incarnation) -> Option<Timestamp> {
+pub fn changed_at(member: &Member) -> Option<Timestamp> {
     if serves(member) {
         member.in_place.changed
     } else {
@@ -152,7 +144,7 @@ pub fn changed_at(member: &Incarnation) -> Option<Timestamp> {
 }
 
 /// Returns whether a member serves. Unlike the health of a listed member, this needs no member list.
-pub fn serves(member: &Incarnation) -> bool {
+pub fn serves(member: &Member) -> bool {
     member.running() && member.report.as_ref().is_some_and(|report| report.ready)
 }
 
@@ -162,7 +154,7 @@ pub fn stopped(view: &View<'_>) -> Option<String> {
         return None;
     }
 
-    let members = || view.voters.iter().filter_map(|entry| entry.incarnation);
+    let members = || view.voters.iter().filter_map(|entry| entry.member);
     let (next, previous) = members()
         .filter_map(|member| Some((member.in_place.due?, member.in_place.changed)))
         .max()?;
@@ -184,7 +176,7 @@ pub fn unfinished(world: &World) -> Option<String> {
     }
 
     let (due, updated): (Vec<_>, Vec<_>) =
-        world.incarnations.iter().partition(|member| member.in_place.due.is_some());
+        world.members.iter().partition(|member| member.in_place.due.is_some());
     for member in updated {
         if member.drift.is_none()
             && let Some(cause) = &member.resources.pending_resize

@@ -54,7 +54,7 @@ pub fn reserve(world: &World, (serial, name): (u64, MemberName), admission: Opti
     Step::Reserve {
         name,
         serial,
-        recipe: member_config(world),
+        config: member_config(world),
         admission: admission.cloned(),
         predecessor: None,
     }
@@ -63,7 +63,7 @@ pub fn reserve(world: &World, (serial, name): (u64, MemberName), admission: Opti
 /// Returns what an initial member is built from. Its heartbeat interval and
 /// election timeout must be compatible with those of members that already exist.
 fn member_config(world: &World) -> Box<MemberConfig> {
-    let others = world.incarnations.iter().map(|member| &member.options);
+    let others = world.members.iter().map(|member| &member.options);
     let mut chosen = configuration::choose(world, Subject::Founding).configuration;
     chosen.options = timing::joining(others, &chosen.options);
 

@@ -6,14 +6,14 @@ use super::start;
 use crate::{
     retries,
     view::{ListedMember, View},
-    world::{Failure, Incarnation, elapsed},
+    world::{Failure, Member, elapsed},
 };
 
 /// The minimum expected transfer rate to a learner, in bytes per second, assuming a slow network and disk.
 const MIN_TRANSFER_RATE: u64 = 5_000_000;
 
 /// Returns how a learner has failed, with a description.
-pub fn failure(view: &View<'_>, learner: &Incarnation) -> Option<(Failure, String)> {
+pub fn failure(view: &View<'_>, learner: &Member) -> Option<(Failure, String)> {
     if let Some(evidence) = learner.data_loss_evidence() {
         return Some((Failure::Data, evidence));
     }
@@ -29,7 +29,7 @@ pub fn failure(view: &View<'_>, learner: &Incarnation) -> Option<(Failure, Strin
 }
 
 /// Describes a learner that has failed but is kept, because its predecessor has failed too.
-pub fn hold_reason(view: &View<'_>, learner: &Incarnation) -> Option<String> {
+pub fn hold_reason(view: &View<'_>, learner: &Member) -> Option<String> {
     let (failure, cause) = failure(view, learner)?;
     let hold = retries::hold(view.world, learner, failure, view.now)?;
 
@@ -46,7 +46,7 @@ fn needs_repair(voter: &ListedMember<'_>) -> bool {
         return true;
     }
 
-    voter.incarnation.is_some_and(|member| {
+    voter.member.is_some_and(|member| {
         member.replace_requested || member.crash_loop_log().is_some() || member.data.risk().is_some()
     })
 }

@@ -17,7 +17,7 @@ use crate::{
     decision::{Decision, Operation, OperationKind, WaitingOn},
     hosts,
     view::View,
-    world::{Blocker, Incarnation, Process, waited},
+    world::{Blocker, Member, Process, waited},
 };
 
 /// The state of a move in a cluster whose voters are all healthy.
@@ -43,9 +43,9 @@ enum Room<'a> {
     /// A successor can be reserved.
     Available,
     /// The successor is reserved, and is not provisioned yet for this reason.
-    Pending(&'a Incarnation, String),
+    Pending(&'a Member, String),
     /// The successor is provisioned.
-    Ready(&'a Incarnation),
+    Ready(&'a Member),
     /// There is room only after this voter has been removed, for this reason.
     TakenBy(Outgoing<'a>, String),
     /// There is no room for this reason, and removing the voter would free none.
@@ -65,7 +65,7 @@ pub fn begin(view: &View<'_>, causes: &[Cause]) -> Option<Move> {
     if let Some(hold) = view
         .learners
         .iter()
-        .find_map(|entry| learners::hold_reason(view, entry.incarnation?))
+        .find_map(|entry| learners::hold_reason(view, entry.member?))
     {
         return Some(stall(WaitingOn::Backoff, hold));
     }
@@ -105,7 +105,7 @@ pub fn begin(view: &View<'_>, causes: &[Cause]) -> Option<Move> {
 /// Returns what keeps etcd from accepting a learner, or the outgoing voter from being removed afterward.
 fn obstacle(view: &View<'_>, outgoing: Outgoing<'_>) -> Option<String> {
     if let Some(learner) = view.learners.first() {
-        return Some(match learner.incarnation {
+        return Some(match learner.member {
             Some(member) => format!("its successor does not run: {}", start::obstacle(member)?),
             None => format!("etcd already has a learner: {}", learner.unmanaged_message()),
         });
@@ -119,7 +119,7 @@ fn obstacle(view: &View<'_>, outgoing: Outgoing<'_>) -> Option<String> {
 }
 
 /// Returns whether a successor that is a learner keeps failing to start.
-pub fn is_failing(view: &View<'_>, learner: &Incarnation) -> bool {
+pub fn is_failing(view: &View<'_>, learner: &Member) -> bool {
     let is_blocked = matches!(learner.process, Process::Blocked { .. });
     learner.crash_loop_log().is_some() || (is_blocked && reservation::is_overdue(view, learner))
 }
@@ -138,7 +138,7 @@ pub fn replace_down(view: &View<'_>, outgoing: Outgoing<'_>) -> Option<Decision>
     let reason = outgoing.reason(view.world);
     let remove = || departure::decide_after_comparison(view, &outgoing.entry, Purpose::Replace, &reason);
 
-    if let Some(learner) = view.learners.iter().find_map(|entry| entry.incarnation) {
+    if let Some(learner) = view.learners.iter().find_map(|entry| entry.member) {
         return if is_failing(view, learner) {
             None
         } else {
@@ -161,12 +161,12 @@ pub fn has_successor(view: &View<'_>) -> bool {
         return false;
     }
 
-    let has_learner = view.learners.iter().any(|entry| entry.incarnation.is_some());
+    let has_learner = view.learners.iter().any(|entry| entry.member.is_some());
     has_learner || !reservation::usable(view).is_empty()
 }
 
 /// Returns an operation on the successor. A drained voter gets its clients back meanwhile.
-pub fn operation(successor: &Incarnation) -> Operation {
+pub fn operation(successor: &Member) -> Operation {
     Operation {
         kind: OperationKind::Replace,
         member: Some(successor.name.clone()),

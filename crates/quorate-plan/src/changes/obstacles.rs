@@ -5,12 +5,12 @@ use crate::{
     decision::Decision,
     step::Step,
     view::{ListedMember, View},
-    world::{Change, Contents, Incarnation, TrialError, World},
+    world::{Change, Contents, Member, TrialError, World},
 };
 
 /// Returns why a running voter must not be restarted or updated.
 pub fn to_restart(view: &View<'_>, entry: &ListedMember<'_>) -> Option<String> {
-    let member = entry.incarnation.filter(|member| member.running())?;
+    let member = entry.member.filter(|member| member.running())?;
     if !is_repair(view, entry, member)
         && let Some(risk) = voters(view).find_map(data_risk)
     {
@@ -23,7 +23,7 @@ pub fn to_restart(view: &View<'_>, entry: &ListedMember<'_>) -> Option<String> {
 /// Asks for the trials that the restart or update of a running voter still lacks.
 pub fn missing_trials(view: &View<'_>, entry: &ListedMember<'_>) -> Option<Decision> {
     let world = view.world;
-    let member = entry.incarnation.filter(|member| member.running())?;
+    let member = entry.member.filter(|member| member.running())?;
 
     let steps: Vec<_> = members_to_try(view, entry, member)
         .filter_map(|member| trial(world, member, restart(world, member)))
@@ -36,7 +36,7 @@ pub fn missing_trials(view: &View<'_>, entry: &ListedMember<'_>) -> Option<Decis
 }
 
 /// Returns the step that tries a change, unless there is a result.
-pub fn trial(world: &World, member: &Incarnation, change: Change) -> Option<Step> {
+pub fn trial(world: &World, member: &Member, change: Change) -> Option<Step> {
     if world.trials.result(&member.name, &change).is_some() {
         return None;
     }
@@ -45,7 +45,7 @@ pub fn trial(world: &World, member: &Incarnation, change: Change) -> Option<Step
 }
 
 /// Describes the failed trial of a member's next start.
-pub fn failed_restart(world: &World, member: &Incarnation) -> Option<String> {
+pub fn failed_restart(world: &World, member: &Member) -> Option<String> {
     Some(match restart_error(world, member)? {
         TrialError::Rejected(cause) | TrialError::NoRoom(cause) => would_fail(member, cause),
         TrialError::Unknown(cause) => {
@@ -57,20 +57,18 @@ pub fn failed_restart(world: &World, member: &Incarnation) -> Option<String> {
 
 /// Like [`to_restart`], but only if a trial has proven that the change would fail.
 pub fn rejection(view: &View<'_>, entry: &ListedMember<'_>) -> Option<String> {
-    members_to_try(view, entry, entry.incarnation?).find_map(|member| {
-        match restart_error(view.world, member)? {
-            TrialError::Rejected(cause) | TrialError::NoRoom(cause) => Some(would_fail(member, cause)),
-            TrialError::Unknown(_) | TrialError::Skipped => None,
-        }
+    members_to_try(view, entry, entry.member?).find_map(|member| match restart_error(view.world, member)? {
+        TrialError::Rejected(cause) | TrialError::NoRoom(cause) => Some(would_fail(member, cause)),
+        TrialError::Unknown(_) | TrialError::Skipped => None,
     })
 }
 
-fn restart_error<'w>(world: &'w World, member: &Incarnation) -> Option<&'w TrialError> {
+fn restart_error<'w>(world: &'w World, member: &Member) -> Option<&'w TrialError> {
     world.trials.result(&member.name, &restart(world, member))?.err()
 }
 
 /// Returns why a healthy voter must not be removed before its successor exists.
-pub fn to_removal(view: &View<'_>, member: &Incarnation) -> Option<String> {
+pub fn to_removal(view: &View<'_>, member: &Member) -> Option<String> {
     match view.world.trials.result(&member.name, &replacement(view.world)) {
         Some(Err(TrialError::Rejected(cause) | TrialError::NoRoom(cause))) => {
             return Some(format!("its successor could not start: {cause}"));
@@ -92,7 +90,7 @@ pub fn replacement(world: &World) -> Change {
 }
 
 /// Returns what follows the stop of a member.
-pub fn restart(world: &World, member: &Incarnation) -> Change {
+pub fn restart(world: &World, member: &Member) -> Change {
     Change::Restart(template::next(world, member).unwrap_or_else(|| member.config()))
 }
 
@@ -101,8 +99,8 @@ pub fn restart(world: &World, member: &Incarnation) -> Change {
 fn members_to_try<'a>(
     view: &'a View<'_>,
     entry: &ListedMember<'_>,
-    member: &'a Incarnation,
-) -> impl Iterator<Item = &'a Incarnation> {
+    member: &'a Member,
+) -> impl Iterator<Item = &'a Member> {
     let world = view.world;
     let mut members = vec![member];
 
@@ -114,23 +112,23 @@ fn members_to_try<'a>(
     members.into_iter()
 }
 
-fn awaits_update(world: &World, member: &Incarnation) -> bool {
+fn awaits_update(world: &World, member: &Member) -> bool {
     member.running() && world.silence(member).is_none() && template::next(world, member).is_some()
 }
 
 /// The restart of an unhealthy member is a repair, so only what would make that restart fail holds it up.
-fn is_repair(view: &View<'_>, entry: &ListedMember<'_>, member: &Incarnation) -> bool {
+fn is_repair(view: &View<'_>, entry: &ListedMember<'_>, member: &Member) -> bool {
     !entry.is_healthy(view.world) && member.data.contents != Contents::Terminating
 }
 
-fn voters<'a>(view: &'a View<'_>) -> impl Iterator<Item = &'a Incarnation> {
-    view.voters.iter().filter_map(|entry| entry.incarnation)
+fn voters<'a>(view: &'a View<'_>) -> impl Iterator<Item = &'a Member> {
+    view.voters.iter().filter_map(|entry| entry.member)
 }
 
-fn data_risk(member: &Incarnation) -> Option<String> {
+fn data_risk(member: &Member) -> Option<String> {
     Some(would_fail(member, &member.data.risk()?))
 }
 
-fn would_fail(member: &Incarnation, cause: &str) -> String {
+fn would_fail(member: &Member, cause: &str) -> String {
     format!("a restart of {} would fail: {cause}", member.name)
 }

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use crate::{
     space::VOLUME_OVERHEAD,
     view::{ListedMember, View},
-    world::{Contents, Incarnation, World},
+    world::{Contents, Member, World},
 };
 
 /// Why a member is due for a move, in order of urgency.
@@ -25,20 +25,20 @@ pub enum Cause {
 #[derive(Clone, Copy)]
 pub struct Outgoing<'a> {
     pub entry: ListedMember<'a>,
-    pub member: &'a Incarnation,
+    pub member: &'a Member,
     pub cause: Cause,
 }
 
 impl<'a> Outgoing<'a> {
     /// Returns `None` if the voter is not due for a move.
     pub fn from_voter(view: &View<'a>, entry: &ListedMember<'a>) -> Option<Self> {
-        let member = entry.incarnation?;
+        let member = entry.member?;
         Some(Self { entry: *entry, member, cause: cause(view.world, member)? })
     }
 
     /// Returns the start of every decision reason in this move.
     pub fn reason(&self, world: &World) -> String {
-        let Incarnation { name, node, misplaced, .. } = self.member;
+        let Member { name, node, misplaced, .. } = self.member;
         match self.cause {
             Cause::Rescue => format!("replacing {name} because its PVC is being deleted"),
             Cause::Request => format!("replacing {name} on request"),
@@ -52,7 +52,7 @@ impl<'a> Outgoing<'a> {
 }
 
 /// Returns why a member is due for a move, if it is.
-pub fn cause(world: &World, member: &Incarnation) -> Option<Cause> {
+pub fn cause(world: &World, member: &Member) -> Option<Cause> {
     if member.data.contents == Contents::Terminating {
         Some(Cause::Rescue)
     } else if member.replace_requested {
@@ -67,22 +67,22 @@ pub fn cause(world: &World, member: &Incarnation) -> Option<Cause> {
 }
 
 /// Returns whether the member's Kubernetes node is being drained, and the spec moves members off such nodes.
-pub fn is_on_drained_node(world: &World, member: &Incarnation) -> bool {
+pub fn is_on_drained_node(world: &World, member: &Member) -> bool {
     !world.assigns_hosts() && world.host_of(member).is_some_and(|host| host.leaving)
 }
 
 /// Returns whether the member is misplaced, and the spec allows replacing it.
-pub fn is_misplaced(world: &World, member: &Incarnation) -> bool {
+pub fn is_misplaced(world: &World, member: &Member) -> bool {
     member.misplaced.is_some() && world.desired.replaces_misplaced && missing_space(world, member).is_none()
 }
 
 /// Returns the size that a new volume needs, if the spec shrinks the member's volume below that size. A
 /// defragmentation and a snapshot from the leader each need space for a second copy of the database.
-fn missing_space(world: &World, member: &Incarnation) -> Option<u64> {
+fn missing_space(world: &World, member: &Member) -> Option<u64> {
     let offered = member.shrinks_to?;
 
     let sizes = world
-        .incarnations
+        .members
         .iter()
         .filter_map(|member| member.report.as_ref()?.db_size.try_into().ok());
     let database: u64 = sizes.max().unwrap_or_default();
@@ -109,7 +109,7 @@ pub fn next<'a>(view: &View<'a>) -> Option<Outgoing<'a>> {
             entry.is_healthy(world),
             !entry.is_drained(),
             *cause,
-            Reverse(world.neighbors(member, world.incarnations.iter())),
+            Reverse(world.neighbors(member, world.members.iter())),
             leader == Some(entry.listed.id),
             member.created,
         )
@@ -135,7 +135,7 @@ pub fn refusal(world: &World) -> Option<String> {
         ));
     }
 
-    let needed = world.incarnations.iter().find_map(|member| missing_space(world, member))?;
+    let needed = world.members.iter().find_map(|member| missing_space(world, member))?;
     Some(format!(
         "the volumes in spec.storage are too small, so the members keep their volumes; request at least {}Mi, \
          which is twice the database and {}Mi for etcd's log",
@@ -156,7 +156,7 @@ fn list_misplaced(world: &World) -> Option<String> {
     }
 
     let differences: Vec<_> = world
-        .incarnations
+        .members
         .iter()
         .filter_map(|member| Some(format!("{}: {}", member.name, member.misplaced.as_ref()?)))
         .collect();
@@ -164,7 +164,7 @@ fn list_misplaced(world: &World) -> Option<String> {
 }
 
 fn progress(world: &World) -> String {
-    let misplaced = world.incarnations.iter().filter(|member| member.misplaced.is_some()).count();
+    let misplaced = world.members.iter().filter(|member| member.misplaced.is_some()).count();
     let description = if world.assigns_hosts() {
         "stay on their hosts"
     } else {

@@ -10,7 +10,7 @@ use crate::{
     step::Step,
     timing, tls_migration,
     view::View,
-    world::{Blocker, Failure, Incarnation, MemberConfig, PlatformKind, Process, World, elapsed},
+    world::{Blocker, Failure, Member, MemberConfig, PlatformKind, Process, World, elapsed},
 };
 
 /// How long provisioning a member may take before it is reported as a problem. Every new Pod is blocked at
@@ -31,7 +31,7 @@ pub fn missing(view: &View<'_>) -> Vec<Step> {
         .map(|(serial, name)| Step::Reserve {
             name,
             serial,
-            recipe: Box::new(member_config(view.world, None)),
+            config: Box::new(member_config(view.world, None)),
             admission: None,
             predecessor: outgoing::awaiting_successor(view).map(|voter| voter.member.name.clone()),
         })
@@ -39,7 +39,7 @@ pub fn missing(view: &View<'_>) -> Vec<Step> {
 }
 
 /// Returns the step that adds a reserved member to etcd.
-pub fn add_learner(world: &World, member: &Incarnation) -> Step {
+pub fn add_learner(world: &World, member: &Member) -> Step {
     let peer_url = tls_migration::joining_url(world, member).to_owned();
     Step::AddLearner { name: member.name.clone(), peer_url }
 }
@@ -60,7 +60,7 @@ fn needed(view: &View<'_>) -> usize {
 }
 
 /// Returns the reserved members that are still needed and usable, in the order in which they join.
-pub fn usable<'a>(view: &View<'a>) -> Vec<&'a Incarnation> {
+pub fn usable<'a>(view: &View<'a>) -> Vec<&'a Member> {
     let mut members: Vec<_> = view
         .unlisted()
         .filter(|member| member.admission.is_none() && may_join(view, member))
@@ -84,7 +84,7 @@ pub fn usable<'a>(view: &View<'a>) -> Vec<&'a Incarnation> {
 }
 
 /// Returns whether a reserved member is still usable.
-fn may_join(view: &View<'_>, member: &Incarnation) -> bool {
+fn may_join(view: &View<'_>, member: &Member) -> bool {
     let world = view.world;
     if let Some(failure) = failure(view, member) {
         return retries::hold(world, member, failure, view.now).is_some();
@@ -107,7 +107,7 @@ fn may_join(view: &View<'_>, member: &Incarnation) -> bool {
 
 /// Returns how a reserved member has failed, if Kubernetes has placed it where it cannot run. The next member may be
 /// placed in the same way, for example because its Pod tolerates every taint.
-pub fn failure(view: &View<'_>, member: &Incarnation) -> Option<Failure> {
+pub fn failure(view: &View<'_>, member: &Member) -> Option<Failure> {
     let world = view.world;
     if member.admission.is_some() || delay(world, member).is_none() {
         return None;
@@ -125,7 +125,7 @@ pub fn failure(view: &View<'_>, member: &Incarnation) -> Option<Failure> {
 }
 
 /// Returns whether a successor still fits the cluster, which rolling updates change while the successor waits.
-fn is_current_successor(view: &View<'_>, successor: &Incarnation) -> bool {
+fn is_current_successor(view: &View<'_>, successor: &Member) -> bool {
     if let Some(Blocker::RoomTakenBy(name)) = &successor.blocker
         && !is_outgoing_voter(view, name)
     {
@@ -146,7 +146,7 @@ fn is_outgoing_voter(view: &View<'_>, name: &MemberName) -> bool {
 /// Returns why a reserved member is not provisioned yet. It is added to etcd only afterward, so that an
 /// unschedulable Pod does not occupy the learner slot and peers do not look up a name that does not exist
 /// yet.
-pub fn delay(world: &World, member: &Incarnation) -> Option<String> {
+pub fn delay(world: &World, member: &Member) -> Option<String> {
     if outgoing::is_on_drained_node(world, member) {
         return Some(format!("its node {} is being drained", member.node));
     }
@@ -158,13 +158,13 @@ pub fn delay(world: &World, member: &Incarnation) -> Option<String> {
 }
 
 /// Returns whether a new member has had the usual time to be provisioned.
-pub fn is_overdue(view: &View<'_>, member: &Incarnation) -> bool {
+pub fn is_overdue(view: &View<'_>, member: &Member) -> bool {
     elapsed(member.created, view.now) >= PROVISIONING_TIMEOUT
 }
 
 /// Returns what a new member is built from, or what `reserved` would be built from now. Its timing is compatible with
 /// all other members, at any stage of a rolling update.
-pub fn member_config(world: &World, reserved: Option<&Incarnation>) -> MemberConfig {
+pub fn member_config(world: &World, reserved: Option<&Member>) -> MemberConfig {
     let mut chosen = configuration::choose(world, Subject::Joining(reserved)).configuration;
     chosen.options = timing::joining(world.others(reserved).map(|member| &member.options), &chosen.options);
 

@@ -8,19 +8,19 @@ use crate::{
     configuration,
     decision::Operation,
     view::{ListedMember, View},
-    world::{Incarnation, World},
+    world::{Member, World},
 };
 
 /// Describes the progress of the rolling update, such as `1 of 3 members updated`.
 pub fn progress(view: &View<'_>) -> String {
     let world = view.world;
-    let members = || world.incarnations.iter().filter(|member| member.admission.is_some());
+    let members = || world.members.iter().filter(|member| member.admission.is_some());
     let updated = members().filter(|member| is_updated(world, member)).count();
     format!("{updated} of {} members updated", members().count())
 }
 
 /// Returns whether a member has the spec's settings.
-pub fn is_updated(world: &World, member: &Incarnation) -> bool {
+pub fn is_updated(world: &World, member: &Member) -> bool {
     let lacks_rejected_edit =
         configuration::is_rejected(world) && !configuration::matches_spec(world, member);
 
@@ -28,7 +28,7 @@ pub fn is_updated(world: &World, member: &Incarnation) -> bool {
 }
 
 /// Returns the decision reason for recreating a member.
-pub fn recreate_reason(view: &View<'_>, member: &Incarnation) -> String {
+pub fn recreate_reason(view: &View<'_>, member: &Member) -> String {
     let world = view.world;
     let difference = difference(world, member).unwrap_or_default();
     if template::is_falling_back(world, member) {
@@ -39,7 +39,7 @@ pub fn recreate_reason(view: &View<'_>, member: &Incarnation) -> String {
 }
 
 /// Says which configuration a member is recreated from.
-pub fn recreate_action(world: &World, member: &Incarnation) -> String {
+pub fn recreate_action(world: &World, member: &Member) -> String {
     let name = &member.name;
     if !template::is_falling_back(world, member) {
         format!("recreating {name} to apply the spec")
@@ -52,15 +52,15 @@ pub fn recreate_action(world: &World, member: &Incarnation) -> String {
 
 /// Returns the operation that the status shows for the update of a member.
 pub fn operation(view: &View<'_>, entry: &ListedMember<'_>) -> Operation {
-    Operation::on_draining(template::kind(view.world, entry.incarnation), entry.incarnation)
+    Operation::on_draining(template::kind(view.world, entry.member), entry.member)
 }
 
 /// Returns whether the member's template is unproven, that is, no healthy voter runs with the same template.
-pub fn is_unproven(view: &View<'_>, member: &Incarnation) -> bool {
-    let template = |member: &Incarnation| (member.template(), member.drift.clone().map(|drift| drift.cause));
+pub fn is_unproven(view: &View<'_>, member: &Member) -> bool {
+    let template = |member: &Member| (member.template(), member.drift.clone().map(|drift| drift.cause));
     !view
         .healthy()
-        .filter_map(|entry| entry.incarnation)
+        .filter_map(|entry| entry.member)
         .any(|other| template(other) == template(member))
 }
 
@@ -71,7 +71,7 @@ pub fn may_update_next(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
         .learners
         .iter()
         .filter(|other| other.listed.id != entry.listed.id)
-        .filter_map(|other| other.incarnation);
+        .filter_map(|other| other.member);
     if configuration::edit(world).is_undecided()
         && other_learners.any(|learner| configuration::is_testing_candidate(world, learner))
     {
@@ -82,8 +82,8 @@ pub fn may_update_next(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
     // failing.
     let unhealthy = view.voters.iter().filter(|other| is_down_for_update(world, other));
     let first = unhealthy.min_by_key(|other| {
-        let is_outdated = other.incarnation.is_some_and(|member| difference(world, member).is_some());
-        let is_failing = other.incarnation.is_some_and(is_failing_to_start);
+        let is_outdated = other.member.is_some_and(|member| difference(world, member).is_some());
+        let is_failing = other.member.is_some_and(is_failing_to_start);
         (is_outdated, !is_failing)
     });
 
@@ -91,17 +91,14 @@ pub fn may_update_next(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
 }
 
 fn is_down_for_update(world: &World, entry: &ListedMember<'_>) -> bool {
-    let is_touched = entry.incarnation.is_some_and(|member| is_reached_by_update(world, member));
+    let is_touched = entry.member.is_some_and(|member| is_reached_by_update(world, member));
     !entry.is_healthy(world) && entry.data_loss_evidence().is_none() && is_touched
 }
 
 /// Returns a reason to wait if a healthy voter is lagging. A restarted member must catch up before the next
 /// member is taken down.
 pub fn lagging(view: &View<'_>) -> Option<String> {
-    let reports = || {
-        view.healthy()
-            .filter_map(|entry| Some((entry, entry.incarnation?.report.as_ref()?)))
-    };
+    let reports = || view.healthy().filter_map(|entry| Some((entry, entry.member?.report.as_ref()?)));
     let newest = reports().map(|(_, report)| report.raft_index).max()?;
     let (entry, behind) = reports()
         .map(|(entry, report)| (entry, newest.saturating_sub(report.applied_index)))

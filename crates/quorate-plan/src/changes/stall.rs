@@ -11,7 +11,7 @@ use super::{
 use crate::{
     configuration, evidence, space, timing,
     view::{ListedMember, View},
-    world::{Blocker, Incarnation, Process, World, elapsed},
+    world::{Blocker, Member, Process, World, elapsed},
 };
 
 /// How long an updated member may take to become healthy before the update is reported as stopped. A crash is
@@ -23,7 +23,7 @@ pub fn stopped(view: &View<'_>) -> Option<String> {
     let Some(entry) = blocking_voter(view) else {
         return unprepared(view).or_else(|| in_place::stopped(view));
     };
-    let member = entry.incarnation?;
+    let member = entry.member?;
     if !has_failed_to_return(view, member) {
         return None;
     }
@@ -43,12 +43,12 @@ pub fn stopped(view: &View<'_>) -> Option<String> {
 }
 
 /// Returns whether an updated member has crashed, cannot start, or has used up its time to become healthy.
-fn has_failed_to_return(view: &View<'_>, member: &Incarnation) -> bool {
+fn has_failed_to_return(view: &View<'_>, member: &Member) -> bool {
     if member.data.is_unreadable() {
         return true;
     }
 
-    let options = view.world.incarnations.iter().map(|member| &member.options);
+    let options = view.world.members.iter().map(|member| &member.options);
     let limit = READY_TIMEOUT.max(timing::elections(options));
     match &member.process {
         Process::Exited { failures, .. } => *failures > 0,
@@ -62,7 +62,7 @@ fn has_failed_to_return(view: &View<'_>, member: &Incarnation) -> bool {
     }
 }
 
-fn remedy(world: &World, member: &Incarnation) -> String {
+fn remedy(world: &World, member: &Member) -> String {
     // etcd opens its client port only once it has reached a leader.
     let lacks_leader =
         member.running() && member.report.as_ref().is_none_or(|report| report.leader.is_none());
@@ -80,7 +80,7 @@ fn remedy(world: &World, member: &Incarnation) -> String {
 
 /// Returns whether a voter is out of service only for a planned restart, which is not overdue.
 pub fn is_restarting(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
-    let Some(member) = entry.incarnation else {
+    let Some(member) = entry.member else {
         return false;
     };
 
@@ -95,10 +95,10 @@ pub fn is_restarting(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
 /// Returns why the update cannot take down the next member.
 fn unprepared(view: &View<'_>) -> Option<String> {
     let is_due = |member| template::next(view.world, member).is_some();
-    let mut due = view.healthy().filter(|entry| entry.incarnation.is_some_and(is_due));
+    let mut due = view.healthy().filter(|entry| entry.member.is_some_and(is_due));
     let (entry, obstacle) = due.find_map(|entry| Some((entry, obstacles::to_restart(view, entry)?)))?;
 
-    let is_data_at_risk = view.world.incarnations.iter().any(|member| member.data.risk().is_some());
+    let is_data_at_risk = view.world.members.iter().any(|member| member.data.risk().is_some());
     if !is_data_at_risk && obstacles::rejection(view, entry).is_none() {
         return Some(format!("the rolling update waits, because {obstacle}; {}", progress(view)));
     }
@@ -111,7 +111,7 @@ fn unprepared(view: &View<'_>) -> Option<String> {
 
 /// Returns the log lines before the last log line of the member that stopped the update, if it exited.
 pub fn last_log(view: &View<'_>) -> Option<String> {
-    let Process::Exited { last_words: log_tail, .. } = &blocking_voter(view)?.incarnation?.process else {
+    let Process::Exited { last_words: log_tail, .. } = &blocking_voter(view)?.member?.process else {
         return None;
     };
 
@@ -120,7 +120,7 @@ pub fn last_log(view: &View<'_>) -> Option<String> {
 }
 
 /// Describes why an updated member is not serving clients.
-pub fn unready_reason(member: &Incarnation, otherwise: &str) -> String {
+pub fn unready_reason(member: &Member, otherwise: &str) -> String {
     let closed = member
         .closed
         .as_ref()
@@ -133,7 +133,7 @@ pub fn unready_reason(member: &Incarnation, otherwise: &str) -> String {
 /// Returns whether any member differs from the spec.
 fn has_outdated_member(view: &View<'_>) -> bool {
     view.listed_members()
-        .any(|entry| entry.incarnation.is_some_and(|member| difference(view.world, member).is_some()))
+        .any(|entry| entry.member.is_some_and(|member| difference(view.world, member).is_some()))
 }
 
 /// Returns the updated voter that holds up the rolling update by not serving clients. The last member of an
@@ -145,7 +145,7 @@ pub fn blocking_voter<'v, 'a>(view: &'v View<'a>) -> Option<&'v ListedMember<'a>
 
 fn blocks_update(view: &View<'_>, entry: &ListedMember<'_>, is_unfinished: bool) -> bool {
     let world = view.world;
-    let Some(member) = entry.incarnation else {
+    let Some(member) = entry.member else {
         return false;
     };
     if difference(world, member).is_some() {

@@ -11,7 +11,7 @@ use crate::{
     initial_check::{self, Start},
     presence::Presence,
     step::Step,
-    world::{Blocker, Incarnation, PlatformKind, Process, World, waited},
+    world::{Blocker, Member, PlatformKind, Process, World, waited},
 };
 
 /// How long to wait before retrying a member that could not be started. This is longer than the delay after a
@@ -19,7 +19,7 @@ use crate::{
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Starts each of `members` that is admitted and not running, once its backoff has elapsed.
-pub fn decide(world: &World, members: &[&Incarnation], now: Timestamp) -> Option<Decision> {
+pub fn decide(world: &World, members: &[&Member], now: Timestamp) -> Option<Decision> {
     let mut due: Vec<_> = members
         .iter()
         .copied()
@@ -56,7 +56,7 @@ pub fn decide(world: &World, members: &[&Incarnation], now: Timestamp) -> Option
     })
 }
 
-fn restart_reason(member: &Incarnation) -> String {
+fn restart_reason(member: &Member) -> String {
     match &member.process {
         Process::Exited { failures: 0, .. } => {
             format!("starting stopped member {} with its existing data", member.name)
@@ -76,7 +76,7 @@ fn restart_reason(member: &Incarnation) -> String {
 }
 
 /// On Kubernetes, a PVC that has lost its EtcdMember needs a new EtcdMember to start.
-fn step(world: &World, member: &Incarnation) -> Step {
+fn step(world: &World, member: &Member) -> Step {
     let name = member.name.clone();
     if member.has_unknown_template && member.is_adopted() && world.platform == PlatformKind::Kubernetes {
         return Step::Adopt { name, alone: false, transport: member.transport.clone() };
@@ -87,7 +87,7 @@ fn step(world: &World, member: &Incarnation) -> Step {
 
 /// Returns whether Quorate has taken a member down, and its return shows no sign of a failure. Such a member stays
 /// drained until it serves again.
-pub fn is_planned(world: &World, member: &Incarnation) -> bool {
+pub fn is_planned(world: &World, member: &Member) -> bool {
     let Some(drained_at) = member.draining_since() else {
         return false;
     };
@@ -111,12 +111,12 @@ pub fn is_planned(world: &World, member: &Incarnation) -> bool {
 
 /// Returns the operation that a member's return to service belongs to. Once every member has the new template, a
 /// rolling update looks like any other restart.
-pub fn return_kind(world: &World, member: &Incarnation) -> OperationKind {
+pub fn return_kind(world: &World, member: &Member) -> OperationKind {
     if !is_planned(world, member) {
         return OperationKind::Recover;
     }
 
-    let outdated_member = world.incarnations.iter().find(|other| template::next(world, other).is_some());
+    let outdated_member = world.members.iter().find(|other| template::next(world, other).is_some());
     template::kind(world, outdated_member)
 }
 
@@ -132,14 +132,14 @@ pub fn network_advice(world: &World) -> &'static str {
 }
 
 /// Returns whether the cluster allows etcd's initial corruption check. Only the platform knows how the member stopped.
-fn can_check(world: &World, member: &Incarnation) -> bool {
-    let responding = world.incarnations.iter().filter(|other| other.report.is_some()).count();
-    let has_quorum = initial_check::has_quorum(responding, world.incarnations.len());
+fn can_check(world: &World, member: &Member) -> bool {
+    let responding = world.members.iter().filter(|other| other.report.is_some()).count();
+    let has_quorum = initial_check::has_quorum(responding, world.members.len());
 
     Start { is_first: member.data.is_absent(), has_quorum, ..Start::default() }.runs_check()
 }
 
-fn is_due(world: &World, member: &Incarnation, now: Timestamp) -> bool {
+fn is_due(world: &World, member: &Member, now: Timestamp) -> bool {
     // A member that lost its data must never vote again under its old ID.
     if member.data_loss_evidence().is_some() {
         return false;
@@ -158,7 +158,7 @@ fn is_due(world: &World, member: &Incarnation, now: Timestamp) -> bool {
 
 /// Describes why a member is not running, starting with its name. Returns `None` if it is running or was
 /// never started, and its data is readable.
-pub fn obstacle(member: &Incarnation) -> Option<String> {
+pub fn obstacle(member: &Member) -> Option<String> {
     match &member.process {
         Process::Blocked { why: reason, .. } if !member.data.is_unreadable() => {
             Some(format!("{} {}", member.name, describe_blocked(member, reason)))
@@ -168,7 +168,7 @@ pub fn obstacle(member: &Incarnation) -> Option<String> {
 }
 
 /// Like [`obstacle`], for messages that already name the member.
-pub fn cause(member: &Incarnation) -> Option<String> {
+pub fn cause(member: &Member) -> Option<String> {
     if member.data.is_unreadable() {
         return member.data.risk();
     }
@@ -185,7 +185,7 @@ pub fn cause(member: &Incarnation) -> Option<String> {
 }
 
 /// Describes what a running member that is not serving waits for, as the predicate of a sentence.
-pub fn stall(member: &Incarnation) -> Option<&'static str> {
+pub fn stall(member: &Member) -> Option<&'static str> {
     let is_serving = member.report.as_ref().is_some_and(|report| report.ready);
     if !member.running() || is_serving {
         return None;
@@ -199,7 +199,7 @@ pub fn stall(member: &Incarnation) -> Option<&'static str> {
     })
 }
 
-fn describe_blocked(member: &Incarnation, reason: &str) -> String {
+fn describe_blocked(member: &Member, reason: &str) -> String {
     match member.blocker {
         Some(Blocker::Restoring) => format!("is {reason}"),
         Some(Blocker::Starting | Blocker::Infrastructure) => format!("is starting: {reason}"),
@@ -209,7 +209,7 @@ fn describe_blocked(member: &Incarnation, reason: &str) -> String {
     }
 }
 
-fn describe_exit(member: &Incarnation, failures: u32, log: &str) -> String {
+fn describe_exit(member: &Member, failures: u32, log: &str) -> String {
     let times = if failures == 1 {
         String::new()
     } else {
@@ -222,7 +222,7 @@ fn describe_exit(member: &Incarnation, failures: u32, log: &str) -> String {
     }
 }
 
-fn names(members: &[&Incarnation]) -> String {
+fn names(members: &[&Member]) -> String {
     members
         .iter()
         .map(|member| member.name.0.as_str())

@@ -24,9 +24,9 @@ pub fn surplus<'v, 'a>(view: &'v View<'a>) -> Vec<&'v ListedMember<'a>> {
 /// Selects the next voter to remove. In order of preference, that is a voter that is unhealthy, unable to restart on its data,
 /// already drained, closed to clients, due for replacement, in the most crowded zone, on the most crowded node, or the youngest.
 fn next_to_remove<'v, 'a>(view: &View<'a>, voters: &[&'v ListedMember<'a>]) -> Option<&'v ListedMember<'a>> {
-    let members = || voters.iter().filter_map(|entry| entry.incarnation);
+    let members = || voters.iter().filter_map(|entry| entry.member);
     voters.iter().copied().min_by_key(|entry| {
-        let member = entry.incarnation;
+        let member = entry.member;
         (
             entry.is_healthy(view.world),
             member.is_none_or(|member| member.data.risk().is_none()),

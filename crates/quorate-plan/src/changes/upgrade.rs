@@ -19,7 +19,7 @@ use crate::{
     step::Step,
     version::{EtcdVersion, Minor},
     view::{ListedMember, View},
-    world::{Incarnation, Process, Report, SnapshotState, World, elapsed, waited},
+    world::{Member, Process, Report, SnapshotState, World, elapsed, waited},
 };
 
 /// The maximum age of the data snapshot when the first member is updated.
@@ -48,7 +48,7 @@ pub fn refusal(world: &World) -> Option<String> {
 }
 
 /// Returns whether the cluster has to be prepared before the member moves to the minor version of `to`.
-pub fn needs_preparation(world: &World, member: &Incarnation, to: EtcdVersion) -> bool {
+pub fn needs_preparation(world: &World, member: &Member, to: EtcdVersion) -> bool {
     if world.record.cluster_id.is_none() || member.version.minor() == to.minor() {
         return false;
     }
@@ -61,13 +61,13 @@ pub fn needs_preparation(world: &World, member: &Incarnation, to: EtcdVersion) -
         return false;
     }
 
-    let has_begun = world.incarnations.iter().any(|other| other.version.minor() == to.minor());
+    let has_begun = world.members.iter().any(|other| other.version.minor() == to.minor());
     !has_begun
 }
 
 /// Returns what must happen before the member moves to version `to`, or `None` if it can proceed.
 pub fn prepare(view: &View<'_>, entry: &ListedMember<'_>, to: EtcdVersion) -> Option<Decision> {
-    let member = entry.incarnation?;
+    let member = entry.member?;
     if !needs_preparation(view.world, member, to) {
         return None;
     }
@@ -104,7 +104,7 @@ pub fn prepare(view: &View<'_>, entry: &ListedMember<'_>, to: EtcdVersion) -> Op
 /// Finishes a minor version change after the last member is updated. The change is complete when the storage
 /// version matches and no downgrade is enabled.
 pub fn finish(view: &View<'_>) -> Option<Decision> {
-    let members = || view.voters.iter().filter_map(|entry| entry.incarnation);
+    let members = || view.voters.iter().filter_map(|entry| entry.member);
     // While `spec.version` is rejected, the members' current version is the target.
     let desired = configuration::goal(view.world, members().next()?).configuration.version.minor();
     if members().any(|member| member.version.minor() != desired) {
@@ -137,7 +137,7 @@ pub fn finish(view: &View<'_>) -> Option<Decision> {
 }
 
 fn report<'a>(entry: &ListedMember<'a>) -> Option<&'a Report> {
-    entry.incarnation?.report.as_ref()
+    entry.member?.report.as_ref()
 }
 
 /// A minor version change that is being prepared or finished.
@@ -202,7 +202,7 @@ impl MinorChange<'_, '_> {
     /// Returns whether a snapshot is recent enough. A snapshot that predates a member's process may belong to an
     /// earlier change, even to the same version.
     fn is_recent(&self, taken_at: Timestamp) -> bool {
-        let starts = self.view.voters.iter().filter_map(|entry| match entry.incarnation?.process {
+        let starts = self.view.voters.iter().filter_map(|entry| match entry.member?.process {
             Process::Running { since } => Some(since),
             _ => None,
         });
@@ -212,15 +212,15 @@ impl MinorChange<'_, '_> {
     }
 
     /// Prefers a member that already has the desired volume, for its space, and then a follower, which is less busy.
-    fn snapshot_source(&self) -> Option<&Incarnation> {
+    fn snapshot_source(&self) -> Option<&Member> {
         let world = self.view.world;
         let leader = self.view.leader();
 
         let entry = self.view.healthy().min_by_key(|entry| {
-            let is_misplaced = entry.incarnation.is_some_and(|member| outgoing::is_misplaced(world, member));
+            let is_misplaced = entry.member.is_some_and(|member| outgoing::is_misplaced(world, member));
             (is_misplaced, leader == Some(entry.listed.id))
         })?;
-        entry.incarnation
+        entry.member
     }
 
     fn prepare_upgrade(&self, from: Minor, to: Minor) -> Option<Decision> {
@@ -286,7 +286,7 @@ impl MinorChange<'_, '_> {
         let is_snapshot_near = self
             .view
             .world
-            .incarnations
+            .members
             .iter()
             .filter_map(|member| member.options.snapshot_count)
             .all(|count| count <= MAX_PADDING_ENTRIES);

@@ -1,4 +1,4 @@
-//! The released shape of [`crate::Incarnation`], and the facts in the messages of 08effe3.
+//! The released shape of [`crate::Member`], and the facts in the messages of 08effe3.
 
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -11,7 +11,7 @@ use crate::{
 crate::released! {
     /// A member instance on the platform: a name, a data directory or volume, and a process or Pod.
     #[derive(Debug, Clone)]
-    Incarnation for crate::Incarnation;
+    Incarnation for crate::Member;
     same {
         name: MemberName,
         peer_url: String,
@@ -126,17 +126,17 @@ impl Incarnation {
         process: Process,
         data: Data,
     ) -> Self {
-        Self::from(&crate::Incarnation::new(name, template, created, process, data.into()))
+        Self::from(&crate::Member::new(name, template, created, process, data.into()))
     }
 
     /// Returns the member's template.
     pub fn recipe(&self) -> MemberTemplate {
-        crate::Incarnation::from(self).template()
+        crate::Member::from(self).template()
     }
 
     /// Returns when the member was drained, if it is drained.
     pub fn draining_since(&self) -> Option<Timestamp> {
-        crate::Incarnation::from(self).draining_since()
+        crate::Member::from(self).draining_since()
     }
 
     /// Returns the last log lines if the member is crash looping.
@@ -146,17 +146,17 @@ impl Incarnation {
 
     /// Returns the evidence that the member's data is lost or corrupt, if there is any.
     pub fn data_fault(&self) -> Option<String> {
-        crate::Incarnation::from(self).data_loss_evidence()
+        crate::Member::from(self).data_loss_evidence()
     }
 
     /// Returns whether the member was created on a previous cluster's volume.
     pub fn is_adopted(&self) -> bool {
-        crate::Incarnation::from(self).is_adopted()
+        crate::Member::from(self).is_adopted()
     }
 
     /// Returns whether any of `peer_urls` belongs to the member.
     pub fn is_at(&self, peer_urls: &[String]) -> bool {
-        crate::Incarnation::from(self).is_at(peer_urls)
+        crate::Member::from(self).is_at(peer_urls)
     }
 
     /// Returns the member's peer URL for `scheme`, if it listens on that scheme.
@@ -167,11 +167,11 @@ impl Incarnation {
 
     /// Returns whether the process is running.
     pub fn running(&self) -> bool {
-        crate::Incarnation::from(self).running()
+        crate::Member::from(self).running()
     }
 
     /// Returns whether a requested restart is still pending.
     pub fn restart_due(&self, now: Timestamp) -> bool {
-        crate::Incarnation::from(self).restart_due(now)
+        crate::Member::from(self).restart_due(now)
     }
 }

@@ -29,10 +29,10 @@ macro_rules! steps {
         /// Returns the released form of a step, or `None` for a step that was added later.
         pub fn step(step: &crate::Step) -> Option<Step> {
             Some(match step.clone() {
-                crate::Step::Reserve { name, serial, recipe, admission, .. } => {
-                    Step::Reserve { name, serial, recipe: Box::new(recipe.template), admission }
+                crate::Step::Reserve { name, serial, config, admission, .. } => {
+                    Step::Reserve { name, serial, recipe: Box::new(config.template), admission }
                 }
-                crate::Step::Recreate { name, recipe } => Step::Recreate { name, recipe: Box::new(recipe.template) },
+                crate::Step::Recreate { name, config } => Step::Recreate { name, recipe: Box::new(config.template) },
                 $(crate::Step::$Member { name $(, $extra)* } => Step::$Member { name $(, $extra)* },)*
                 $(crate::Step::$Other $({ $($field),* })? $(($value))? => Step::$Other $({ $($field),* })? $(($value))?,)*
                 _ => return None,
@@ -43,10 +43,10 @@ macro_rules! steps {
             fn from(step: &Step) -> Self {
                 match step.clone() {
                     Step::Reserve { name, serial, recipe, admission } => {
-                        let recipe = Box::new(member_config(*recipe));
-                        Self::Reserve { name, serial, recipe, admission, predecessor: None }
+                        let config = Box::new(member_config(*recipe));
+                        Self::Reserve { name, serial, config, admission, predecessor: None }
                     }
-                    Step::Recreate { name, recipe } => Self::Recreate { name, recipe: Box::new(member_config(*recipe)) },
+                    Step::Recreate { name, recipe } => Self::Recreate { name, config: Box::new(member_config(*recipe)) },
                     $(Step::$Member { name $(, $extra)* } => Self::$Member { name $(, $extra)* },)*
                     $(Step::$Other $({ $($field),* })? $(($value))? => Self::$Other $({ $($field),* })? $(($value))?,)*
                 }

@@ -63,10 +63,10 @@ fn a_released_world_carries_the_facts_in_its_old_fields() {
     let current = crate::World::from(&released);
     assert!(current.desired.server_only && current.desired.options == world.desired.options);
     assert!(current.is_imported_ca(&ca) && current.rotation_window() == window);
-    let facts = |member: &crate::Incarnation| (member.server_only, member.supervisor_responded);
+    let facts = |member: &crate::Member| (member.server_only, member.supervisor_responded);
     assert!(
         current
-            .incarnations
+            .members
             .iter()
             .map(facts)
             .eq([(true, true), (false, false), (false, false)])

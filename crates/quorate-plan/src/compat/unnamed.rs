@@ -55,12 +55,12 @@ crate::released! {
     }
     to_released(world) {
         desired: Desired = (&world.desired).into(),
-        incarnations: Vec<Incarnation> = world.incarnations.iter().map(Into::into).collect(),
+        incarnations: Vec<Incarnation> = world.members.iter().map(Into::into).collect(),
         successor: Option<Successor> = world.successor.as_ref().map(Into::into),
     }
     to_current(world) {
         desired: (&world.desired).into(),
-        incarnations: world.incarnations.iter().map(Into::into).collect(),
+        members: world.incarnations.iter().map(Into::into).collect(),
         successor: world.successor.as_ref().map(Into::into),
         configurations: Default::default(),
         lacks_service: false,
@@ -129,9 +129,9 @@ crate::released! {
 }
 
 crate::released! {
-    /// A copy of [`crate::Incarnation`].
+    /// A copy of [`crate::Member`].
     #[derive(Debug, Clone)]
-    Incarnation for crate::Incarnation;
+    Incarnation for crate::Member;
     same {
         name: MemberName,
         peer_url: String,
@@ -216,7 +216,7 @@ impl Desired {
 #[expect(missing_docs, reason = "the current type documents the methods")]
 impl Incarnation {
     forward! {
-        Incarnation:
+        Member:
         template() -> MemberTemplate;
         draining_since() -> Option<Timestamp>;
         data_loss_evidence() -> Option<String>;
@@ -239,4 +239,4 @@ impl Incarnation {
 crate::convert_through!(crate::World: World, super::World);
 crate::convert_through!(crate::Desired: Desired, super::Desired);
 crate::convert_through!(crate::Successor: Successor, super::Successor);
-crate::convert_through!(crate::Incarnation: Incarnation, super::Incarnation);
+crate::convert_through!(crate::Member: Incarnation, super::Incarnation);

@@ -46,7 +46,7 @@ crate::released! {
     to_released(world) {
         desired: Desired = (&world.desired).into(),
         record: Record = record_with_user_cas(&world.record, &world.user_cas, world.desired.version),
-        incarnations: Vec<Incarnation> = world.incarnations.iter().map(Into::into).collect(),
+        incarnations: Vec<Incarnation> = world.members.iter().map(Into::into).collect(),
         successor: Option<Successor> = world.successor.as_ref().map(Into::into),
         policy: Policy = Policy { spread: world.rotation_window(), ..world.policy },
     }
@@ -64,7 +64,7 @@ crate::released! {
         deferral: None,
         is_comparing: false,
         rejected_logins: BTreeSet::new(),
-        incarnations: world.incarnations.iter().map(Into::into).collect(),
+        members: world.incarnations.iter().map(Into::into).collect(),
         successor: world.successor.as_ref().map(Into::into),
         policy: world.policy,
     }

@@ -15,8 +15,7 @@ use crate::{
     transport::Transport,
     version::EtcdVersion,
     world::{
-        Configuration, ConfigurationRecord, Desired, FailureKind, Incarnation, MemberConfig, MemberTemplate,
-        World,
+        Configuration, ConfigurationRecord, Desired, FailureKind, Member, MemberConfig, MemberTemplate, World,
     },
 };
 
@@ -24,9 +23,9 @@ use crate::{
 #[derive(Debug, Clone, Copy)]
 pub enum Subject<'a> {
     /// A member that starts again with its data.
-    Existing(&'a Incarnation),
+    Existing(&'a Member),
     /// A member that joins the cluster, in a repair, a move or a scale-out. It may be reserved already.
-    Joining(Option<&'a Incarnation>),
+    Joining(Option<&'a Member>),
     /// A member that forms a cluster, in a bootstrap, a restore or a recovery.
     Founding,
     /// A member on a volume that has lost its EtcdMember, with the etcd version that wrote the data, if known.
@@ -62,7 +61,7 @@ pub fn choose(world: &World, subject: Subject<'_>) -> Choice {
 }
 
 /// Returns the configuration that an existing member should end up with, even if it has to wait for a trial.
-pub fn goal(world: &World, member: &Incarnation) -> Choice {
+pub fn goal(world: &World, member: &Member) -> Choice {
     if member.has_unknown_template {
         return Choice::other(member.configuration());
     }
@@ -81,7 +80,7 @@ pub fn goal(world: &World, member: &Incarnation) -> Choice {
 }
 
 /// A member that serves keeps what it has. Any other member gets the configuration that has not just failed for it.
-fn during_rejection(world: &World, member: &Incarnation) -> Configuration {
+fn during_rejection(world: &World, member: &Member) -> Configuration {
     if needed_by(world).any(|name| *name == member.name) {
         if has_candidate(world, member) {
             return member.configuration();
@@ -98,11 +97,11 @@ fn during_rejection(world: &World, member: &Incarnation) -> Configuration {
 }
 
 /// Returns the candidate, with the member's own version if the cluster cannot move to the spec's version.
-pub fn candidate_for(world: &World, member: &Incarnation) -> Choice {
+pub fn candidate_for(world: &World, member: &Member) -> Choice {
     Choice::spec(world, world.target_version().unwrap_or(member.version))
 }
 
-fn for_existing(world: &World, member: &Incarnation) -> Choice {
+fn for_existing(world: &World, member: &Member) -> Choice {
     // A running member has a trial of its own before it stops, and the edit may be the fix for a failing member.
     let can_wait_for_trial = !member.running() && !is_suspect(member);
     if can_wait_for_trial && edit(world) == Edit::Untried {
@@ -112,7 +111,7 @@ fn for_existing(world: &World, member: &Incarnation) -> Choice {
     goal(world, member)
 }
 
-fn must_return(world: &World, member: &Incarnation) -> bool {
+fn must_return(world: &World, member: &Member) -> bool {
     let has_caused_rejection = last_failure(world)
         .is_some_and(|failure| failure.member == member.name && failure.kind != FailureKind::Trial);
     is_suspect(member) || is_shut_off(member) || (has_caused_rejection && !is_open(member))
@@ -124,7 +123,7 @@ fn is_needed_by_new_member(world: &World) -> bool {
 }
 
 /// A new member gets the lowest version in the cluster, because versions change only through a rolling upgrade.
-fn for_joining(world: &World, reserved: Option<&Incarnation>) -> Choice {
+fn for_joining(world: &World, reserved: Option<&Member>) -> Choice {
     let lowest = world
         .others(reserved)
         .min_by_key(|member| (member.version, !is_open(member), member.created));
@@ -145,7 +144,7 @@ fn for_joining(world: &World, reserved: Option<&Incarnation>) -> Choice {
     }
 }
 
-fn may_join_with_candidate(world: &World, reserved: Option<&Incarnation>) -> bool {
+fn may_join_with_candidate(world: &World, reserved: Option<&Member>) -> bool {
     match edit(world) {
         Edit::Unchanged | Edit::Proven => true,
         Edit::Unfit | Edit::Untried => false,
@@ -161,7 +160,7 @@ fn may_join_with_candidate(world: &World, reserved: Option<&Incarnation>) -> boo
 pub fn is_retry_on_new_volume(world: &World) -> bool {
     edit(world) != Edit::Unfit
         && last_failure(world).is_some_and(|failure| failure.kind == FailureKind::Placement)
-        && world.incarnations.iter().any(|member| member.replace_requested)
+        && world.members.iter().any(|member| member.replace_requested)
 }
 
 /// Restored data may need the spec's version or its memory limit, so the candidate comes first unless it is rejected.
@@ -201,7 +200,7 @@ fn for_adopted(world: &World, version: Option<EtcdVersion>) -> Choice {
 }
 
 /// Returns whether a reserved member may join with the configuration that it has.
-pub fn is_usable_reservation(world: &World, member: &Incarnation) -> bool {
+pub fn is_usable_reservation(world: &World, member: &Member) -> bool {
     let choice = choose(world, Subject::Joining(Some(member)));
 
     // A Pod from an outdated template is not reused, because the edit may be the fix for its failure to get ready.
@@ -215,7 +214,7 @@ pub fn is_usable_reservation(world: &World, member: &Incarnation) -> bool {
 }
 
 /// Returns whether the first member of restored data would get another configuration now.
-pub fn is_outdated_founder(world: &World, member: &Incarnation) -> bool {
+pub fn is_outdated_founder(world: &World, member: &Member) -> bool {
     let chosen = choose(world, Subject::Founding).configuration;
     member.version != chosen.version || !have_same_settings(&member.configuration(), &chosen)
 }
@@ -231,7 +230,7 @@ pub fn build(
 
     // The reconciler has checked `serverOnly` against the spec's version and the members' versions, and no other.
     let is_checked =
-        version == world.desired.version || world.incarnations.iter().any(|member| member.version == version);
+        version == world.desired.version || world.members.iter().any(|member| member.version == version);
     let server_only = server_only && (is_checked || anonymous_access(version).is_none());
 
     MemberConfig { template: MemberTemplate::new(version, options, transport, server_only), pod }
@@ -259,7 +258,7 @@ pub fn for_restore(world: &World, transport: Transport) -> Vec<MemberConfig> {
 
 /// Returns what the member `name` gets on an adopted volume. `serverOnly` stays off, as for restored data.
 pub fn for_volume(world: &World, name: &MemberName, transport: Transport) -> MemberConfig {
-    let member = world.incarnations.iter().find(|member| member.name == *name);
+    let member = world.members.iter().find(|member| member.name == *name);
     let version = member.map(|member| member.version);
     let mut configuration = choose(world, Subject::Adopted(version)).configuration;
 
@@ -269,7 +268,7 @@ pub fn for_volume(world: &World, name: &MemberName, transport: Transport) -> Mem
     build(world, configuration, transport, false)
 }
 
-/// Returns what a platform reports for a member with an [unknown template](Incarnation::has_unknown_template).
+/// Returns what a platform reports for a member with an [unknown template](Member::has_unknown_template).
 pub fn assumed(desired: &Desired, record: &ConfigurationRecord, transport: Transport) -> MemberTemplate {
     let (version, options) = match &record.known_good {
         Some(known_good) => (known_good.version, &known_good.options),
@@ -279,7 +278,7 @@ pub fn assumed(desired: &Desired, record: &ConfigurationRecord, transport: Trans
 }
 
 /// Returns what an existing member is recreated from if it gets `configuration` now.
-pub fn for_restart(world: &World, member: &Incarnation, mut configuration: Configuration) -> MemberConfig {
+pub fn for_restart(world: &World, member: &Member, mut configuration: Configuration) -> MemberConfig {
     // Members that are only reserved count too, because they start with the options that they were created with.
     let others = world.others(Some(member)).map(|other| &other.options);
     if configuration.options != member.options {

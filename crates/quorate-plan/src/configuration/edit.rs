@@ -7,7 +7,7 @@ use super::{
 use crate::{
     name::MemberName,
     options::EtcdOptions,
-    world::{Candidate, CandidateFailure, Configuration, Drift, Incarnation, World},
+    world::{Candidate, CandidateFailure, Configuration, Drift, Member, World},
 };
 
 /// How far the spec's configuration is trusted.
@@ -83,13 +83,13 @@ pub fn known_good(world: &World) -> Option<Configuration> {
     }
 
     best_proven_member(world)
-        .map(Incarnation::configuration)
+        .map(Member::configuration)
         .or_else(|| recorded.cloned())
 }
 
 /// Returns the member whose configuration is the most likely to work. During a rolling update, that is a member which
 /// the update has not reached.
-pub fn best_proven_member(world: &World) -> Option<&Incarnation> {
+pub fn best_proven_member(world: &World) -> Option<&Member> {
     let has_formed = world.record.cluster_id.is_some();
     if !has_formed {
         return None;
@@ -108,9 +108,9 @@ pub fn best_proven_member(world: &World) -> Option<&Incarnation> {
 }
 
 /// Returns the admitted members whose configuration is known.
-pub fn admitted(world: &World) -> impl Iterator<Item = &Incarnation> {
+pub fn admitted(world: &World) -> impl Iterator<Item = &Member> {
     world
-        .incarnations
+        .members
         .iter()
         .filter(|member| member.admission.is_some() && !member.has_unknown_template)
 }
@@ -132,7 +132,7 @@ pub fn needed_by(world: &World) -> impl Iterator<Item = &MemberName> {
 }
 
 /// Returns whether a member has received the edit. Its version or its timing may still be held back.
-pub fn has_candidate(world: &World, member: &Incarnation) -> bool {
+pub fn has_candidate(world: &World, member: &Member) -> bool {
     let Some(known_good) = known_good(world) else {
         return false;
     };
@@ -149,7 +149,7 @@ pub fn has_candidate(world: &World, member: &Incarnation) -> bool {
 }
 
 /// Returns whether a member has received the edit, and has yet to show whether it works.
-pub fn is_testing_candidate(world: &World, member: &Incarnation) -> bool {
+pub fn is_testing_candidate(world: &World, member: &Member) -> bool {
     has_candidate(world, member)
         && !is_open(member)
         && !is_waiting_for_administrator(member)
@@ -157,7 +157,7 @@ pub fn is_testing_candidate(world: &World, member: &Incarnation) -> bool {
 }
 
 /// Returns whether a member has exactly the spec's configuration.
-pub fn matches_spec(world: &World, member: &Incarnation) -> bool {
+pub fn matches_spec(world: &World, member: &Member) -> bool {
     member.configuration() == candidate(world) && !member.drift.as_ref().is_some_and(Drift::is_from_spec)
 }
 

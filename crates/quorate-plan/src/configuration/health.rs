@@ -6,7 +6,7 @@ use jiff::Timestamp;
 
 use crate::{
     quorum::quorum,
-    world::{Blocker, DriftCause, Incarnation, Process, World, elapsed},
+    world::{Blocker, DriftCause, Member, Process, World, elapsed},
 };
 
 /// How long a platform may fail to start a member, for example to schedule its Pod or to find its image.
@@ -18,21 +18,21 @@ const SLOW_START_TIMEOUT: Duration = Duration::from_secs(600);
 const OUTAGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns whether a member serves, and nothing in its Pod keeps clients away.
-pub fn is_open(member: &Incarnation) -> bool {
+pub fn is_open(member: &Member) -> bool {
     is_etcd_ready(member) && member.closed.is_none()
 }
 
 /// Returns whether etcd is healthy, but something else in its Pod keeps clients away.
-pub fn is_shut_off(member: &Incarnation) -> bool {
+pub fn is_shut_off(member: &Member) -> bool {
     is_etcd_ready(member) && member.closed.is_some() && !member.awaits_probe
 }
 
-fn is_etcd_ready(member: &Incarnation) -> bool {
+fn is_etcd_ready(member: &Member) -> bool {
     member.running() && member.report.as_ref().is_some_and(|report| report.ready)
 }
 
 /// Returns whether a member is down in a way that its configuration could cause.
-pub fn is_suspect(member: &Incarnation) -> bool {
+pub fn is_suspect(member: &Member) -> bool {
     match member.process {
         Process::Exited { .. } => member.crash_loop_log().is_some(),
         Process::Blocked { .. } => {
@@ -43,13 +43,13 @@ pub fn is_suspect(member: &Incarnation) -> bool {
 }
 
 /// Returns whether a member would stay down with any configuration.
-pub fn is_waiting_for_administrator(member: &Incarnation) -> bool {
+pub fn is_waiting_for_administrator(member: &Member) -> bool {
     let lacks_its_volume = member.data.started && member.blocker == Some(Blocker::Volume);
     lacks_its_volume || matches!(member.blocker, Some(Blocker::Manual | Blocker::Stopped))
 }
 
 /// Returns whether a member has had its time to start with its configuration, and has not come to serve.
-pub fn has_failed(world: &World, member: &Incarnation, now: Timestamp) -> bool {
+pub fn has_failed(world: &World, member: &Member, now: Timestamp) -> bool {
     // Such a Pod shows the state of the member's previous configuration.
     let has_stale_pod = member
         .drift
@@ -67,7 +67,7 @@ pub fn has_failed(world: &World, member: &Incarnation, now: Timestamp) -> bool {
     }
 }
 
-fn start_timeout(world: &World, member: &Incarnation) -> Duration {
+fn start_timeout(world: &World, member: &Member) -> Duration {
     if !member.supervised {
         return Duration::ZERO;
     }
@@ -81,23 +81,23 @@ fn start_timeout(world: &World, member: &Incarnation) -> Duration {
 
 /// An edit may select nodes that an autoscaler has yet to add. The wait lasts only while other members serve the clients,
 /// and until the edit has been judged.
-fn can_wait_for_node(world: &World, member: &Incarnation) -> bool {
-    let is_in_cluster = world.incarnations.iter().any(|other| other.name == member.name);
+fn can_wait_for_node(world: &World, member: &Member) -> bool {
+    let is_in_cluster = world.members.iter().any(|other| other.name == member.name);
     let is_judged = world
         .configurations
         .candidate
         .as_ref()
         .is_some_and(|candidate| !candidate.has_passed_trial);
 
-    is_in_cluster && !is_judged && world.incarnations.iter().any(is_open)
+    is_in_cluster && !is_judged && world.members.iter().any(is_open)
 }
 
-fn never_becomes_ready(world: &World, member: &Incarnation, started: Timestamp, now: Timestamp) -> bool {
+fn never_becomes_ready(world: &World, member: &Member, started: Timestamp, now: Timestamp) -> bool {
     if is_open(member) {
         return false;
     }
 
-    let timeout = if world.incarnations.iter().any(is_open) {
+    let timeout = if world.members.iter().any(is_open) {
         SLOW_START_TIMEOUT
     } else if is_shut_off(member) {
         OUTAGE_TIMEOUT
@@ -117,8 +117,8 @@ fn never_becomes_ready(world: &World, member: &Incarnation, started: Timestamp, 
 
 /// Returns whether enough members for a quorum have run for longer than a large database takes to load.
 fn could_have_quorum(world: &World, now: Timestamp) -> bool {
-    let admitted = || world.incarnations.iter().filter(|member| member.admission.is_some());
-    let has_run_long = |member: &&Incarnation| match member.process {
+    let admitted = || world.members.iter().filter(|member| member.admission.is_some());
+    let has_run_long = |member: &&Member| match member.process {
         Process::Running { since } => {
             world.silence(member).is_none() && elapsed(since, now) >= SLOW_START_TIMEOUT
         }

@@ -6,7 +6,7 @@
 use super::health::is_open;
 use crate::{
     version::{self, EtcdVersion, Minor},
-    world::{Incarnation, Report, World},
+    world::{Member, Report, World},
 };
 
 /// Returns the highest cluster version that a member reports. The storage version follows the cluster version, and is
@@ -24,7 +24,7 @@ pub fn is_too_old(world: &World, version: EtcdVersion) -> bool {
     };
 
     // A custom image may never have matched the configured version.
-    version.minor() < reported && world.incarnations.iter().any(|member| member.version.minor() == reported)
+    version.minor() < reported && world.members.iter().any(|member| member.version.minor() == reported)
 }
 
 /// Returns whether the cluster is still, or already, at the minor version of `version`, so that a member can start with
@@ -35,7 +35,7 @@ pub fn is_cluster_at(world: &World, version: EtcdVersion) -> bool {
 }
 
 /// Returns whether a member can go back to the version `to`.
-pub fn can_return(world: &World, member: &Incarnation, to: EtcdVersion) -> bool {
+pub fn can_return(world: &World, member: &Member, to: EtcdVersion) -> bool {
     if member.version.minor() == to.minor() {
         return true;
     }
@@ -46,7 +46,7 @@ pub fn can_return(world: &World, member: &Incarnation, to: EtcdVersion) -> bool 
     // During a downgrade, the cluster version is lowered first, and the members that it has not reached keep serving.
     let is_undoing_downgrade = member.version < to
         && world
-            .incarnations
+            .members
             .iter()
             .any(|other| other.version.minor() == to.minor() && is_open(other));
     is_undoing_downgrade || is_cluster_at(world, to)
@@ -54,7 +54,7 @@ pub fn can_return(world: &World, member: &Incarnation, to: EtcdVersion) -> bool 
 
 fn reports(world: &World) -> impl Iterator<Item = &Report> {
     world
-        .incarnations
+        .members
         .iter()
         .filter_map(|member| member.report.as_ref())
         .filter(|report| world.record.cluster_id == Some(report.cluster_id))

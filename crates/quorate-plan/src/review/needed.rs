@@ -14,9 +14,7 @@ use crate::{
     evidence,
     name::MemberName,
     space,
-    world::{
-        Blocker, Candidate, CandidateFailure, Incarnation, Membership, Process, TrialError, World, waited,
-    },
+    world::{Blocker, Candidate, CandidateFailure, Member, Membership, Process, TrialError, World, waited},
 };
 
 /// After this many exits in a row, a member leaves a configuration that has served for one that has been rejected. With
@@ -75,8 +73,8 @@ pub(super) fn review(world: &World, failure: &CandidateFailure, now: Timestamp) 
     }
 
     let is_complete = world.successor.is_none()
-        && world.incarnations.len() >= world.desired_size()
-        && world.incarnations.iter().all(is_open);
+        && world.members.len() >= world.desired_size()
+        && world.members.iter().all(is_open);
     if !is_complete {
         needed_by.append(&mut discarded);
     }
@@ -90,18 +88,18 @@ pub(super) fn review(world: &World, failure: &CandidateFailure, now: Timestamp) 
 
 /// Outside Kubernetes, a start that is blocked fails without any wait. So does a learner whose time is up, and recreating it
 /// in every pass would keep it from being replaced.
-fn fails_at_once(world: &World, member: &Incarnation, now: Timestamp) -> bool {
+fn fails_at_once(world: &World, member: &Member, now: Timestamp) -> bool {
     let is_blocked = !member.supervised && matches!(member.process, Process::Blocked { .. });
     is_blocked || learner_failure(world, member, now).is_some()
 }
 
 /// Returns whether a member was reserved for an earlier edit. Its failure says nothing about the known-good configuration.
-fn is_reserved_for_other_edit(world: &World, member: &Incarnation) -> bool {
+fn is_reserved_for_other_edit(world: &World, member: &Member) -> bool {
     member.admission.is_none() && known_good(world).is_some_and(|known_good| known_good.pod != member.pod)
 }
 
 /// Returns whether etcd has confirmed that a member is no longer in the cluster.
-fn is_removed(world: &World, member: &Incarnation) -> bool {
+fn is_removed(world: &World, member: &Member) -> bool {
     let Membership::Known(list) = &world.membership else {
         return false;
     };
@@ -110,12 +108,12 @@ fn is_removed(world: &World, member: &Incarnation) -> bool {
     is_admitted(world, member) && !is_listed
 }
 
-fn is_admitted(world: &World, member: &Incarnation) -> bool {
+fn is_admitted(world: &World, member: &Member) -> bool {
     admitted(world).any(|other| other.name == member.name)
 }
 
 /// Returns whether a member has failed without the candidate, and its configuration may be the cause.
-fn may_need_candidate(world: &World, member: &Incarnation, now: Timestamp) -> bool {
+fn may_need_candidate(world: &World, member: &Member, now: Timestamp) -> bool {
     if learner_failure(world, member, now).is_some() {
         return true;
     }
@@ -135,7 +133,7 @@ fn may_need_candidate(world: &World, member: &Incarnation, now: Timestamp) -> bo
 }
 
 /// No configuration repairs these faults, and recreating the member would erase the evidence that its repair needs.
-fn has_own_fault(member: &Incarnation) -> bool {
+fn has_own_fault(member: &Member) -> bool {
     member.data_loss_evidence().is_some()
         || member.data.risk().is_some()
         || member.replace_requested

@@ -16,7 +16,7 @@ use crate::{
     quorum::quorum,
     step::Step,
     tls_migration,
-    world::{BackupReach, Incarnation, Process, World, elapsed},
+    world::{BackupReach, Member, Process, World, elapsed},
 };
 
 /// Handles leftover volumes and the members that adopted them. Returns `None` if there are neither.
@@ -57,17 +57,17 @@ pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
     Some(Decision::act(bootstrap(), steps, reason))
 }
 
-fn adopted_members(world: &World) -> Vec<&Incarnation> {
-    world.incarnations.iter().filter(|member| member.is_adopted()).collect()
+fn adopted_members(world: &World) -> Vec<&Member> {
+    world.members.iter().filter(|member| member.is_adopted()).collect()
 }
 
-fn is_ready(member: &Incarnation) -> bool {
+fn is_ready(member: &Member) -> bool {
     member.report.as_ref().is_some_and(|report| report.ready)
 }
 
 fn wait_for_deletion(world: &World) -> Option<Decision> {
     let volumes = &world.desired.former.vanishing_volumes;
-    if volumes.is_empty() || !world.incarnations.is_empty() {
+    if volumes.is_empty() || !world.members.is_empty() {
         return None;
     }
 
@@ -79,7 +79,7 @@ fn wait_for_deletion(world: &World) -> Option<Decision> {
     Some(Decision::wait(WaitingOn::Member, bootstrap(), reason))
 }
 
-fn wait_for_quorum(adopted_members: &[&Incarnation]) -> Decision {
+fn wait_for_quorum(adopted_members: &[&Member]) -> Decision {
     let ready = adopted_members.iter().filter(|member| is_ready(member)).count();
     let obstacle = adopted_members.iter().find_map(|member| start::obstacle(member));
     let detail = obstacle.map(|reason| format!("; {reason}")).unwrap_or_default();
@@ -98,7 +98,7 @@ pub fn refusal(world: &World, now: Timestamp) -> Option<String> {
     }
 
     let has_orphans = !world.orphaned_volumes.is_empty();
-    let may_adopt = world.desired.adopt && world.incarnations.iter().all(Incarnation::is_adopted);
+    let may_adopt = world.desired.adopt && world.members.iter().all(Member::is_adopted);
     if has_orphans && !may_adopt {
         return Some(describe_unadopted(world));
     }
@@ -189,7 +189,7 @@ fn delete_command(world: &World) -> String {
 fn describe_unadopted(world: &World) -> String {
     let left = names(world.orphaned_volumes.iter());
     if world.desired.adopt {
-        let new_members = world.incarnations.iter().filter(|member| !member.is_adopted());
+        let new_members = world.members.iter().filter(|member| !member.is_adopted());
         let new = names(new_members.map(|member| &member.name));
         return format!(
             "new members ({new}) were created before the volumes of a previous cluster with this name were \
@@ -214,7 +214,7 @@ fn names<'n>(members: impl Iterator<Item = &'n MemberName>) -> String {
 fn adopt(world: &World) -> Decision {
     let volumes = &world.orphaned_volumes;
     let is_sole_volume =
-        volumes.len() == 1 && world.incarnations.iter().all(|member| volumes.contains(&member.name));
+        volumes.len() == 1 && world.members.iter().all(|member| volumes.contains(&member.name));
 
     let steps = volumes
         .iter()
@@ -229,7 +229,7 @@ fn adopt(world: &World) -> Decision {
 }
 
 /// Returns the cluster ID if a quorum of the members is ready and all reports agree on the ID.
-fn common_cluster_id(adopted_members: &[&Incarnation]) -> Option<ClusterId> {
+fn common_cluster_id(adopted_members: &[&Member]) -> Option<ClusterId> {
     let reports: Vec<_> = adopted_members.iter().filter_map(|member| member.report.as_ref()).collect();
     let serving = reports.iter().filter(|report| report.ready).count();
     let voters = adopted_members.iter().filter(|member| may_vote(member)).count();
@@ -243,7 +243,7 @@ fn common_cluster_id(adopted_members: &[&Incarnation]) -> Option<ClusterId> {
 }
 
 /// A cluster that was deleted while it grew has also left the volumes of members that never became voters.
-fn may_vote(member: &Incarnation) -> bool {
+fn may_vote(member: &Member) -> bool {
     let is_learner = member.report.as_ref().is_some_and(|report| report.learner);
     !is_learner && !member.data.is_absent()
 }

@@ -21,7 +21,7 @@ use crate::{
     probe_errors::OPERATOR,
     step::Step,
     view::{ListedMember, View},
-    world::{Incarnation, Process, World},
+    world::{Member, Process, World},
 };
 
 /// The role that marks a revocation in progress. It cannot collide with a user's role, because no user name
@@ -93,11 +93,11 @@ pub fn close_watches(view: &View<'_>) -> Option<Decision> {
 fn next_to_restart<'v>(
     view: &'v View<'v>,
     revoked_at: Timestamp,
-) -> Option<(&'v ListedMember<'v>, &'v Incarnation)> {
+) -> Option<(&'v ListedMember<'v>, &'v Member)> {
     let leader = view.leader();
     view.voters
         .iter()
-        .filter_map(|entry| Some((entry, entry.incarnation?)))
+        .filter_map(|entry| Some((entry, entry.member?)))
         .filter(|(_, member)| matches!(member.process, Process::Running { since } if since <= revoked_at))
         .min_by_key(|(entry, member)| (!entry.is_drained(), leader == Some(entry.listed.id), member.created))
 }

@@ -21,7 +21,7 @@ use crate::{
     transport::{Listen, Side},
     trust::obstacle,
     view::View,
-    world::{Incarnation, World, waited},
+    world::{Member, World, waited},
 };
 
 /// Creates the CAs that the initial members need, or waits until their certificates are available.
@@ -272,14 +272,14 @@ fn pending_holder(view: &View<'_>, side: Side, change: &CaChange) -> Option<Stri
 }
 
 /// Returns the listed members that have a TLS listener on `side`.
-fn tls_members<'v>(view: &'v View<'_>, side: Side) -> impl Iterator<Item = &'v Incarnation> {
+fn tls_members<'v>(view: &'v View<'_>, side: Side) -> impl Iterator<Item = &'v Member> {
     view.listed_members()
-        .filter_map(|entry| entry.incarnation)
+        .filter_map(|entry| entry.member)
         .filter(move |member| member.transport.get(side).listen != Listen::Plain)
 }
 
 /// Returns whether the member was started with all CAs that it should trust.
-fn trusts_all(world: &World, member: &Incarnation, side: Side, certificates: &Certificates) -> bool {
+fn trusts_all(world: &World, member: &Member, side: Side, certificates: &Certificates) -> bool {
     template::drift(world, member).is_none()
         && member.transport.get(side).trust.is_superset(&certificates.trusted())
 }

@@ -23,7 +23,7 @@ use crate::{
     step::Step,
     timing, tls_migration,
     transport::Side,
-    world::{Admission, ClusterState, Failure, Incarnation, Peer, Process, World, elapsed},
+    world::{Admission, ClusterState, Failure, Member, Peer, Process, World, elapsed},
 };
 
 /// The retry interval while the members are unreachable, which an administrator has to fix.
@@ -36,7 +36,7 @@ pub fn wait_for_record(world: &World, _: Timestamp) -> Option<Decision> {
         return None;
     }
 
-    let member = world.incarnations.first()?;
+    let member = world.members.first()?;
     Some(wait(
         WaitingOn::Administrator,
         format!(
@@ -53,10 +53,10 @@ pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
 }
 
 fn next(world: &World, now: Timestamp) -> Decision {
-    let Some(admission) = world.incarnations.iter().find_map(|member| member.admission.as_ref()) else {
+    let Some(admission) = world.members.iter().find_map(|member| member.admission.as_ref()) else {
         return prepare(world);
     };
-    if let Some(member) = world.incarnations.iter().find(|member| has_joined(member)) {
+    if let Some(member) = world.members.iter().find(|member| has_joined(member)) {
         return record_lost(member, "joined");
     }
 
@@ -67,7 +67,7 @@ fn next(world: &World, now: Timestamp) -> Decision {
     }
 
     // Clients are admitted only after the cluster ID has been recorded.
-    if let Some(member) = world.incarnations.iter().find(|member| member.returned.is_some()) {
+    if let Some(member) = world.members.iter().find(|member| member.returned.is_some()) {
         return record_lost(member, "served clients of");
     }
 
@@ -78,7 +78,7 @@ fn next(world: &World, now: Timestamp) -> Decision {
     if let Some(reason) = failure_reason(world, admission) {
         return discard_all(world, format!("the bootstrap failed: {reason}; starting over with new members"));
     }
-    for member in &world.incarnations {
+    for member in &world.members {
         if let Some(evidence) = member.misplaced.clone().or_else(|| member.data_loss_evidence()) {
             let cause = format!("the bootstrap failed: {}: {evidence}", member.name);
             return start_over(world, member, Failure::Data, &cause, now);
@@ -92,7 +92,7 @@ fn next(world: &World, now: Timestamp) -> Decision {
         return decision;
     }
 
-    let members: Vec<_> = world.incarnations.iter().collect();
+    let members: Vec<_> = world.members.iter().collect();
     match start::decide(world, &members, now) {
         Some(Decision::Act { steps, reason, .. }) => act(steps, reason),
         Some(Decision::Wait { .. } | Decision::Settled) | None => wait_to_form(world, now),
@@ -102,7 +102,7 @@ fn next(world: &World, now: Timestamp) -> Decision {
 /// Reserves the initial members, and then admits all of them. Called while no member has been admitted.
 fn prepare(world: &World) -> Decision {
     let desired = initial_size(world);
-    let reserved = &world.incarnations;
+    let reserved = &world.members;
     if let Some(reason) = reserved.iter().find_map(|member| difference_from_spec(world, member)) {
         return discard_all(world, reason);
     }
@@ -135,7 +135,7 @@ fn prepare(world: &World) -> Decision {
     let admission = Admission {
         state: ClusterState::New,
         initial_cluster: reserved.iter().map(peer).collect(),
-        token: token(world, world.incarnations.first().map(|member| &member.name)),
+        token: token(world, world.members.first().map(|member| &member.name)),
         id: None,
     };
     let steps = reserved
@@ -154,7 +154,7 @@ fn reserve_missing(world: &World, admission: &Admission) -> Option<Decision> {
         .iter()
         .filter(|peer| find(world, &peer.name).is_none())
         .count();
-    if absent == 0 || !world.incarnations.iter().all(|member| is_pristine(world, member)) {
+    if absent == 0 || !world.members.iter().all(|member| is_pristine(world, member)) {
         return None;
     }
 
@@ -171,7 +171,7 @@ fn reserve_missing(world: &World, admission: &Admission) -> Option<Decision> {
 }
 
 /// Returns whether a member has never run, and still matches the spec.
-fn is_pristine(world: &World, member: &Incarnation) -> bool {
+fn is_pristine(world: &World, member: &Member) -> bool {
     !member.data.started && member.data.is_absent() && difference_from_spec(world, member).is_none()
 }
 
@@ -181,7 +181,7 @@ fn is_initial_member(admission: &Admission, name: &MemberName) -> bool {
 
 /// Describes how a member's version or TLS mode differs from the spec. Before the cluster has formed, such a
 /// change restarts the bootstrap instead of updating members.
-fn difference_from_spec(world: &World, member: &Incarnation) -> Option<String> {
+fn difference_from_spec(world: &World, member: &Member) -> Option<String> {
     let version = world.desired.version;
     if member.version != version {
         return Some(format!(
@@ -208,7 +208,7 @@ fn difference_from_spec(world: &World, member: &Incarnation) -> Option<String> {
 }
 
 /// Returns the member's entry in `--initial-cluster`.
-fn peer(member: &Incarnation) -> Peer {
+fn peer(member: &Member) -> Peer {
     Peer { name: member.name.0.clone(), url: member.peer_url.clone() }
 }
 
@@ -218,17 +218,11 @@ fn failure_reason(world: &World, admission: &Admission) -> Option<String> {
         return Some(format!("{} no longer exists", missing.name));
     }
 
-    world.incarnations.iter().find_map(|member| difference_from_spec(world, member))
+    world.members.iter().find_map(|member| difference_from_spec(world, member))
 }
 
 /// Gives up an attempt that `member` has made fail, unless the previous attempt has failed too.
-fn start_over(
-    world: &World,
-    member: &Incarnation,
-    failure: Failure,
-    cause: &str,
-    now: Timestamp,
-) -> Decision {
+fn start_over(world: &World, member: &Member, failure: Failure, cause: &str, now: Timestamp) -> Decision {
     match retries::hold(world, member, failure, now) {
         Some(hold) => wait(WaitingOn::Backoff, format!("{cause}; {hold}")),
         None => {
@@ -237,14 +231,14 @@ fn start_over(
     }
 }
 
-fn find<'a>(world: &'a World, name: &str) -> Option<&'a Incarnation> {
-    world.incarnations.iter().find(|member| member.name.0 == name)
+fn find<'a>(world: &'a World, name: &str) -> Option<&'a Member> {
+    world.members.iter().find(|member| member.name.0 == name)
 }
 
 /// Admits the remaining members of the attempt, and discards reserved members that are not part of it.
 fn admit_rest(world: &World, admission: &Admission) -> Option<Decision> {
     let mut steps = Vec::new();
-    for member in world.incarnations.iter().filter(|member| member.admission.is_none()) {
+    for member in world.members.iter().filter(|member| member.admission.is_none()) {
         let name = member.name.clone();
         if is_initial_member(admission, &name) {
             steps.push(Step::Admit { name, admission: admission.clone() });
@@ -261,7 +255,7 @@ fn admit_rest(world: &World, admission: &Admission) -> Option<Decision> {
 
 /// Waits for the record to be restored. Without it, a cluster with data is indistinguishable from a failed
 /// attempt, so no member is discarded.
-fn record_lost(member: &Incarnation, action: &str) -> Decision {
+fn record_lost(member: &Member, action: &str) -> Decision {
     wait(
         WaitingOn::Administrator,
         format!(
@@ -273,7 +267,7 @@ fn record_lost(member: &Incarnation, action: &str) -> Decision {
 }
 
 /// Returns whether the member joined an existing cluster. Initial members never have the state `existing`.
-fn has_joined(member: &Incarnation) -> bool {
+fn has_joined(member: &Member) -> bool {
     member
         .admission
         .as_ref()
@@ -282,9 +276,9 @@ fn has_joined(member: &Incarnation) -> bool {
 
 /// Returns the cluster ID if every member is ready and all of them report the same ID.
 fn formed_cluster_id(world: &World) -> Option<ClusterId> {
-    let cluster_id = world.incarnations.first()?.report.as_ref()?.cluster_id;
+    let cluster_id = world.members.first()?.report.as_ref()?.cluster_id;
 
-    for member in &world.incarnations {
+    for member in &world.members {
         let report = member.report.as_ref()?;
         // The data must be present too, because from here on an empty data directory always means data loss.
         if !report.ready || report.cluster_id != cluster_id || !member.data.is_present() {
@@ -300,9 +294,9 @@ fn wait_to_form(world: &World, now: Timestamp) -> Decision {
         return decision;
     }
 
-    let obstacle = world.incarnations.iter().find_map(start::obstacle);
+    let obstacle = world.members.iter().find_map(start::obstacle);
     let desired = initial_size(world);
-    if desired < world.incarnations.len()
+    if desired < world.members.len()
         && let Some(reason) = &obstacle
     {
         return discard_all(
@@ -312,14 +306,14 @@ fn wait_to_form(world: &World, now: Timestamp) -> Decision {
     }
 
     let ready = world
-        .incarnations
+        .members
         .iter()
         .filter(|member| member.report.as_ref().is_some_and(|report| report.ready))
         .count();
     let detail = obstacle.map(|reason| format!("; {reason}")).unwrap_or_default();
     wait(
         WaitingOn::Quorum,
-        format!("the cluster is forming: {ready} of {} members are ready{detail}", world.incarnations.len()),
+        format!("the cluster is forming: {ready} of {} members are ready{detail}", world.members.len()),
     )
 }
 
@@ -329,13 +323,13 @@ fn handle_timeout(world: &World, now: Timestamp) -> Option<Decision> {
     if world.desired.restores {
         return None;
     }
-    if world.incarnations.iter().any(|member| member.data.is_unreadable()) {
+    if world.members.iter().any(|member| member.data.is_unreadable()) {
         return None;
     }
 
     // The timeout counts from the last start, so a member that its environment keeps from starting does not
     // fail the attempt.
-    let elections = timing::elections(world.incarnations.iter().map(|member| &member.options));
+    let elections = timing::elections(world.members.iter().map(|member| &member.options));
     let limit = world.policy.bootstrap.max(elections);
     if elapsed(all_running_since(world)?, now) < limit {
         return None;
@@ -350,7 +344,7 @@ fn handle_timeout(world: &World, now: Timestamp) -> Option<Decision> {
         });
     }
 
-    let first = world.incarnations.first()?;
+    let first = world.members.first()?;
     let seconds = limit.as_secs();
     let cause = format!(
         "the cluster did not form within {seconds} s: NetworkPolicies, firewalls and any service mesh must \
@@ -363,7 +357,7 @@ fn handle_timeout(world: &World, now: Timestamp) -> Option<Decision> {
 /// Returns when the last member started, or `None` if any member is not running.
 fn all_running_since(world: &World) -> Option<Timestamp> {
     let mut last_start = None;
-    for member in &world.incarnations {
+    for member in &world.members {
         let Process::Running { since } = member.process else {
             return None;
         };
@@ -377,11 +371,11 @@ fn all_running_since(world: &World) -> Option<Timestamp> {
 /// failed. The members may be healthy behind a network that blocks the operator, and then every further
 /// attempt would end the same way.
 fn unreachable_reason(world: &World) -> Option<String> {
-    if world.incarnations.iter().any(|member| is_known_to_fail(world, member)) {
+    if world.members.iter().any(|member| is_known_to_fail(world, member)) {
         return None;
     }
 
-    let unresponsive = world.incarnations.iter().filter(|member| member.report.is_none());
+    let unresponsive = world.members.iter().filter(|member| member.report.is_none());
     let names: Vec<_> = unresponsive.map(|member| member.name.0.as_str()).collect();
     let reason = world.silent.values().find_map(|silence| match silence {
         ProbeError::Unheard(reason) => Some(format!(" ({reason})")),
@@ -396,7 +390,7 @@ fn unreachable_reason(world: &World) -> Option<String> {
     ))
 }
 
-fn is_known_to_fail(world: &World, member: &Incarnation) -> bool {
+fn is_known_to_fail(world: &World, member: &Member) -> bool {
     !member.supervised
         || member.report.as_ref().is_some_and(|report| !report.ready)
         || world.silent.get(&member.name) == Some(&ProbeError::NoLeader)
@@ -404,7 +398,7 @@ fn is_known_to_fail(world: &World, member: &Incarnation) -> bool {
 
 fn discard_all(world: &World, reason: String) -> Decision {
     let steps = world
-        .incarnations
+        .members
         .iter()
         .map(|member| Step::Discard { name: member.name.clone() })
         .collect();

@@ -11,7 +11,7 @@ use crate::{
     decision::{Decision, Operation, OperationKind, WaitingOn},
     step::Step,
     view::View,
-    world::{InPlaceChange, Incarnation, World},
+    world::{InPlaceChange, Member, World},
 };
 
 /// Updates a member that has nothing to lose, and adds resources to a degraded cluster. Neither needs a quorum.
@@ -21,7 +21,7 @@ pub fn update_early(world: &World, now: Timestamp) -> Option<Decision> {
     }
 
     let member = world
-        .incarnations
+        .members
         .iter()
         .filter(|member| may_update_early(world, member, now))
         .min_by_key(|member| (serves(member), member.unready_since))
@@ -31,26 +31,26 @@ pub fn update_early(world: &World, now: Timestamp) -> Option<Decision> {
 }
 
 /// Returns the member that a restore prepares, if it has a change due. That member is not yet part of the cluster.
-fn due_restored_member(world: &World) -> Option<&Incarnation> {
+fn due_restored_member(world: &World) -> Option<&Member> {
     let member = world.successor.as_ref()?.member.as_ref()?;
     member.in_place.due.is_some().then_some(member)
 }
 
-fn may_update_early(world: &World, member: &Incarnation, now: Timestamp) -> bool {
+fn may_update_early(world: &World, member: &Member, now: Timestamp) -> bool {
     match member.in_place.due {
         None => false,
         Some(_) if !member.data.started => true,
-        Some(InPlaceChange::MoreResources) => world.incarnations.iter().any(is_degraded),
+        Some(InPlaceChange::MoreResources) => world.members.iter().any(is_degraded),
         Some(change) => has_nothing_to_lose(world, member, change, now),
     }
 }
 
-fn is_degraded(member: &Incarnation) -> bool {
+fn is_degraded(member: &Member) -> bool {
     member.data.started && (!serves(member) || !member.resources.shortages.is_empty())
 }
 
 /// A member that fails after another member got the change may only have lost its quorum, and must be able to return.
-fn has_nothing_to_lose(world: &World, member: &Incarnation, change: InPlaceChange, now: Timestamp) -> bool {
+fn has_nothing_to_lose(world: &World, member: &Member, change: InPlaceChange, now: Timestamp) -> bool {
     if serves(member) {
         return false;
     }
@@ -63,7 +63,7 @@ fn has_nothing_to_lose(world: &World, member: &Incarnation, change: InPlaceChang
         None => return false,
     };
 
-    !world.incarnations.iter().any(|other| {
+    !world.members.iter().any(|other| {
         let was_changed_before_failure =
             changed_at(other).is_some_and(|at| Some(at) > changed_at(member) && at <= down_since);
         was_changed_before_failure && unproven(world, other, change, now).is_some()
@@ -79,7 +79,7 @@ pub fn next(view: &View<'_>) -> Option<Decision> {
     let due = view
         .voters
         .iter()
-        .filter_map(|entry| Some((entry, entry.incarnation?, entry.incarnation?.in_place.due?)));
+        .filter_map(|entry| Some((entry, entry.member?, entry.member?.in_place.due?)));
     let (entry, member, change) = due.min_by_key(|(entry, member, change)| {
         (*change, view.leader() == Some(entry.listed.id), member.created)
     })?;
@@ -87,7 +87,7 @@ pub fn next(view: &View<'_>) -> Option<Decision> {
     let blocker = view
         .voters
         .iter()
-        .filter_map(|other| other.incarnation)
+        .filter_map(|other| other.member)
         .filter(|other| other.name != member.name)
         .find_map(|other| Some((other, unproven(view.world, other, change, view.now)?)));
     if let Some((other, cause)) = blocker {
@@ -122,7 +122,7 @@ pub fn wait(view: &View<'_>) -> Option<Decision> {
     Some(Decision::wait(WaitingOn::Member, Operation::on_cluster(OperationKind::Roll), reason))
 }
 
-fn update(member: &Incarnation, detail: &str) -> Decision {
+fn update(member: &Member, detail: &str) -> Decision {
     Decision::act(
         Operation::on_draining(OperationKind::Roll, Some(member)),
         vec![Step::UpdateInPlace { name: member.name.clone() }],

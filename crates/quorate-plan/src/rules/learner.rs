@@ -10,13 +10,13 @@ use crate::{
     decision::{Decision, Operation, OperationKind, WaitingOn},
     step::Step,
     view::{ListedMember, View},
-    world::{Failure, Incarnation, Process, World},
+    world::{Failure, Member, Process, World},
 };
 
 /// Admits, promotes or removes the learner. etcd allows at most one learner.
 pub fn decide(view: &View<'_>) -> Option<Decision> {
     let entry = view.learners.iter().find(|entry| !entry.unmanaged)?;
-    let Some(member) = entry.incarnation else {
+    let Some(member) = entry.member else {
         let reason =
             format!("removing learner {}: etcd lists it, but the member no longer exists", entry.label());
         return Some(remove_learner(entry, None, reason));
@@ -42,7 +42,7 @@ pub fn decide(view: &View<'_>) -> Option<Decision> {
 fn advance(
     view: &View<'_>,
     entry: &ListedMember<'_>,
-    member: &Incarnation,
+    member: &Member,
     outgoing: Option<Outgoing<'_>>,
 ) -> Option<Decision> {
     let operation = match outgoing {
@@ -111,7 +111,7 @@ fn advance(
 }
 
 /// Returns why a learner is given up without waiting for its timeout. It has no vote and no data of its own.
-fn abandonment_reason(world: &World, member: &Incarnation) -> Option<String> {
+fn abandonment_reason(world: &World, member: &Member) -> Option<String> {
     if member.replace_requested {
         return Some("its replacement was requested".into());
     }
@@ -125,7 +125,7 @@ fn abandonment_reason(world: &World, member: &Incarnation) -> Option<String> {
 
 /// Returns why the learner cannot be promoted yet. Only its own report from this pass shows that it has caught up:
 /// etcd's check would also promote a stopped learner.
-fn promotion_delay(view: &View<'_>, entry: &ListedMember<'_>, member: &Incarnation) -> Option<String> {
+fn promotion_delay(view: &View<'_>, entry: &ListedMember<'_>, member: &Member) -> Option<String> {
     // Include voters that lost their data directory: they still report the raft index, and may be the only
     // voters that responded in time.
     let serving = view.voters.iter().filter(|voter| voter.is_serving(view.world));
@@ -162,7 +162,7 @@ fn promotion_delay(view: &View<'_>, entry: &ListedMember<'_>, member: &Incarnati
     None
 }
 
-fn describe_unresponsive(world: &World, member: &Incarnation) -> String {
+fn describe_unresponsive(world: &World, member: &Member) -> String {
     let detail = match start::cause(member) {
         Some(cause) => format!(": {cause}"),
         None if world.record.open_join().is_some() => {
@@ -175,7 +175,7 @@ fn describe_unresponsive(world: &World, member: &Incarnation) -> String {
 }
 
 /// Removes the learner. It has no vote, so no quorum check is needed.
-fn remove_learner(entry: &ListedMember<'_>, member: Option<&Incarnation>, reason: String) -> Decision {
+fn remove_learner(entry: &ListedMember<'_>, member: Option<&Member>, reason: String) -> Decision {
     let operation = Operation {
         kind: OperationKind::ScaleIn,
         member: member.map(|member| member.name.clone()),

@@ -14,7 +14,7 @@ use crate::{
     defragmentation::{is_fragmented, is_near_quota, may_reclaim_space, unused_percent},
     step::Step,
     view::{ListedMember, View},
-    world::{Incarnation, Report, waited},
+    world::{Member, Report, waited},
 };
 
 /// How long a snapshot may delay the end of a NOSPACE alarm. A backup that is interrupted is tried again.
@@ -25,7 +25,7 @@ pub fn wait(view: &View<'_>) -> Option<Decision> {
     let name = view.world.findings.defragmenting.as_ref()?;
     let member = view
         .world
-        .incarnations
+        .members
         .iter()
         .find(|member| member.name == *name && member.running())?;
 
@@ -99,7 +99,7 @@ pub fn defragment(view: &View<'_>) -> Option<Decision> {
     next(view, |member, report| is_fragmented(view.world, member, report, view.now))
 }
 
-fn next(view: &View<'_>, is_due: impl Fn(&Incarnation, &Report) -> bool) -> Option<Decision> {
+fn next(view: &View<'_>, is_due: impl Fn(&Member, &Report) -> bool) -> Option<Decision> {
     let leader = view.leader();
     let (entry, member, report) = members(view)
         .filter(|(_, member, report)| {
@@ -123,10 +123,8 @@ fn next(view: &View<'_>, is_due: impl Fn(&Incarnation, &Report) -> bool) -> Opti
     Some(departure::decide(view, entry, Purpose::Defragment, &reason))
 }
 
-fn members<'v>(
-    view: &'v View<'v>,
-) -> impl Iterator<Item = (&'v ListedMember<'v>, &'v Incarnation, &'v Report)> {
+fn members<'v>(view: &'v View<'v>) -> impl Iterator<Item = (&'v ListedMember<'v>, &'v Member, &'v Report)> {
     view.voters
         .iter()
-        .filter_map(|entry| Some((entry, entry.incarnation?, entry.incarnation?.report.as_ref()?)))
+        .filter_map(|entry| Some((entry, entry.member?, entry.member?.report.as_ref()?)))
 }

@@ -12,7 +12,7 @@ use crate::{
     decision::{Decision, Operation, OperationKind, WaitingOn},
     evidence,
     view::{ListedMember, View},
-    world::{Incarnation, Process, elapsed},
+    world::{Member, Process, elapsed},
 };
 
 /// How long a drained voter waits for its promoted successor to serve. After that, it gets its clients back, and the
@@ -50,7 +50,7 @@ pub fn finish(view: &View<'_>) -> Option<Decision> {
 }
 
 fn may_recover(entry: &ListedMember<'_>) -> bool {
-    entry.incarnation.is_some_and(Incarnation::running) && entry.data_loss_evidence().is_none()
+    entry.member.is_some_and(Member::running) && entry.data_loss_evidence().is_none()
 }
 
 /// Replaces an unhealthy voter on request. It is removed at once, unless its move has already begun.

@@ -13,7 +13,7 @@ use crate::{
     quorum::quorum,
     restore, space,
     view::View,
-    world::{Incarnation, Listed, Membership, PlatformKind, World},
+    world::{Listed, Member, Membership, PlatformKind, World},
 };
 
 /// Waits for quorum, with a reason that explains the outage.
@@ -102,7 +102,7 @@ pub fn explain(world: &World, reason: &str, unconfirmed_members: &[Listed]) -> S
     }
 
     // A restore that was canceled after it removed members may have left only its own new member.
-    let has_new_member = world.incarnations.iter().any(|member| lacks_cluster_data(world, member));
+    let has_new_member = world.members.iter().any(|member| lacks_cluster_data(world, member));
     if kind == Outage::DataLost || has_new_member {
         message += &restore::rollback_advice(world);
     }
@@ -110,7 +110,7 @@ pub fn explain(world: &World, reason: &str, unconfirmed_members: &[Listed]) -> S
     message
 }
 
-fn lacks_cluster_data(world: &World, member: &Incarnation) -> bool {
+fn lacks_cluster_data(world: &World, member: &Member) -> bool {
     match &member.report {
         Some(report) => Some(report.cluster_id) != world.record.cluster_id,
         None => member.data.is_absent(),
@@ -158,8 +158,8 @@ fn describe(world: &World, kind: Outage, voters: &Voters<'_>, reason: &str) -> S
 }
 
 /// Returns the member with the restored data, once no previous member is left.
-fn sole_successor(world: &World) -> Option<&Incarnation> {
-    if world.incarnations.is_empty() {
+fn sole_successor(world: &World) -> Option<&Member> {
+    if world.members.is_empty() {
         world.successor.as_ref()?.member.as_ref()
     } else {
         None

@@ -8,7 +8,7 @@ use crate::{
     tls_migration::peer_scheme,
     transport::Scheme,
     view::{ListedMember, View},
-    world::{Incarnation, Membership, World},
+    world::{Member, Membership, World},
 };
 
 /// Updates the peer URL of a member whose host has a new address. The member listens on all addresses of its
@@ -22,7 +22,7 @@ pub fn follow_address(view: &View<'_>) -> Option<Decision> {
 }
 
 fn update_address(world: &World, entry: &ListedMember<'_>) -> Option<Decision> {
-    let member = entry.incarnation?;
+    let member = entry.member?;
     let host = world.host_of(member)?;
     if member.is_at(&entry.listed.peer_urls) || host.trouble.is_some() {
         return None;
@@ -45,7 +45,7 @@ pub fn update(view: &View<'_>) -> Option<Decision> {
     let scheme = peer_scheme(view.world)?;
     let all_listen = view
         .listed_members()
-        .all(|entry| entry.incarnation.is_some_and(|member| listens_on(view.world, member, scheme)));
+        .all(|entry| entry.member.is_some_and(|member| listens_on(view.world, member, scheme)));
     if !all_listen || view.healthy().count() < view.voters.len() {
         return None;
     }
@@ -55,7 +55,7 @@ pub fn update(view: &View<'_>) -> Option<Decision> {
         .filter(|entry| !have_scheme(&entry.listed.peer_urls, scheme))
         .collect();
     let entry = remaining.first()?;
-    let member = entry.incarnation?;
+    let member = entry.member?;
     let peer_url = member.peer_url_under(scheme)?.to_owned();
 
     let reason = format!(
@@ -69,7 +69,7 @@ pub fn update(view: &View<'_>) -> Option<Decision> {
     Some(Decision::act(Operation::on_cluster(OperationKind::Roll), vec![step], reason))
 }
 
-fn listens_on(world: &World, member: &Incarnation, scheme: Scheme) -> bool {
+fn listens_on(world: &World, member: &Member, scheme: Scheme) -> bool {
     member.transport.peer.listen.has(scheme) && template::drift(world, member).is_none()
 }
 

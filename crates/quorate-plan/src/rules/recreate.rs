@@ -16,7 +16,7 @@ use crate::{
     decision::{Decision, Operation},
     quorum::quorum,
     view::{ListedMember, View},
-    world::{Incarnation, MemberConfig, Process, World, elapsed},
+    world::{Member, MemberConfig, Process, World, elapsed},
 };
 
 /// How long a process must run before it no longer counts as crash looping.
@@ -34,7 +34,7 @@ pub fn stopped(view: &View<'_>) -> Option<Decision> {
     let (entry, config) = view
         .listed_members()
         .find_map(|entry| Some((entry, next_config(view, entry)?)))?;
-    let member = entry.incarnation?;
+    let member = entry.member?;
     let operation = roll::operation(view, entry);
 
     if would_serve_again(member)
@@ -51,7 +51,7 @@ pub fn stopped(view: &View<'_>) -> Option<Decision> {
 /// Returns what a stopped member may be recreated from now.
 fn next_config(view: &View<'_>, entry: &ListedMember<'_>) -> Option<MemberConfig> {
     let world = view.world;
-    let member = entry.incarnation?;
+    let member = entry.member?;
     if !stays_down(member, view.now) || !is_intact(world, member) || !is_next_in_line(view, entry, member) {
         return None;
     }
@@ -71,29 +71,29 @@ fn next_config(view: &View<'_>, entry: &ListedMember<'_>) -> Option<MemberConfig
     Some(config)
 }
 
-fn is_next_in_line(view: &View<'_>, entry: &ListedMember<'_>, member: &Incarnation) -> bool {
+fn is_next_in_line(view: &View<'_>, entry: &ListedMember<'_>, member: &Member) -> bool {
     needs_other_configuration(view.world, member) || roll::may_update_next(view, entry)
 }
 
 /// Returns whether a member's configuration may be what keeps it down, and there is another one. Such a member has no
 /// clients to lose, so it waits for no other member.
-fn needs_other_configuration(world: &World, member: &Incarnation) -> bool {
+fn needs_other_configuration(world: &World, member: &Member) -> bool {
     let has_other = configuration::goal(world, member).configuration != member.configuration();
     template::is_falling_back(world, member) || (configuration::is_suspect(member) && has_other)
 }
 
 /// Returns whether the platform can recreate a member, and the member could then start.
-fn is_intact(world: &World, member: &Incarnation) -> bool {
+fn is_intact(world: &World, member: &Member) -> bool {
     world.silence(member).is_none() && member.admission.is_some() && member.data_loss_evidence().is_none()
 }
 
 /// Returns whether a stopped member is expected to serve again with its current template.
-fn would_serve_again(member: &Incarnation) -> bool {
+fn would_serve_again(member: &Member) -> bool {
     member.data.started && !is_failing_to_start(member)
 }
 
 /// Returns what a member is recreated from next, with its own minor version or with the cluster's.
-fn next_without_quorum(world: &World, member: &Incarnation) -> Option<MemberConfig> {
+fn next_without_quorum(world: &World, member: &Member) -> Option<MemberConfig> {
     let config = template::next(world, member)?;
     if config.version.minor() == member.version.minor() || configuration::is_cluster_at(world, config.version)
     {
@@ -107,7 +107,7 @@ fn next_without_quorum(world: &World, member: &Incarnation) -> Option<MemberConf
 /// begins or continues.
 pub fn without_quorum(world: &World, now: Timestamp) -> Option<Decision> {
     let members: Vec<_> = world
-        .incarnations
+        .members
         .iter()
         .filter(|member| is_intact(world, member) && !loses_data(member))
         .collect();
@@ -129,7 +129,7 @@ pub fn without_quorum(world: &World, now: Timestamp) -> Option<Decision> {
 
 /// Returns the failing members that may be recreated, in order. A change of TLS never falls back, so it reaches one
 /// member at a time, and any member with a lasting failure.
-fn failing<'a>(world: &World, members: &[&'a Incarnation], now: Timestamp) -> Vec<&'a Incarnation> {
+fn failing<'a>(world: &World, members: &[&'a Member], now: Timestamp) -> Vec<&'a Member> {
     let down = || members.iter().copied().filter(|member| is_down(member, now));
 
     let misconfigured = down().filter(|member| needs_other_configuration(world, member));
@@ -145,7 +145,7 @@ fn failing<'a>(world: &World, members: &[&'a Incarnation], now: Timestamp) -> Ve
         .collect()
 }
 
-fn has_lasting_failure(member: &Incarnation, now: Timestamp) -> bool {
+fn has_lasting_failure(member: &Member, now: Timestamp) -> bool {
     match member.process {
         Process::Exited { failures, .. } => failures >= LASTING_FAILURES,
         Process::Blocked { .. } => {
@@ -157,9 +157,9 @@ fn has_lasting_failure(member: &Incarnation, now: Timestamp) -> bool {
 
 /// Returns the running members if they are enough for a quorum, but none has become ready, for example because of a
 /// CPU limit. No client is routed to them, so a restart interrupts nothing.
-fn stuck<'a>(world: &World, members: &[&'a Incarnation], now: Timestamp) -> Vec<&'a Incarnation> {
+fn stuck<'a>(world: &World, members: &[&'a Member], now: Timestamp) -> Vec<&'a Member> {
     let running: Vec<_> = members.iter().copied().filter(|member| member.running()).collect();
-    let admitted = world.incarnations.iter().filter(|member| member.admission.is_some()).count();
+    let admitted = world.members.iter().filter(|member| member.admission.is_some()).count();
 
     let is_stuck = running.len() >= quorum(admitted)
         && running.iter().all(|member| has_election_timed_out(member, now))
@@ -169,14 +169,14 @@ fn stuck<'a>(world: &World, members: &[&'a Incarnation], now: Timestamp) -> Vec<
     if is_stuck { running } else { Vec::new() }
 }
 
-fn has_election_timed_out(member: &Incarnation, now: Timestamp) -> bool {
+fn has_election_timed_out(member: &Member, now: Timestamp) -> bool {
     match (&member.process, member.unready_since) {
         (Process::Running { since }, Some(unready)) => elapsed(unready.max(*since), now) >= ELECTION_TIMEOUT,
         _ => false,
     }
 }
 
-fn is_down(member: &Incarnation, now: Timestamp) -> bool {
+fn is_down(member: &Member, now: Timestamp) -> bool {
     match member.process {
         // Without quorum no member reports its status, so only its uptime shows that it has stopped crashing.
         Process::Running { since } => elapsed(since, now) < STABLE_UPTIME,
@@ -187,7 +187,7 @@ fn is_down(member: &Incarnation, now: Timestamp) -> bool {
 
 /// Returns `config` with the member's current version, to fix a failing member whose minor version must not
 /// change yet. Returns `None` if the member is not failing or nothing else would change.
-fn within_minor(world: &World, mut config: MemberConfig, member: &Incarnation) -> Option<MemberConfig> {
+fn within_minor(world: &World, mut config: MemberConfig, member: &Member) -> Option<MemberConfig> {
     if !is_failing_to_start(member) {
         return None;
     }

@@ -11,7 +11,7 @@ use crate::{
     quorum::quorum,
     retries,
     view::{ListedMember, View},
-    world::{ClusterState, Failure, Incarnation, World, waited},
+    world::{ClusterState, Failure, Member, World, waited},
 };
 
 /// Replaces a voter whose data is lost or corrupt. The voter is removed first, and its replacement is added
@@ -24,9 +24,9 @@ pub fn replace_lost(view: &View<'_>) -> Option<Decision> {
         .min_by_key(|(entry, _)| (entry.is_serving(view.world), !entry.is_drained()))?;
     let reason = format!("replacing {}: {evidence}", entry.label());
 
-    let since = entry.incarnation.and_then(|member| member.lost_since);
+    let since = entry.member.and_then(|member| member.lost_since);
     if since.is_some_and(|since| waited(since, view.now) < view.world.policy.certain) {
-        let member = entry.incarnation.map(|member| member.name.clone());
+        let member = entry.member.map(|member| member.name.clone());
         return Some(Decision::wait(
             WaitingOn::Evidence,
             Operation { kind: OperationKind::Replace, member, since },
@@ -40,7 +40,7 @@ pub fn replace_lost(view: &View<'_>) -> Option<Decision> {
 /// Removes a voter with lost or wrong data, unless replacing its predecessor has not helped.
 fn replace(view: &View<'_>, entry: &ListedMember<'_>, reason: &str) -> Decision {
     let decision = departure::decide(view, entry, Purpose::Replace, reason);
-    let Some(member) = entry.incarnation else {
+    let Some(member) = entry.member else {
         return decision;
     };
 
@@ -57,7 +57,7 @@ fn replace(view: &View<'_>, entry: &ListedMember<'_>, reason: &str) -> Decision 
 /// Waits while a voter is unhealthy for a reason that is transient or needs an administrator. Scaling in does
 /// not wait if it removes that voter.
 pub fn wait_for_unhealthy(view: &View<'_>) -> Option<Decision> {
-    let member = view.unhealthy_managed().next()?.incarnation?;
+    let member = view.unhealthy_managed().next()?.member?;
 
     let cause = unhealthy_cause(view.world, member);
     let mut reason = format!("waiting for {} to become healthy: {cause}", member.name);
@@ -76,7 +76,7 @@ pub fn wait_for_unhealthy(view: &View<'_>) -> Option<Decision> {
     Some(Decision::wait(WaitingOn::Member, operation, reason))
 }
 
-fn unhealthy_cause(world: &World, member: &Incarnation) -> String {
+fn unhealthy_cause(world: &World, member: &Member) -> String {
     if let Some(cause) = world.unobserved(member).or_else(|| start::cause(member)) {
         return cause;
     }
@@ -151,20 +151,18 @@ fn is_independent_quorum<'s>(
     divergent: &ListedMember<'_>,
 ) -> bool {
     let witnesses = agreeing
-        .filter_map(|entry| entry.incarnation)
+        .filter_map(|entry| entry.member)
         .filter(|member| is_independent_copy(view.world, member, divergent));
     witnesses.count() >= quorum(view.voters.len())
 }
 
-fn is_independent_copy(world: &World, member: &Incarnation, divergent: &ListedMember<'_>) -> bool {
+fn is_independent_copy(world: &World, member: &Member, divergent: &ListedMember<'_>) -> bool {
     let was_verified = world.findings.agreed.is_some_and(|agreed| member.created <= agreed);
-    let is_not_newer = divergent
-        .incarnation
-        .is_some_and(|divergent| member.created <= divergent.created);
+    let is_not_newer = divergent.member.is_some_and(|divergent| member.created <= divergent.created);
     is_initial_member(member) || was_verified || is_not_newer
 }
 
-fn is_initial_member(member: &Incarnation) -> bool {
+fn is_initial_member(member: &Member) -> bool {
     member
         .admission
         .as_ref()

@@ -15,7 +15,7 @@ use crate::{
     step::Step,
     tls_migration,
     view::View,
-    world::{Blocker, Failure, Incarnation, Membership, Successor, World},
+    world::{Blocker, Failure, Member, Membership, Successor, World},
 };
 
 /// Withdraws a refused request. A member that was refused its data is discarded first: after a crash between the two
@@ -32,7 +32,7 @@ pub fn withdraw(world: &World, now: Timestamp) -> Option<Decision> {
             return None;
         };
         // Without previous members there is no cluster to go back to, so the request stays.
-        if world.incarnations.is_empty() || needs_other_configuration(world, member, now) {
+        if world.members.is_empty() || needs_other_configuration(world, member, now) {
             return None;
         }
 
@@ -57,7 +57,7 @@ pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
     let next = restore::next(cluster_to_recover, report.is_some()).ok()?;
 
     let Some(member) = member else {
-        if world.incarnations.is_empty()
+        if world.members.is_empty()
             && let Some(decision) = first_certificates::prepare(world, operation())
         {
             return Some(decision);
@@ -89,7 +89,7 @@ pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
         return Some(decision.giving_up(member, Failure::Data));
     }
 
-    let previous = &world.incarnations;
+    let previous = &world.members;
     match next {
         Next::Switch if previous.is_empty() => {
             let cluster_id = report?.cluster_id;
@@ -110,14 +110,14 @@ pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
 }
 
 /// Returns whether the new member does not start, and another configuration is due for it.
-fn needs_other_configuration(world: &World, member: &Incarnation, now: Timestamp) -> bool {
+fn needs_other_configuration(world: &World, member: &Member, now: Timestamp) -> bool {
     let is_failing = configuration::is_suspect(member)
         || configuration::has_failed(world, member, now)
         || matches!(member.blocker, Some(Blocker::RestoreRefused(_)));
     is_failing && configuration::is_outdated_founder(world, member)
 }
 
-fn wait_without_quorum(world: &World, member: &Incarnation, now: Timestamp) -> Option<Decision> {
+fn wait_without_quorum(world: &World, member: &Member, now: Timestamp) -> Option<Decision> {
     match world.membership {
         Membership::Known(_) => None,
         Membership::Unknown { .. } => Some(waiting(world, member, now)),
@@ -144,11 +144,11 @@ pub fn wait(view: &View<'_>, decision: &Decision) -> Option<Decision> {
 }
 
 /// Returns why the new member has to be recreated.
-fn failure(member: &Incarnation) -> Option<String> {
+fn failure(member: &Member) -> Option<String> {
     member.misplaced.clone().or_else(|| member.data_loss_evidence())
 }
 
-fn waiting(world: &World, member: &Incarnation, now: Timestamp) -> Decision {
+fn waiting(world: &World, member: &Member, now: Timestamp) -> Decision {
     let cause = if let Some(failure) = failure(member)
         && let Some(hold) = retries::hold(world, member, Failure::Data, now)
     {
@@ -157,7 +157,7 @@ fn waiting(world: &World, member: &Incarnation, now: Timestamp) -> Decision {
         start::cause(member)
     };
     let detail = cause.map(|reason| format!(": {reason}")).unwrap_or_default();
-    let rollback_advice = if world.incarnations.is_empty() {
+    let rollback_advice = if world.members.is_empty() {
         restore::rollback_advice(world)
     } else {
         String::new()
@@ -172,7 +172,7 @@ fn waiting(world: &World, member: &Incarnation, now: Timestamp) -> Decision {
 
 /// Discards the previous members. Their data is kept (see `Platform::discard` in `quorate-engine`). Members with
 /// data go first: after a crash, the survivors alone could look like a complete cluster.
-fn discard_previous(previous: &[Incarnation], reason: String) -> Decision {
+fn discard_previous(previous: &[Member], reason: String) -> Decision {
     let mut members: Vec<_> = previous.iter().collect();
     members.sort_by_key(|member| member.data_loss_evidence().is_some());
 

@@ -15,7 +15,7 @@ use crate::{
     reason::Reason,
     step::Step,
     view::View,
-    world::{Change, Incarnation, TrialError, World},
+    world::{Change, Member, TrialError, World},
 };
 
 /// Removes one surplus voter. All surplus voters are drained together, so that clients move only once and
@@ -32,7 +32,7 @@ pub fn shrink(view: &View<'_>) -> Option<Decision> {
     if let Decision::Act { steps, .. } = &mut decision
         && matches!(steps.as_slice(), [Step::Drain { .. }])
     {
-        let others = surplus.iter().skip(1).filter_map(|entry| entry.incarnation);
+        let others = surplus.iter().skip(1).filter_map(|entry| entry.member);
         let draining = others.filter(|member| member.running() && member.draining.is_none());
         steps.extend(draining.map(|member| Step::Drain { name: member.name.clone() }));
     }
@@ -44,7 +44,7 @@ pub fn shrink(view: &View<'_>) -> Option<Decision> {
 /// nothing while the members' data diverges, because that voter may hold the correct copy.
 pub fn shrink_by_unhealthy(view: &View<'_>) -> Option<Decision> {
     let all_in_service = view.voters.iter().all(|entry| {
-        let is_open = entry.incarnation.is_none_or(|member| member.closed.is_none());
+        let is_open = entry.member.is_none_or(|member| member.closed.is_none());
         entry.is_healthy(view.world) && is_open
     });
     if all_in_service || view.data_differs() {
@@ -73,7 +73,7 @@ fn open_sole_voter(view: &View<'_>) -> Option<Decision> {
     let [voter] = view.voters.as_slice() else {
         return None;
     };
-    let member = voter.incarnation?;
+    let member = voter.member?;
     if !view.world.desired.server_only || member.server_only {
         return None;
     }
@@ -224,7 +224,7 @@ pub fn delete_removed(view: &View<'_>) -> Option<Decision> {
     })
 }
 
-fn deletion_reason(world: &World, member: &Incarnation) -> String {
+fn deletion_reason(world: &World, member: &Member) -> String {
     if member.admission.is_some() {
         return format!("deleting {}: etcd confirmed that it is no longer a member", member.name);
     }

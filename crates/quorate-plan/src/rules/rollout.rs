@@ -32,7 +32,7 @@ pub fn update_unhealthy(view: &View<'_>) -> Option<Decision> {
 
 fn is_running_but_unhealthy(world: &World, entry: &ListedMember<'_>) -> bool {
     let is_running = entry
-        .incarnation
+        .member
         .is_some_and(|member| member.running() && world.silence(member).is_none());
     is_running && !entry.is_healthy(world)
 }
@@ -41,10 +41,10 @@ fn is_running_but_unhealthy(world: &World, entry: &ListedMember<'_>) -> bool {
 pub fn wait(view: &View<'_>) -> Option<Decision> {
     let outdated_member = view
         .listed_members()
-        .filter_map(|entry| entry.incarnation)
+        .filter_map(|entry| entry.member)
         .find(|member| difference(view.world, member).is_some())?;
     let entry = blocking_voter(view)?;
-    let member = entry.incarnation?;
+    let member = entry.member?;
 
     let reason = stopped(view).unwrap_or_else(|| {
         format!(
@@ -66,7 +66,7 @@ pub fn wait(view: &View<'_>) -> Option<Decision> {
 pub fn next(view: &View<'_>) -> Option<Decision> {
     let leader = view.leader();
     let entry = view.voters.iter().filter(|entry| can_change(view, entry)).min_by_key(|entry| {
-        let member = entry.incarnation;
+        let member = entry.member;
         let is_open = member.is_none_or(|member| member.closed.is_none());
         // A member on a drained node cannot restart, and must not hold up the others.
         let must_wait = member.is_some_and(|member| outgoing::is_on_drained_node(view.world, member));
@@ -109,12 +109,12 @@ fn can_change(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
 /// Returns whether a voter has a pending restart, or an update that it can receive.
 fn is_due(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
     entry
-        .incarnation
+        .member
         .is_some_and(|member| member.restart_due(view.now) || template::next(view.world, member).is_some())
 }
 
 fn change(view: &View<'_>, entry: &ListedMember<'_>) -> Option<Decision> {
-    let member = entry.incarnation?;
+    let member = entry.member?;
     let config = template::next(view.world, member);
     if let Some(config) = &config
         && let Some(preparation) = upgrade::prepare(view, entry, config.version)

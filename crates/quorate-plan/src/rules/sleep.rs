@@ -17,10 +17,8 @@ pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
     }
 
     // Stopping a member on a terminating PVC would delete its data, so its move comes first.
-    let has_terminating_pvc = world
-        .incarnations
-        .iter()
-        .any(|member| member.data.contents == Contents::Terminating);
+    let has_terminating_pvc =
+        world.members.iter().any(|member| member.data.contents == Contents::Terminating);
     if has_terminating_pvc || is_membership_changing(world, now) {
         return None;
     }
@@ -40,7 +38,7 @@ pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
         });
     }
 
-    let mut running: Vec<_> = world.incarnations.iter().filter(|member| member.running()).collect();
+    let mut running: Vec<_> = world.members.iter().filter(|member| member.running()).collect();
     // Stop the leader last. Otherwise it would wait for a leadership transfer during shutdown.
     running
         .sort_by_key(|member| member.report.as_ref().is_some_and(|report| report.leader == Some(report.id)));

@@ -14,12 +14,12 @@ pub fn listed(view: &View<'_>) -> Option<Decision> {
     let listed: Vec<_> = view
         .listed_members()
         .filter(|entry| !admission::needs_admission(view, entry))
-        .filter_map(|entry| entry.incarnation)
+        .filter_map(|entry| entry.member)
         .collect();
     start::decide(view.world, &listed, view.now)
 }
 
 /// Starts all stopped members that were admitted, because no confirmed member list is available.
 pub fn without_quorum(world: &World, now: Timestamp) -> Option<Decision> {
-    start::decide(world, &world.incarnations.iter().collect::<Vec<_>>(), now)
+    start::decide(world, &world.members.iter().collect::<Vec<_>>(), now)
 }

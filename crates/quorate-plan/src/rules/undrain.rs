@@ -6,7 +6,7 @@ use crate::{
     name::MemberName,
     step::Step,
     view::View,
-    world::Incarnation,
+    world::Member,
 };
 
 /// Undrains a member that has restarted or is no longer due to go down. This happens once the member is
@@ -19,7 +19,7 @@ pub fn decide(view: &View<'_>, decision: &Decision) -> Option<Decision> {
     let is_waiting = decision.waiting_on().is_some();
     let member = view
         .healthy()
-        .filter_map(|entry| entry.incarnation)
+        .filter_map(|entry| entry.member)
         .filter(|member| member.draining.is_some())
         .find(|member| {
             !leaving.contains(&&member.name) || (is_waiting && is_needed_by_clients(view, member))
@@ -42,11 +42,11 @@ pub fn decide(view: &View<'_>, decision: &Decision) -> Option<Decision> {
 }
 
 /// Returns whether only the drain of `member` keeps clients from a cluster whose other healthy voters are all closed.
-fn is_needed_by_clients(view: &View<'_>, member: &Incarnation) -> bool {
+fn is_needed_by_clients(view: &View<'_>, member: &Member) -> bool {
     let others: Vec<_> = view.healthy().filter(|entry| !entry.is(&member.name)).collect();
     let are_all_closed = others
         .iter()
-        .all(|entry| entry.incarnation.is_some_and(|other| other.closed.is_some()));
+        .all(|entry| entry.member.is_some_and(|other| other.closed.is_some()));
 
     member.closed.is_none() && !others.is_empty() && are_all_closed
 }
@@ -55,7 +55,7 @@ fn is_needed_by_clients(view: &View<'_>, member: &Incarnation) -> bool {
 fn leaving_members<'a>(view: &View<'a>, operation: &'a Operation) -> Vec<&'a MemberName> {
     match operation.kind {
         OperationKind::ScaleIn => {
-            let surplus = surplus(view).into_iter().filter_map(|entry| Some(&entry.incarnation?.name));
+            let surplus = surplus(view).into_iter().filter_map(|entry| Some(&entry.member?.name));
             operation.member.iter().chain(surplus).collect()
         }
         OperationKind::Replace

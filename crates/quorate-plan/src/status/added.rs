@@ -174,14 +174,14 @@ impl LossesStatus {
         survivors.sort();
 
         let survivors = survivors.into_iter().map(|name| {
-            let member = world.incarnations.iter().find(|member| member.name == name);
+            let member = world.members.iter().find(|member| member.name == name);
             Survivor { name, revision: member.and_then(recoverable_revision) }
         });
         Some(Self { survivors: survivors.collect(), lost })
     }
 }
 
-fn recoverable_revision(member: &crate::Incarnation) -> Option<i64> {
+fn recoverable_revision(member: &crate::Member) -> Option<i64> {
     if member.data_loss_evidence().is_some() {
         return member.resources.database_revision;
     }

@@ -2,7 +2,7 @@
 
 use super::{ConditionType::SpecApplied, Reason, fact::Fact};
 use crate::{
-    Blocker, Decision, Incarnation, OperationKind, ProblemKind, Side, World,
+    Blocker, Decision, Member, OperationKind, ProblemKind, Side, World,
     changes::{in_place, outgoing, roll, stall, template, upgrade},
     configuration,
     rules::{adopt, peer_urls},
@@ -21,7 +21,7 @@ pub(super) fn unfinished(view: &View<'_>, decision: &Decision) -> Option<Fact> {
 
     let rolling_out = |message| Some(Fact::new(SpecApplied, false, Reason::RollingOut, message));
 
-    let restarting = stall::blocking_voter(view).and_then(|entry| entry.incarnation);
+    let restarting = stall::blocking_voter(view).and_then(|entry| entry.member);
     if let Some(member) = restarting
         && member.blocker != Some(Blocker::Stopped)
     {
@@ -51,7 +51,7 @@ pub(super) fn spec_applied(view: &View<'_>) -> Fact {
 
     let mut not_applied: Vec<_> = upgrade::refusal(world)
         .into_iter()
-        .chain(world.incarnations.iter().filter_map(version_mismatch))
+        .chain(world.members.iter().filter_map(version_mismatch))
         .chain(outgoing::refusal(world))
         .chain(world.desired.not_applied().map(str::to_owned))
         .collect();
@@ -70,7 +70,7 @@ pub(super) fn spec_applied(view: &View<'_>) -> Fact {
     }
 
     let outdated: Vec<_> = world
-        .incarnations
+        .members
         .iter()
         .filter_map(|member| Some(format!("{} ({})", member.name, template::difference(world, member)?)))
         .collect();
@@ -102,7 +102,7 @@ fn applied_message(world: &World) -> String {
 
 /// Describes a member whose image contains a different etcd minor version than its template. That is a
 /// problem because flags and upgrade preparation follow `spec.version`.
-fn version_mismatch(member: &Incarnation) -> Option<String> {
+fn version_mismatch(member: &Member) -> Option<String> {
     let actual: EtcdVersion = member.report.as_ref()?.version.parse().ok()?;
     if actual.minor() == member.version.minor() {
         return None;

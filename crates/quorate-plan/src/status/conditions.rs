@@ -16,7 +16,7 @@ use super::{
     resources,
 };
 use crate::{
-    Decision, Incarnation, Membership, OperationKind, PlatformKind, Process, Side, WaitingOn, World,
+    Decision, Member, Membership, OperationKind, PlatformKind, Process, Side, WaitingOn, World,
     certificates::{BACKDATED, Source, awaited},
     changes::{learners, stall, start},
     configuration,
@@ -190,7 +190,7 @@ fn ready(
     let is_data_at_risk = view
         .voters
         .iter()
-        .filter_map(|entry| entry.incarnation)
+        .filter_map(|entry| entry.member)
         .any(|member| member.data.risk().is_some());
     if is_data_at_risk || view.majority_data_lost() {
         return Fact::new(Ready, false, degraded.reason, degraded.message.clone());
@@ -272,7 +272,7 @@ fn takes_clients(world: &World, entry: &ListedMember<'_>) -> bool {
         return false;
     }
     // The clients of a source member connect to it directly.
-    let Some(member) = entry.incarnation else {
+    let Some(member) = entry.member else {
         return true;
     };
 
@@ -285,7 +285,7 @@ fn without_endpoints(view: &View<'_>, was_forming: bool) -> Fact {
     let causes: Vec<_> = view
         .voters
         .iter()
-        .filter_map(|entry| entry.incarnation)
+        .filter_map(|entry| entry.member)
         .filter_map(|member| Some(format!("; {}: {}", member.name, member.closed.as_ref()?)))
         .collect();
     if was_forming && causes.is_empty() {
@@ -438,7 +438,7 @@ fn listed_member_problem(view: &View<'_>, entry: &ListedMember<'_>) -> Option<St
         return Some(format!("source member {} is not serving", entry.label()));
     }
 
-    let member = match entry.incarnation {
+    let member = match entry.member {
         Some(member) => member,
         None if entry.unmanaged || entry.listed.learner => return None,
         None => return Some(format!("{}: the member no longer exists", entry.label())),
@@ -465,8 +465,8 @@ fn listed_member_problem(view: &View<'_>, entry: &ListedMember<'_>) -> Option<St
 }
 
 /// Returns the active alarms, each with the member that reports it.
-fn alarms<'a>(view: &View<'a>) -> impl Iterator<Item = (&'a str, &'a Incarnation)> {
-    let members = view.listed_members().filter_map(|entry| entry.incarnation);
+fn alarms<'a>(view: &View<'a>) -> impl Iterator<Item = (&'a str, &'a Member)> {
+    let members = view.listed_members().filter_map(|entry| entry.member);
     members.flat_map(|member| {
         let alarms = member.report.iter().flat_map(|report| &report.alarms);
         alarms.map(move |alarm| (alarm.as_str(), member))
@@ -474,7 +474,7 @@ fn alarms<'a>(view: &View<'a>) -> impl Iterator<Item = (&'a str, &'a Incarnation
 }
 
 /// Returns whether an initial member is still starting up, for example waiting for its Pod or its peers.
-fn is_new(view: &View<'_>, member: &Incarnation, now: Timestamp) -> bool {
+fn is_new(view: &View<'_>, member: &Member, now: Timestamp) -> bool {
     let limit = if view.world.platform == PlatformKind::Kubernetes {
         POD_START_GRACE_PERIOD
     } else {
@@ -541,7 +541,7 @@ fn certificate_problem(world: &World, now: Timestamp) -> Option<(Reason, String)
             format!("{description} is not valid before {}; check the clocks", format_time(valid_from));
         return Some((Reason::NotYetValid, message));
     }
-    if let Some(message) = world.incarnations.iter().find_map(describe_clock_skew) {
+    if let Some(message) = world.members.iter().find_map(describe_clock_skew) {
         return Some((Reason::ClocksDiffer, message));
     }
 
@@ -577,7 +577,7 @@ fn not_yet_valid(world: &World, now: Timestamp) -> Option<(String, Timestamp)> {
 }
 
 /// Describes the skew of a member's clock, if it exceeds [`CLOCKS_DIFFER`].
-fn describe_clock_skew(member: &Incarnation) -> Option<String> {
+fn describe_clock_skew(member: &Member) -> Option<String> {
     let offset = member.clock_offset?;
     if offset.abs() <= CLOCKS_DIFFER {
         return None;
@@ -663,7 +663,7 @@ fn starts_all(view: &View<'_>, decision: &Decision) -> bool {
         return false;
     };
 
-    view.world.incarnations.iter().all(|member| {
+    view.world.members.iter().all(|member| {
         let was_stopped_cleanly = matches!(member.process, Process::Exited { failures: 0, .. });
         let is_started = steps
             .iter()
@@ -673,8 +673,8 @@ fn starts_all(view: &View<'_>, decision: &Decision) -> bool {
 }
 
 /// Returns the only member of a cluster that was just restored, unless its start has failed.
-fn starting_after_restore<'a>(view: &View<'a>) -> Option<&'a Incarnation> {
-    let [member] = view.world.incarnations.as_slice() else {
+fn starting_after_restore<'a>(view: &View<'a>) -> Option<&'a Member> {
+    let [member] = view.world.members.as_slice() else {
         return None;
     };
     if view.world.restored.is_none() || view.voters.len() > 1 {
@@ -688,11 +688,11 @@ fn starting_after_restore<'a>(view: &View<'a>) -> Option<&'a Incarnation> {
 }
 
 /// Returns the only voter of a restored cluster while it restarts as planned with `serverOnly`, which completes the restore.
-fn opening_to_clients<'a>(view: &View<'a>) -> Option<&'a Incarnation> {
-    let is_learner = |member: &Incarnation| member.report.as_ref().is_some_and(|report| report.learner);
+fn opening_to_clients<'a>(view: &View<'a>) -> Option<&'a Member> {
+    let is_learner = |member: &Member| member.report.as_ref().is_some_and(|report| report.learner);
     let mut voters = view
         .world
-        .incarnations
+        .members
         .iter()
         .filter(|member| member.data.started && !is_learner(member));
     let member = voters.next()?;

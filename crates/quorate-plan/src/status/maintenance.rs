@@ -6,7 +6,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::{ConditionType::AtRisk, Reason, amount, fact::Fact, placement};
 use crate::{
-    Decision, EtcdVersion, Incarnation, World, advisories,
+    Decision, EtcdVersion, Member, World, advisories,
     configuration::options_in_effect,
     elapsed,
     maintenance::{Findings, quota},
@@ -33,7 +33,7 @@ pub(super) fn at_risk(view: &View<'_>) -> Option<Fact> {
     if let Some(message) = ca_expiry_warning(world, view.now) {
         risks.push((Reason::AuthorityEnds, message));
     }
-    for member in &world.incarnations {
+    for member in &world.members {
         risks.extend(member_risks(&world.findings, member));
     }
     risks.extend(placement::risk(view));
@@ -77,7 +77,7 @@ fn ca_expiry_warning(world: &World, now: Timestamp) -> Option<String> {
     ))
 }
 
-fn member_risks(findings: &Findings, member: &Incarnation) -> Vec<(Reason, String)> {
+fn member_risks(findings: &Findings, member: &Member) -> Vec<(Reason, String)> {
     let name = &member.name;
 
     let mut risks = Vec::new();
@@ -112,14 +112,14 @@ fn has_auth(world: &World) -> bool {
 
 /// Returns the versions that the members report, or the configured versions if no member reports one.
 fn running_versions(world: &World) -> Vec<EtcdVersion> {
-    let own_reports = world.incarnations.iter().map(|member| &member.report);
+    let own_reports = world.members.iter().map(|member| &member.report);
     let reports = own_reports.chain(world.old.iter().map(|member| &member.report)).flatten();
     let reported: Vec<_> = reports.filter_map(|report| advisories::release(&report.version)).collect();
     if !reported.is_empty() {
         return reported;
     }
 
-    world.incarnations.iter().map(|member| member.version).collect()
+    world.members.iter().map(|member| member.version).collect()
 }
 
 /// Returns advice for clearing the NOSPACE alarm, once automatic recovery can do nothing more.

@@ -2,7 +2,7 @@
 
 use super::{ClusterStatus, MemberStatus, Role};
 use crate::{
-    Incarnation, Membership, Process, Report, World,
+    Member, Membership, Process, Report, World,
     changes::start,
     configuration,
     join::JoinPhase,
@@ -22,7 +22,7 @@ pub(super) fn all(view: &View<'_>, previous: Option<&ClusterStatus>) -> Vec<Memb
 
     let lacks_member_list = world.record.cluster_id.is_some() && members.is_empty();
     for member in view.unlisted() {
-        let mut status = from_incarnation(world, member);
+        let mut status = from_member(world, member);
         if lacks_member_list && member.data.started {
             status = with_last_known(status, previous);
         }
@@ -59,9 +59,9 @@ fn from_entry(
     is_leader: bool,
 ) -> MemberStatus {
     let world = view.world;
-    let base = match entry.incarnation {
-        Some(member) => from_incarnation(world, member),
-        None => without_incarnation(world, entry),
+    let base = match entry.member {
+        Some(member) => from_member(world, member),
+        None => without_member(world, entry),
     };
 
     // A member may have started since the list was read.
@@ -80,7 +80,7 @@ fn from_entry(
         entry.unmanaged && world.record.open_join().is_some_and(|join| join.phase == JoinPhase::Retiring);
     let is_draining = entry.is_drained() || is_retiring;
     let closed = entry
-        .incarnation
+        .member
         .and_then(|member| member.closed.clone())
         .or_else(|| links::hold(view, entry));
     let is_serving_voter = is_confirmed && !entry.listed.learner && entry.is_serving(world);
@@ -100,7 +100,7 @@ fn from_entry(
 }
 
 /// Describes an entry of the member list that has no member on the platform.
-fn without_incarnation(world: &World, entry: &ListedMember<'_>) -> MemberStatus {
+fn without_member(world: &World, entry: &ListedMember<'_>) -> MemberStatus {
     let name = entry.label();
     let peer_url = entry.listed.peer_urls.join(",");
 
@@ -123,7 +123,7 @@ fn without_incarnation(world: &World, entry: &ListedMember<'_>) -> MemberStatus 
     MemberStatus { name, peer_url, message: Some(message), ..MemberStatus::default() }
 }
 
-fn from_incarnation(world: &World, member: &Incarnation) -> MemberStatus {
+fn from_member(world: &World, member: &Member) -> MemberStatus {
     let report = member.report.as_ref();
     MemberStatus {
         name: member.name.0.clone(),
@@ -139,7 +139,7 @@ fn from_incarnation(world: &World, member: &Incarnation) -> MemberStatus {
 }
 
 /// Returns the version that a member runs or has run. A version that was only requested may not even exist.
-fn version(world: &World, member: &Incarnation) -> Option<String> {
+fn version(world: &World, member: &Member) -> Option<String> {
     if let Some(report) = &member.report {
         return Some(report.version.clone());
     }
@@ -162,7 +162,7 @@ fn from_report(report: Option<&Report>) -> MemberStatus {
 }
 
 /// Describes why a member is not serving, if the cause is known.
-pub(super) fn problem(world: &World, member: &Incarnation) -> Option<String> {
+pub(super) fn problem(world: &World, member: &Member) -> Option<String> {
     let reason = member
         .data_loss_evidence()
         .or_else(|| world.unobserved(member))

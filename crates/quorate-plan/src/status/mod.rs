@@ -33,8 +33,8 @@ pub use self::{
     unobserved::{MAX_AGE, invalid_spec, unobserved, with_age},
 };
 use super::{
-    Decision, Incarnation, MemberName, Membership, Side, World, backups::VerifiedBackup,
-    certificates::Source, changes::roll, join::Join, rules::authorities, view::View,
+    Decision, Member, MemberName, Membership, Side, World, backups::VerifiedBackup, certificates::Source,
+    changes::roll, join::Join, rules::authorities, view::View,
 };
 
 /// The condition of a hibernating cluster.
@@ -293,7 +293,7 @@ fn without_conditions(
 
     let members = members::all(view, previous);
     let ready = members.iter().filter(|member| member.ready).count();
-    let updated = world.incarnations.iter().filter(|member| is_updated(world, member)).count();
+    let updated = world.members.iter().filter(|member| is_updated(world, member)).count();
     let leader = members.iter().find(|member| member.role() == Some(Role::Leader));
     let largest_db = members.iter().filter_map(|member| member.db_size).max();
     let lowest_version = members
@@ -301,7 +301,7 @@ fn without_conditions(
         .filter_map(|member| member.version.clone())
         .min_by_key(|version| version.parse::<semver::Version>().ok());
 
-    let reports = || world.incarnations.iter().filter_map(|member| member.report.as_ref());
+    let reports = || world.members.iter().filter_map(|member| member.report.as_ref());
     let term = reports().map(|report| report.term).max();
     let previous_revision = previous.and_then(|status| status.revision);
     let revision = reports().map(|report| report.revision).chain(previous_revision).max();
@@ -363,7 +363,7 @@ fn side_status(view: &View<'_>, side: Side) -> Option<SideStatus> {
 }
 
 /// Returns whether a member matches the current spec, including its placement and storage.
-fn is_updated(world: &World, member: &Incarnation) -> bool {
+fn is_updated(world: &World, member: &Member) -> bool {
     roll::is_updated(world, member) && member.misplaced.is_none()
 }
 
@@ -380,7 +380,7 @@ pub fn in_service(world: &World) -> Option<Vec<MemberName>> {
     let voters = view
         .voters
         .iter()
-        .filter_map(|entry| entry.incarnation)
+        .filter_map(|entry| entry.member)
         .filter(|member| member.draining.is_none())
         .map(|member| member.name.clone())
         .collect();

@@ -1,7 +1,7 @@
 //! Finds a node or zone whose loss would cost the cluster its quorum.
 
 use super::Reason;
-use crate::{Incarnation, hosts::Host, quorum::quorum, view::View};
+use crate::{Member, hosts::Host, quorum::quorum, view::View};
 
 /// Returns the reason and message for the `AtRisk` condition. A cluster that has no other node or zone to use is
 /// not reported unless a cloud can add a node, and neither is one whose members are still being added or removed.
@@ -10,7 +10,7 @@ pub(super) fn risk(view: &View<'_>) -> Option<(Reason, String)> {
         return None;
     }
 
-    let can_add_node = view.world.incarnations.iter().any(|member| member.on_cloud_node);
+    let can_add_node = view.world.members.iter().any(|member| member.on_cloud_node);
     if let Some(message) = concentration_risk(view, "node", |host| &host.name, can_add_node) {
         return Some((Reason::MembersShareNode, message));
     }
@@ -28,10 +28,10 @@ fn concentration_risk(
     let world = view.world;
     let voters = view.voters.len();
     let domains = || world.hosts.iter().map(&domain_of).filter(|name| !name.is_empty());
-    let voters_in = |name: &str| -> Vec<&Incarnation> {
+    let voters_in = |name: &str| -> Vec<&Member> {
         view.voters
             .iter()
-            .filter_map(|entry| entry.incarnation)
+            .filter_map(|entry| entry.member)
             .filter(|member| world.host_of(member).is_some_and(|host| domain_of(host) == name))
             .collect()
     };

@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Change, Decision, Incarnation, ProblemKind, TrialError, WaitingOn, World,
+    Change, Decision, Member, ProblemKind, TrialError, WaitingOn, World,
     changes::{obstacles, stall, template, upgrade},
     configuration,
     named::named_enum,
@@ -88,7 +88,7 @@ pub(crate) fn all(world: &World, decision: &Decision, now: Timestamp) -> Vec<Rej
 }
 
 /// Returns the voters that cannot be restarted until an administrator acts, each with the cause.
-fn blocked_voters<'a>(view: &View<'a>, decision: &Decision) -> Vec<(&'a Incarnation, String)> {
+fn blocked_voters<'a>(view: &View<'a>, decision: &Decision) -> Vec<(&'a Member, String)> {
     let Some(waiting_on) = decision.waiting_on() else {
         return Vec::new();
     };
@@ -99,7 +99,7 @@ fn blocked_voters<'a>(view: &View<'a>, decision: &Decision) -> Vec<(&'a Incarnat
 
     let mut blocked = Vec::new();
     for entry in &view.voters {
-        let Some(member) = entry.incarnation else {
+        let Some(member) = entry.member else {
             continue;
         };
 
@@ -116,12 +116,12 @@ fn blocked_voters<'a>(view: &View<'a>, decision: &Decision) -> Vec<(&'a Incarnat
 }
 
 /// Returns why the rolling update cannot proceed.
-fn rejected_update(view: &View<'_>, blocked_voters: &[(&Incarnation, String)]) -> Option<String> {
+fn rejected_update(view: &View<'_>, blocked_voters: &[(&Member, String)]) -> Option<String> {
     if let Some(cause) = configuration::rejection(view.world, view.now) {
         return Some(cause);
     }
 
-    let updated_member = stall::blocking_voter(view).and_then(|entry| entry.incarnation);
+    let updated_member = stall::blocking_voter(view).and_then(|entry| entry.member);
     let has_crashed =
         updated_member.is_some_and(|member| member.draining.is_some() && member.crash_loop_log().is_some());
     if has_crashed && let Some(cause) = stall::stopped(view) {
@@ -136,7 +136,7 @@ fn rejected_update(view: &View<'_>, blocked_voters: &[(&Incarnation, String)]) -
 
 /// Describes a voter that holds up all planned restarts until an administrator repairs or replaces it.
 fn unreadable_data(view: &View<'_>) -> Option<String> {
-    let mut voters = view.voters.iter().filter_map(|entry| entry.incarnation);
+    let mut voters = view.voters.iter().filter_map(|entry| entry.member);
     let member = voters.find(|member| member.data.is_unreadable() && !member.replace_requested)?;
     Some(format!("{} needs repair, because {}", member.name, member.data.risk()?))
 }

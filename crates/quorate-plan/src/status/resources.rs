@@ -9,7 +9,7 @@ use super::{
     Reason,
     fact::Fact,
 };
-use crate::{Incarnation, PlatformKind, Shortage, World, elapsed, quorum, view::View};
+use crate::{Member, PlatformKind, Shortage, World, elapsed, quorum, view::View};
 
 /// How long a kill or an eviction is reported after the member has restarted.
 const REPORTED_FOR: Duration = Duration::from_secs(15 * 60);
@@ -67,7 +67,7 @@ pub(super) fn cpu(world: &World) -> Option<Fact> {
 
 /// Returns whether every quorum includes a starved voter, so that all writes wait for one.
 pub(super) fn starves_quorum(view: &View<'_>) -> bool {
-    let members = view.voters.iter().filter_map(|entry| entry.incarnation);
+    let members = view.voters.iter().filter_map(|entry| entry.member);
     let starved = members
         .filter(|member| member.resources.shortages.contains(&Shortage::Starved))
         .count();
@@ -75,7 +75,7 @@ pub(super) fn starves_quorum(view: &View<'_>) -> bool {
 }
 
 fn evicted(view: &View<'_>) -> Option<Fact> {
-    let evictions = view.world.incarnations.iter().filter_map(|member| {
+    let evictions = view.world.members.iter().filter_map(|member| {
         let eviction = member.resources.eviction.as_ref()?;
         if elapsed(eviction.at, view.now) >= REPORTED_FOR {
             return None;
@@ -97,8 +97,8 @@ fn short_of(world: &World, shortage: Shortage) -> Option<String> {
 }
 
 /// Lists the affected members, or returns `None` if there are none.
-fn names(world: &World, is_affected: impl Fn(&Incarnation) -> bool) -> Option<String> {
-    let affected = world.incarnations.iter().filter(|member| is_affected(member));
+fn names(world: &World, is_affected: impl Fn(&Member) -> bool) -> Option<String> {
+    let affected = world.members.iter().filter(|member| is_affected(member));
     let names: Vec<_> = affected.map(|member| member.name.0.as_str()).collect();
     (!names.is_empty()).then(|| names.join(", "))
 }

@@ -14,7 +14,7 @@ use super::{
     fact::Fact,
 };
 use crate::{
-    Blocker, Decision, Incarnation, ProblemKind, WaitingOn, World,
+    Blocker, Decision, Member, ProblemKind, WaitingOn, World,
     changes::{outgoing, upgrade},
     configuration::{self, Edit, FailureKind},
     elapsed,
@@ -149,7 +149,7 @@ fn in_decision(status: &ClusterStatus, world: &World, decision: &Decision) -> Op
     let is_forming = world.record.cluster_id.is_none();
 
     let grace_period = match decision.waiting_on()? {
-        _ if is_forming && world.incarnations.iter().any(cannot_form) => LATE_OBJECT,
+        _ if is_forming && world.members.iter().any(cannot_form) => LATE_OBJECT,
         WaitingOn::Administrator => LATE_OBJECT,
         // Such a cluster may have no member yet that `Degraded` could report.
         WaitingOn::Restore | WaitingOn::Member | WaitingOn::Retry if is_forming => PROGRESS_DEADLINE,
@@ -159,7 +159,7 @@ fn in_decision(status: &ClusterStatus, world: &World, decision: &Decision) -> Op
 }
 
 /// Returns whether an initial member keeps crashing, or lacks its backup or the key for it.
-fn cannot_form(member: &Incarnation) -> bool {
+fn cannot_form(member: &Member) -> bool {
     member.crash_loop_log().is_some() || matches!(member.blocker, Some(Blocker::RestoreRefused(_)))
 }
 
@@ -187,8 +187,5 @@ fn in_members(status: &ClusterStatus, world: &World, decision: &Decision) -> Opt
 /// Returns whether work is in progress whose duration depends on the size of the data.
 fn is_moving_data(world: &World, decision: &Decision) -> bool {
     matches!(decision.waiting_on(), Some(WaitingOn::CatchUp | WaitingOn::Maintenance))
-        || world
-            .incarnations
-            .iter()
-            .any(|member| member.blocker == Some(Blocker::Restoring))
+        || world.members.iter().any(|member| member.blocker == Some(Blocker::Restoring))
 }

@@ -9,7 +9,7 @@ fn server_only_on(version: &str, members: [&str; 3]) -> World {
     cluster(3, 3).with(|world| {
         world.desired.version = version.parse().unwrap();
         world.desired.server_only = true;
-        for (member, text) in world.incarnations.iter_mut().zip(members) {
+        for (member, text) in world.members.iter_mut().zip(members) {
             let words: Vec<_> = text.split(' ').collect();
             member.version = words[0].parse().unwrap();
             member.report.as_mut().unwrap().version = words[1].into();

@@ -165,8 +165,8 @@ fn no_password_user_is_ready_while_the_name_of_a_member_has_a_role() {
     for (is_managed, reason) in [(true, "Enabled"), (false, "UnsafeGateway")] {
         let mut world = with_mark(enabled(), Some(mark.clone()));
         let member = MemberName::nth(&world.cluster, &world.uid, 1);
-        world.incarnations.truncate(1);
-        world.incarnations[0].name = member.clone();
+        world.members.truncate(1);
+        world.members[0].name = member.clone();
         let store = Arc::make_mut(world.auth.as_mut().unwrap());
         store.apply(&AuthChange::UserGrant(member.0.clone(), "root".into()));
         if is_managed {
@@ -208,7 +208,7 @@ fn a_sole_member_gets_server_only_before_the_scale_out_unless_that_risks_its_dat
         ),
     ] {
         let opens =
-            |step: &Step| matches!(step, Step::Recreate { recipe, .. } if recipe.options.is_server_only());
+            |step: &Step| matches!(step, Step::Recreate { config, .. } if config.options.is_server_only());
         assert_eq!(world.decide().steps().iter().any(opens), restarts, "{case}");
     }
 }

@@ -2,7 +2,7 @@
 
 use super::builder::*;
 use crate::{
-    Draining, Incarnation, PlatformKind, Process, World,
+    Draining, Member, PlatformKind, Process, World,
     status::{ConditionType::Available, Reason, describe, quorum_serves},
 };
 
@@ -10,8 +10,8 @@ fn pods() -> World {
     cluster(3, 3).with(|world| world.platform = PlatformKind::Kubernetes)
 }
 
-fn all(world: World, change: fn(&mut Incarnation)) -> World {
-    world.with(|world| world.incarnations.iter_mut().for_each(change))
+fn all(world: World, change: fn(&mut Member)) -> World {
+    world.with(|world| world.members.iter_mut().for_each(change))
 }
 
 fn edited() -> World {
@@ -19,12 +19,12 @@ fn edited() -> World {
 }
 
 /// Drains a member, whose Pod has yet to leave the Service.
-fn just_drained(member: &mut Incarnation) {
+fn just_drained(member: &mut Member) {
     member.draining = Some(Draining { since: ago(0), spread: None });
 }
 
 /// Makes a member's Pod unready, too recently for it to count as closed.
-fn just_unready(member: &mut Incarnation) {
+fn just_unready(member: &mut Member) {
     member.unready_since = Some(ago(1));
 }
 
@@ -56,7 +56,7 @@ fn only_a_member_that_serves_clients_waits_for_them() {
 
 #[test]
 fn a_drain_ends_when_clients_need_the_member() {
-    let without_leader = |member: &mut Incarnation| member.report.as_mut().unwrap().leader = None;
+    let without_leader = |member: &mut Member| member.report.as_mut().unwrap().leader = None;
     check([
         ("another member has closed since", edited().drained(2).change(3, closed), "Undrain 2"),
         ("that member goes first", edited().change(3, closed), "Drain 3"),

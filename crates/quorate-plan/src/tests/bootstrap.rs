@@ -1,14 +1,14 @@
 //! Bootstrapping a new cluster, up to recording its ID.
 
 use super::builder::*;
-use crate::{Admission, ClusterState, Data, Incarnation, PlatformKind, Process, Record, Report, Step, World};
+use crate::{Admission, ClusterState, Data, Member, PlatformKind, Process, Record, Report, Step, World};
 
 /// Returns `count` reserved members, of which the first `admitted` are admitted.
 fn reserved_members(count: u64, admitted: u64) -> World {
     none(3).with(|world| {
         world.record.serial = count;
-        world.incarnations = (1..=count).map(reserved_member).collect();
-        for member in world.incarnations.iter_mut().take(admitted as usize) {
+        world.members = (1..=count).map(reserved_member).collect();
+        for member in world.members.iter_mut().take(admitted as usize) {
             member.admission = Some(admission(ClusterState::New, 1..=3));
         }
     })
@@ -17,7 +17,7 @@ fn reserved_members(count: u64, admitted: u64) -> World {
 /// Returns three running initial members, of which those in `ready` are ready.
 fn running(ready: &[u64], seconds: i64) -> World {
     reserved_members(3, 3).with(|world| {
-        for (member, serial) in world.incarnations.iter_mut().zip(1..) {
+        for (member, serial) in world.members.iter_mut().zip(1..) {
             member.process = Process::Running { since: ago(seconds) };
             member.data = Data::known(true, true);
             member.report = ready.contains(&serial).then(|| report(serial, Some(1)));
@@ -62,7 +62,7 @@ fn a_failed_attempt_is_discarded_entirely() {
             "RecordFormed",
         ),
         ("edited before anybody was told", reserved_members(3, 0).with(newer), all),
-        ("one is gone", running(&[], 5).with(|w| drop(w.incarnations.remove(1))), "Discard 1, Discard 3"),
+        ("one is gone", running(&[], 5).with(|w| drop(w.members.remove(1))), "Discard 1, Discard 3"),
         (
             "a member that can't start is no failed attempt",
             running(&[1, 2], 50).exited(3, 3, 1, "port taken"),
@@ -81,7 +81,7 @@ fn the_bootstrap_timeout_grows_with_the_election_timeout() {
     let slow = |seconds| {
         running(&[1, 2], seconds).with(|world| {
             world
-                .incarnations
+                .members
                 .iter_mut()
                 .for_each(|member| member.options.election_timeout = Some(50_000));
         })
@@ -102,7 +102,7 @@ fn members_with_different_cluster_ids_do_not_count_as_formed() {
 
 #[test]
 fn a_lost_record_stops_everything() {
-    let joined = |member: &mut Incarnation| {
+    let joined = |member: &mut Member| {
         member.admission =
             Some(Admission { state: ClusterState::Existing, ..member.admission.clone().unwrap() });
     };
@@ -117,18 +117,15 @@ fn a_lost_record_stops_everything() {
         .waits_for("record was lost");
     // Only having served clients distinguishes initial members from a bootstrap in progress.
     let served = lost.with(|world| {
-        world
-            .incarnations
-            .iter_mut()
-            .for_each(|member| member.returned = Some(ago(400)));
+        world.members.iter_mut().for_each(|member| member.returned = Some(ago(400)));
     });
-    let silent = |member: &mut Incarnation| member.report = None;
+    let silent = |member: &mut Member| member.report = None;
     check([("all serve, so its ID is known", served.clone(), "RecordFormed")]);
     for world in [
         served.clone().change(3, silent),
         served.clone().change(3, silent).with(newer),
         served.clone().emptied(2),
-        served.with(|world| drop(world.incarnations.remove(2))).change(2, silent),
+        served.with(|world| drop(world.members.remove(2))).change(2, silent),
     ] {
         world.waits_for("record was lost");
     }
@@ -154,7 +151,7 @@ fn each_attempt_has_its_own_token_and_one_initial_cluster() {
     assert!(admissions[0].token.starts_with("demo-uid-"), "{}", admissions[0].token);
     let later = reserved_members(3, 0).with(|world| {
         world.record.serial = 6;
-        world.incarnations = (4..=6).map(reserved_member).collect();
+        world.members = (4..=6).map(reserved_member).collect();
     });
     let decision = later.decide();
     let Step::Admit { admission, .. } = &decision.steps()[0] else {
@@ -184,7 +181,7 @@ fn a_new_cluster_is_not_degraded_while_its_volumes_are_attached() {
     for (seconds, expected) in [(59, "AsExpected"), (60, "MembersUnhealthy")] {
         let world = reserved_members(3, 3).with(|world| {
             world.platform = PlatformKind::Kubernetes;
-            for member in &mut world.incarnations {
+            for member in &mut world.members {
                 member.created = ago(seconds);
                 member.process =
                     Process::Blocked { why: "its Pod is being created".into(), at: ago(seconds) };

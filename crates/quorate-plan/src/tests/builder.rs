@@ -2,7 +2,7 @@
 
 pub use crate::fixtures::*;
 use crate::{
-    Contents, Decision, Draining, Drift, DriftCause, Incarnation, Listed, MemberId, Membership, PeerDomain,
+    Contents, Decision, Draining, Drift, DriftCause, Listed, Member, MemberId, Membership, PeerDomain,
     PlatformKind, Process, Step, Trial, World,
     changes::obstacles,
     decide,
@@ -11,18 +11,18 @@ use crate::{
 };
 
 /// Makes a sidecar of the member's Pod unready.
-pub fn closed(member: &mut Incarnation) {
+pub fn closed(member: &mut Member) {
     member.closed = Some("its Pod is not ready: sidecar".into());
     member.returned = Some(ago(0));
 }
 
 /// Gives a member a Pod from an outdated template.
-pub fn outdated(member: &mut Incarnation) {
+pub fn outdated(member: &mut Member) {
     member.drift = Some(Drift::new(DriftCause::Pod("a".into()), "image: a → b"));
 }
 
 /// Makes a running member unready.
-pub fn unready(member: &mut Incarnation) {
+pub fn unready(member: &mut Member) {
     member.report.as_mut().unwrap().ready = false;
 }
 
@@ -42,15 +42,9 @@ impl World {
         (self.platform, self.domain) = (PlatformKind::Kubernetes, Some(PeerDomain(domain.into())));
     }
 
-    pub fn change(self, serial: u64, change: impl FnOnce(&mut Incarnation)) -> Self {
+    pub fn change(self, serial: u64, change: impl FnOnce(&mut Member)) -> Self {
         self.with(|world| {
-            change(
-                world
-                    .incarnations
-                    .iter_mut()
-                    .find(|member| member.name == name(serial))
-                    .unwrap(),
-            );
+            change(world.members.iter_mut().find(|member| member.name == name(serial)).unwrap());
         })
     }
 
@@ -78,7 +72,7 @@ impl World {
 
     pub fn led_by(self, serial: u64) -> Self {
         self.with(|world| {
-            for report in world.incarnations.iter_mut().filter_map(|member| member.report.as_mut()) {
+            for report in world.members.iter_mut().filter_map(|member| member.report.as_mut()) {
                 report.leader = Some(MemberId(serial));
             }
         })
@@ -101,7 +95,7 @@ impl World {
             let unconfirmed_members = std::mem::take(world.list());
             world.membership =
                 Membership::Unknown { why: "request timed out".into(), hearsay: unconfirmed_members };
-            for member in &mut world.incarnations {
+            for member in &mut world.members {
                 member.report = None;
             }
         })
@@ -113,10 +107,10 @@ impl World {
             let (mut listed, mut one) = learner(serial);
             if !reported {
                 listed.name = String::new();
-                one = Incarnation { created: ago(10), ..reserved_member(serial) };
+                one = Member { created: ago(10), ..reserved_member(serial) };
             }
             world.list().push(listed);
-            world.incarnations.push(one);
+            world.members.push(one);
             world.record.serial = serial;
         })
     }
@@ -125,9 +119,7 @@ impl World {
     pub fn unplaced(self) -> Self {
         self.with(|world| {
             let process = Process::Blocked { why: "no node fits".into(), at: ago(10) };
-            world
-                .incarnations
-                .push(Incarnation { supervised: true, process, ..reserved_member(4) });
+            world.members.push(Member { supervised: true, process, ..reserved_member(4) });
             (world.desired.size, world.record.serial) = (none(5).desired.size, 4);
         })
     }
@@ -140,15 +132,13 @@ impl World {
             let blocked = obstacle.map(|why| Process::Blocked { why: why.into(), at: created });
             let process = blocked.unwrap_or(Process::NotStarted);
             let reserved = reserved_member(world.record.serial);
-            world
-                .incarnations
-                .push(Incarnation { supervised: true, process, created, ..reserved });
+            world.members.push(Member { supervised: true, process, created, ..reserved });
         })
     }
 
     /// Makes the trial of a member's next start fail.
     pub fn refused(mut self, serial: u64, cause: &str) -> Self {
-        let member = self.incarnations.iter().find(|member| member.name == name(serial)).unwrap();
+        let member = self.members.iter().find(|member| member.name == name(serial)).unwrap();
         let change = obstacles::restart(&self, member);
         self.trials.finished.push(Trial {
             member: name(serial),

@@ -41,7 +41,7 @@ fn all_voters_are_hashed_at_a_common_revision_and_the_leader_last() {
     let world = || {
         cluster(3, 3).learner(4, true).with(|world| {
             world.divergence = None;
-            for (member, revision) in world.incarnations.iter_mut().zip([7, 5, 6, 1]) {
+            for (member, revision) in world.members.iter_mut().zip([7, 5, 6, 1]) {
                 member.report.as_mut().unwrap().revision = revision;
             }
         })

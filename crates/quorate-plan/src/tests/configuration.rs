@@ -2,8 +2,8 @@
 
 use super::builder::*;
 use crate::{
-    Blocker, Change, Drift, DriftCause, Incarnation, MemberConfig, PodSettings, Process, Review, Step,
-    Successor, Transport, Trial, TrialError, Trials, World, configuration, review,
+    Blocker, Change, Drift, DriftCause, Member, MemberConfig, PodSettings, Process, Review, Step, Successor,
+    Transport, Trial, TrialError, Trials, World, configuration, review,
 };
 
 pub(super) const EDITED: Option<i64> = Some(7);
@@ -46,7 +46,7 @@ pub(super) fn edited(world: World, outcome: Outcome) -> World {
     reviewed(world.with(|world| world.desired.options.snapshot_count = EDITED), outcome)
 }
 
-pub(super) fn with_edit(member: &mut Incarnation) {
+pub(super) fn with_edit(member: &mut Member) {
     member.options.snapshot_count = EDITED;
 }
 
@@ -145,7 +145,7 @@ fn a_return_never_opens_a_vulnerable_version_to_clients_without_a_certificate() 
     let mut world = reviewed(cluster(3, 3), PASSES);
     world.configurations.known_good.as_mut().unwrap().version = "3.6.5".parse().unwrap();
     world.desired.server_only = true;
-    world.incarnations.iter_mut().for_each(|member| member.server_only = true);
+    world.members.iter_mut().for_each(|member| member.server_only = true);
 
     let template = reviewed(world.drained(2).exited(2, 2, 100, ""), PASSES).template();
 
@@ -218,7 +218,7 @@ fn restored_data_gets_the_known_good_configuration_before_a_rejected_edit_even_i
     };
     let emptied = edited(cluster(3, 3), EDIT_FAILS)
         .no_quorum()
-        .with(|world| world.incarnations.clear());
+        .with(|world| world.members.clear());
     let emptied = reviewed_after(3600, emptied, PASSES);
 
     assert_eq!(choices(&edited(cluster(3, 3), PASSES)), [EDITED, None]);
@@ -228,7 +228,7 @@ fn restored_data_gets_the_known_good_configuration_before_a_rejected_edit_even_i
 
 #[test]
 fn a_restored_member_that_fails_with_an_edit_is_created_again() {
-    let failing = cluster(4, 3).change(4, with_edit).exited(4, 2, 1, "").incarnations.pop();
+    let failing = cluster(4, 3).change(4, with_edit).exited(4, 2, 1, "").members.pop();
     let world = restoring(edited(cluster(3, 3), PASSES))
         .with(|world| world.successor.as_mut().unwrap().member = failing);
     let world = reviewed(world, PASSES);
@@ -242,7 +242,7 @@ fn only_a_requested_move_retries_a_pod_that_found_no_node_beside_its_volume() {
     let pod = Some(PodSettings { template: Some("another node pool".into()), ..PodSettings::default() });
     let mut before = cluster(3, 3);
     before.desired.pod = pod.clone();
-    for member in &mut before.incarnations {
+    for member in &mut before.members {
         member.drift = Some(Drift::new(DriftCause::Pod("old".into()), "podTemplate"));
     }
 
@@ -256,7 +256,7 @@ fn only_a_requested_move_retries_a_pod_that_found_no_node_beside_its_volume() {
     let pending = reviewed(pending, PASSES);
     let returned = World { configurations: pending.configurations.clone(), ..before };
     let next_pod = |world: World| match world.decide().steps() {
-        [Step::Recreate { recipe, .. } | Step::Reserve { recipe, .. }] => recipe.pod().cloned(),
+        [Step::Recreate { config, .. } | Step::Reserve { config, .. }] => config.pod().cloned(),
         other => panic!("{other:?}"),
     };
 

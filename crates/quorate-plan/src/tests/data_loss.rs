@@ -1,7 +1,7 @@
 //! Crashes and data loss.
 
 use super::builder::*;
-use crate::{Admission, Incarnation, MemberId, Process, Step, World};
+use crate::{Admission, Member, MemberId, Process, Step, World};
 
 const CRC: &str = "panic: wal: crc mismatch";
 
@@ -61,7 +61,7 @@ fn lost_data_is_replaced() {
         ("it runs and leads", cluster(3, 3).emptied(1).drained(1), "MoveLeader 2"),
         ("damaged once: tried again", cluster(3, 3).exited(3, 1, 9, CRC), "Start 3"),
         ("damaged twice", cluster(3, 3).exited(3, 2, 9, CRC), "Remove 3"),
-        ("nothing of it exists", cluster(3, 3).with(|w| drop(w.incarnations.pop())), "Remove 3"),
+        ("nothing of it exists", cluster(3, 3).with(|w| drop(w.members.pop())), "Remove 3"),
         ("removed", cluster(3, 3).dead(3).emptied(3).unlisted(3), "Discard 3"),
         ("and another comes", cluster(2, 3), "Reserve 3"),
         ("dead before running", cluster(5, 5).emptied(2).dead(4).emptied(4), "Remove 4"),
@@ -85,7 +85,7 @@ fn data_loss_on_a_majority_needs_an_administrator() {
     cluster(3, 3).dead(2).emptied(2).dead(3).emptied(3).no_quorum().waits_for(lost);
     cluster(3, 3).dead(2).emptied(2).dead(3).emptied(3).waits_for(lost);
     cluster(3, 5).emptied(2).emptied(3).learner(4, true).waits_for(lost);
-    let is_requested = |member: &mut Incarnation| member.replace_requested = true;
+    let is_requested = |member: &mut Member| member.replace_requested = true;
     cluster(3, 3)
         .emptied(2)
         .emptied(3)
@@ -133,7 +133,7 @@ fn a_report_with_the_wrong_member_id_counts_as_unhealthy() {
 
 #[test]
 fn a_listed_member_is_matched_by_id_before_name_and_by_url_until_it_starts() {
-    let admission = |member: &mut Incarnation| {
+    let admission = |member: &mut Member| {
         member.admission = Some(Admission { id: Some(MemberId(3)), ..member.admission.clone().unwrap() });
     };
     let renamed = cluster(3, 3)

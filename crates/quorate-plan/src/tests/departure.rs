@@ -1,13 +1,13 @@
 //! Taking a member down, temporarily or permanently: which member is selected, and the order of the steps.
 
 use super::builder::*;
-use crate::{Draining, EtcdOptions, Incarnation, MemberId, MissingRole, Process, Step, World};
+use crate::{Draining, EtcdOptions, Member, MemberId, MissingRole, Process, Step, World};
 
-fn request_restart(member: &mut Incarnation) {
+fn request_restart(member: &mut Member) {
     member.restart_requested = Some(ago(1));
 }
 
-fn request_replacement(member: &mut Incarnation) {
+fn request_replacement(member: &mut Member) {
     member.replace_requested = true;
 }
 
@@ -26,7 +26,7 @@ fn started_ago(world: World, serial: u64, seconds: i64) -> World {
 /// Places the first four members on one node and the others on another.
 fn on_two_nodes(world: World) -> World {
     world.with(|world| {
-        for (index, member) in world.incarnations.iter_mut().enumerate() {
+        for (index, member) in world.members.iter_mut().enumerate() {
             member.node = if index < 4 { "node1" } else { "node2" }.into();
         }
     })
@@ -127,7 +127,7 @@ fn leadership_moves_to_the_oldest_healthy_member_first() {
 #[test]
 fn an_unknown_leader_may_be_the_departing_member() {
     let nobody = cluster(5, 3).drained(5).with(|world| {
-        for report in world.incarnations.iter_mut().filter_map(|member| member.report.as_mut()) {
+        for report in world.members.iter_mut().filter_map(|member| member.report.as_mut()) {
             report.leader = None;
         }
     });
@@ -186,10 +186,10 @@ fn a_replacement_on_request_is_an_add_and_a_remove() {
 
 #[test]
 fn a_missing_voter_is_added_before_a_healthy_voter_is_removed() {
-    let two = |change: fn(&mut Incarnation)| {
+    let two = |change: fn(&mut Member)| {
         cluster(3, 3)
             .change(3, change)
-            .with(|world| drop(world.incarnations.remove(0)))
+            .with(|world| drop(world.members.remove(0)))
             .unlisted(1)
             .led_by(2)
     };

@@ -13,7 +13,7 @@ pub fn on_hosts(world: World, zones: &str) -> World {
         for (index, zone) in zones.chars().enumerate() {
             let name = format!("host{}", index + 1);
             let occupied = world
-                .incarnations
+                .members
                 .get_mut(index)
                 .map(|member| member.node.clone_from(&name))
                 .is_some();

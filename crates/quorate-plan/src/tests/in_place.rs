@@ -4,14 +4,14 @@ use super::builder::*;
 use crate::{
     Drift, DriftCause, InPlace,
     InPlaceChange::{self, FewerResources, Metadata, MoreResources},
-    Incarnation, PodSettings, Process, Review, Shortage, World,
+    Member, PodSettings, Process, Review, Shortage, World,
     changes::in_place::harm,
     review,
 };
 
 fn edited(change: InPlaceChange) -> World {
     cluster(3, 3).with(|world| {
-        for member in &mut world.incarnations {
+        for member in &mut world.members {
             (member.in_place.due, member.supervisor_responded) = (Some(change), true);
         }
     })
@@ -22,34 +22,34 @@ fn begun(change: InPlaceChange, seconds: i64) -> World {
     edited(change).change(2, |member| member.in_place = InPlace { due: None, changed: Some(ago(seconds)) })
 }
 
-fn down_for(seconds: i64) -> impl Fn(&mut Incarnation) {
+fn down_for(seconds: i64) -> impl Fn(&mut Member) {
     move |member| (member.report, member.unready_since) = (None, Some(ago(seconds)))
 }
 
 fn outage(world: World, seconds: i64) -> World {
     world
         .no_quorum()
-        .with(|world| world.incarnations.iter_mut().for_each(down_for(seconds)))
+        .with(|world| world.members.iter_mut().for_each(down_for(seconds)))
 }
 
-fn throttled(member: &mut Incarnation) {
+fn throttled(member: &mut Member) {
     member.resources.shortages.insert(Shortage::Throttled);
 }
 
-fn resizing(member: &mut Incarnation) {
+fn resizing(member: &mut Member) {
     member.resources.pending_resize = Some("waiting for the kubelet".into());
 }
 
-fn needs_new_pod(member: &mut Incarnation) {
+fn needs_new_pod(member: &mut Member) {
     member.in_place.due = None;
     member.drift = Some(Drift::new(DriftCause::InPlaceUpdate, "the resize was refused"));
 }
 
-fn restarted(member: &mut Incarnation) {
+fn restarted(member: &mut Member) {
     member.process = Process::Running { since: ago(5) };
 }
 
-fn killed(seconds: i64) -> impl Fn(&mut Incarnation) {
+fn killed(seconds: i64) -> impl Fn(&mut Member) {
     move |member| member.resources.oom_killed = Some(ago(seconds))
 }
 
@@ -100,9 +100,8 @@ fn a_member_that_fails_stops_the_update_and_is_named() {
 
 #[test]
 fn only_the_lowered_limit_counts_as_harm() {
-    let near_limit =
-        |member: &mut Incarnation| member.resources.shortages = [Shortage::NearMemoryLimit].into();
-    let requested = |member: &mut Incarnation| member.resources.resized = Some(ago(33));
+    let near_limit = |member: &mut Member| member.resources.shortages = [Shortage::NearMemoryLimit].into();
+    let requested = |member: &mut Member| member.resources.resized = Some(ago(33));
 
     for (case, world, expected) in [
         ("throttled", less_cpu(20).change(2, throttled), true),
@@ -116,7 +115,7 @@ fn only_the_lowered_limit_counts_as_harm() {
         ("throttled by the previous edit", corrected(30), false),
         ("throttled by the correction too", corrected(45), true),
     ] {
-        assert_eq!(harm(&world, &world.incarnations[1], ago(0)).is_some(), expected, "{case}");
+        assert_eq!(harm(&world, &world.members[1], ago(0)).is_some(), expected, "{case}");
     }
 }
 

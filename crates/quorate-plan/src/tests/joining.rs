@@ -1,7 +1,7 @@
 //! Adding a member: it is reserved, added as a learner, and promoted.
 
 use super::builder::*;
-use crate::{Admission, ClusterState, Data, Incarnation, Listed, MemberId, Process, Step, World};
+use crate::{Admission, ClusterState, Data, Listed, Member, MemberId, Process, Step, World};
 
 fn lagging(world: World, applied: u64) -> World {
     world.change(4, |member| member.report.as_mut().unwrap().applied_index = applied)
@@ -11,7 +11,7 @@ fn lagging(world: World, applied: u64) -> World {
 fn reserved(seconds: i64) -> World {
     cluster(3, 5)
         .with(|world| {
-            world.incarnations.push(reserved_member(4));
+            world.members.push(reserved_member(4));
             world.record.serial = 4;
         })
         .change(4, |member| member.created = ago(seconds))
@@ -47,11 +47,11 @@ fn a_member_joins_step_by_step() {
     ]);
 }
 
-fn ahead(member: &mut Incarnation) {
+fn ahead(member: &mut Member) {
     member.report.as_mut().unwrap().raft_index = 5000;
 }
 
-fn stopped(member: &mut Incarnation) {
+fn stopped(member: &mut Member) {
     member.process = Process::NotStarted;
     member.data = Data::known(false, false);
     member.report = None;
@@ -74,7 +74,7 @@ fn a_learner_gets_the_current_member_list_and_its_id() {
 
 /// Returns a cluster with an 8 GB database and a learner that is `seconds` old.
 fn large(seconds: i64) -> World {
-    let sized = |member: &mut Incarnation| member.report.as_mut().unwrap().db_size = 8_000_000_000;
+    let sized = |member: &mut Member| member.report.as_mut().unwrap().db_size = 8_000_000_000;
     cluster(3, 5)
         .learner(4, true)
         .change(1, sized)
@@ -95,7 +95,7 @@ fn a_failed_or_unneeded_learner_is_removed() {
         ("not wanted any more", cluster(3, 3).learner(4, true), "Remove 4"),
         (
             "a ghost: nothing exists for it",
-            cluster(3, 5).learner(4, true).with(|w| drop(w.incarnations.pop())),
+            cluster(3, 5).learner(4, true).with(|w| drop(w.members.pop())),
             "Remove 4",
         ),
         ("removed: its place goes", cluster(3, 5).learner(4, true).unlisted(4), "Discard 4"),

@@ -15,7 +15,7 @@ const MB: i64 = 1_000_000;
 fn sized(file: i64, in_use: i64) -> World {
     cluster(3, 3).with(|world| {
         world.desired.maintenance = Maintenance { defragment: true, make_space: true, replace_corrupt: true };
-        for report in world.incarnations.iter_mut().filter_map(|member| member.report.as_mut()) {
+        for report in world.members.iter_mut().filter_map(|member| member.report.as_mut()) {
             (report.db_size, report.db_size_in_use, report.revision) = (file * MB, in_use * MB, 5000);
         }
     })
@@ -63,7 +63,7 @@ fn one_member_at_a_time_is_defragmented_and_never_the_leader() {
 #[test]
 fn a_member_that_sends_a_snapshot_is_not_defragmented() {
     let sends = |seconds| move |world: &mut World| world.findings.postpone(name(2), ago(seconds));
-    let shrunk = |member: &mut crate::Incarnation| member.report.as_mut().unwrap().db_size = MB;
+    let shrunk = |member: &mut crate::Member| member.report.as_mut().unwrap().db_size = MB;
     let last = || full(2100).change(1, shrunk).change(3, shrunk);
     check([
         ("another goes first", sized(100, 55).with(sends(1)), "Drain 3"),
@@ -131,7 +131,7 @@ fn space_is_reclaimed_within_the_retention() {
             world.desired.options.auto_compaction_mode = Some(mode.into());
             world.desired.options.auto_compaction_retention = Some(retention.into());
             world
-                .incarnations
+                .members
                 .iter_mut()
                 .for_each(|member| member.options = world.desired.options.clone());
             world.findings.compacted = Some(100);

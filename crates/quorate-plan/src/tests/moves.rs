@@ -1,7 +1,7 @@
 //! Planned moves: the successor joins before the old voter is removed, unless it needs that voter's room.
 
 use super::{builder::*, hosts::on_hosts};
-use crate::{Blocker, Draining, Incarnation, PlatformKind, Process, Step, World, hosts::Host};
+use crate::{Blocker, Draining, Member, PlatformKind, Process, Step, World, hosts::Host};
 
 /// Returns `count` voters of a cluster of three, with a request to replace one.
 fn requested(count: u64, serial: u64) -> World {
@@ -26,7 +26,7 @@ fn cordoned(world: World, node: usize) -> World {
     world.with(|world| world.hosts[node - 1].leaving = true)
 }
 
-fn pending(member: &mut Incarnation) {
+fn pending(member: &mut Member) {
     member.process = Process::Blocked { why: "its Pod cannot be scheduled".into(), at: ago(5) };
     (member.report, member.supervised) = (None, true);
 }
@@ -34,8 +34,8 @@ fn pending(member: &mut Incarnation) {
 #[test]
 fn the_successor_is_promoted_after_the_handover_and_directly_before_the_removal() {
     let learning = || requested(3, 1).learner(4, true);
-    let behind = |member: &mut Incarnation| member.report.as_mut().unwrap().applied_index = 1;
-    let just_started = |member: &mut Incarnation| member.process = Process::Running { since: ago(2) };
+    let behind = |member: &mut Member| member.report.as_mut().unwrap().applied_index = 1;
+    let just_started = |member: &mut Member| member.process = Process::Running { since: ago(2) };
     let promoted = || requested(4, 1).drained(1).led_by(2);
     check([
         ("reserved", requested(3, 1), "Reserve 4"),
@@ -55,8 +55,8 @@ fn the_successor_is_promoted_after_the_handover_and_directly_before_the_removal(
 fn a_successor_that_fails_costs_nothing() {
     let stalled = || requested(3, 2).successor(Some("no such class"));
     let crashing = || requested(3, 2).learner(4, true).exited(4, 5, 0, "no space left on device");
-    let restart = |member: &mut Incarnation| member.restart_requested = Some(ago(1));
-    let late = |member: &mut Incarnation| member.draining = Some(Draining::seen(ago(40)));
+    let restart = |member: &mut Member| member.restart_requested = Some(ago(1));
+    let late = |member: &mut Member| member.draining = Some(Draining::seen(ago(40)));
     check([
         ("it is not provisioned", stalled(), "wait"),
         ("other changes continue", stalled().change(3, restart), "Drain 3"),

@@ -6,7 +6,7 @@ use crate::{Membership, Presence, Process, Report, World};
 /// Puts the members on machines whose supervisors respond, one for each letter of `zones`.
 fn supervised(world: World, zones: &str) -> World {
     on_hosts(world, zones).with(|world| {
-        for member in &mut world.incarnations {
+        for member in &mut world.members {
             (member.supervised, member.supervisor_responded) = (true, true);
         }
     })
@@ -48,7 +48,7 @@ fn the_last_report_from_a_silent_machine_proves_nothing() {
         ("last seen running", off(nodes(), 2), Presence::Unobserved),
         ("last seen stopped", off(nodes().dead(2), 2), Presence::Unobserved),
     ] {
-        assert_eq!(world.presence(&world.incarnations[1]), expected, "{case}");
+        assert_eq!(world.presence(&world.members[1]), expected, "{case}");
     }
     let world = off(nodes(), 2);
     world.waits_for("to become healthy: host2 is silent; run `x`");
@@ -59,7 +59,7 @@ fn the_last_report_from_a_silent_machine_proves_nothing() {
 fn a_single_node_is_a_risk_only_where_another_can_be_added() {
     let single = on_nodes(cluster(3, 3), "abc").with(|world| {
         world.hosts.truncate(1);
-        world.incarnations.iter_mut().for_each(|member| member.node = "host1".into());
+        world.members.iter_mut().for_each(|member| member.node = "host1".into());
     });
     assert_eq!(single.status().condition("AtRisk"), None);
     let in_cloud = single.change(1, |member| member.on_cloud_node = true);
@@ -131,8 +131,8 @@ fn a_new_member_is_not_waited_for_if_it_cannot_start() {
     let reserved = || {
         let both = cluster(3, 3).unplaced().with(|world| {
             let mut second = reserved_member(5);
-            second.process = world.incarnations[3].process.clone();
-            world.incarnations.push(second);
+            second.process = world.members[3].process.clone();
+            world.members.push(second);
             world.record.serial = 5;
         });
         on_nodes(both, "abcab")

@@ -14,7 +14,7 @@ use crate::{
 /// leader.
 fn joined(old: u64, new: u64, phase: JoinPhase, request: Option<JoinRequest>) -> World {
     cluster(old + new, 3).with(|world| {
-        let responses = world.incarnations.drain(..old as usize);
+        let responses = world.members.drain(..old as usize);
         world.old = responses
             .map(|member| OldMember {
                 client_url: member.client_url,

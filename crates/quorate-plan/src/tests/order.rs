@@ -7,8 +7,8 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use super::{builder::*, replacing, trust::*};
 use crate::{
-    ClusterSize, Decision, InPlaceChange, Incarnation, Listed, MemberId, MissingRole, OldMember,
-    PlatformKind, Process, RULES, Report, Rule, Sides, World, apply_rules,
+    ClusterSize, Decision, InPlaceChange, Listed, Member, MemberId, MissingRole, OldMember, PlatformKind,
+    Process, RULES, Report, Rule, Sides, World, apply_rules,
     auth::{AccessLevel, AuthStore, Permission, REVOKED, role_of},
     auth_changes,
     divergence::Outcome,
@@ -47,7 +47,7 @@ const PRECEDENCE: &[(&str, Situation)] = &[
     ("wait-after-data-loss", |w, _| w.emptied(1).emptied(4).emptied(5)),
     ("revoke", |w, _| with_auth(w, role_of("former"), vec![permission()])),
     ("wait-for-defragment", |w, n| w.with(|w| w.findings.defragmenting = Some(name(n)))),
-    ("delete-removed", |w, _| w.with(|w| w.incarnations.push(member(8, 1)))),
+    ("delete-removed", |w, _| w.with(|w| w.members.push(member(8, 1)))),
     ("follow-address", |w, n| {
         let host = Host { name: format!("node{n}"), occupied: true, ..Host::default() };
         w.change(n, |member| member.peer_url = "http://moved:2380".into())
@@ -57,9 +57,9 @@ const PRECEDENCE: &[(&str, Situation)] = &[
     ("abandon-join", |w, _| migrating(w, JoinPhase::Joining, JoinRequest::Abandon)),
     ("finish-move", |w, n| {
         misplaced(w, n).with(|w| {
-            if w.incarnations.iter().all(|member| member.name != name(7)) {
+            if w.members.iter().all(|member| member.name != name(7)) {
                 w.list().push(listed(7));
-                w.incarnations.push(member(7, 1));
+                w.members.push(member(7, 1));
             }
         })
     }),
@@ -106,7 +106,7 @@ const PRECEDENCE: &[(&str, Situation)] = &[
     ("wait-for-authority", |w, _| {
         w.managed().all(Listen::Tls).https(1..=5).with(|w| {
             w.certificates.peer.authorities.push(authority("9f3c", 1));
-            w.incarnations
+            w.members
                 .iter_mut()
                 .for_each(|member| _ = member.transport.peer.trust.insert(id("9f3c")));
         })
@@ -115,10 +115,10 @@ const PRECEDENCE: &[(&str, Situation)] = &[
     ("defragment", fragmented),
     ("wait-for-successor", |w, n| {
         let process = Process::Blocked { why: "no node fits".into(), at: ago(100) };
-        let successor = Incarnation { supervised: true, process, ..reserved_member(10) };
+        let successor = Member { supervised: true, process, ..reserved_member(10) };
         misplaced(w, n).with(|w| {
-            w.incarnations.retain(|member| member.name != successor.name);
-            w.incarnations.push(successor);
+            w.members.retain(|member| member.name != successor.name);
+            w.members.push(successor);
         })
     }),
     ("wait-for-preparation", |w, n| {

@@ -10,7 +10,7 @@ use super::{
     },
 };
 use crate::{
-    Blocker, ConfigurationRecord, Incarnation, PodSettings, Process, Transport, World, configuration,
+    Blocker, ConfigurationRecord, Member, PodSettings, Process, Transport, World, configuration,
     version::{EtcdVersion, Minor},
 };
 
@@ -148,23 +148,23 @@ fn a_new_member_gets_both_configurations_in_turn() {
     let failed = reviewed(scaling.successor(Some("no node fits")).change(4, outdated), PASSES);
     assert_eq!(failed.decision_summary(), "Discard 4");
 
-    let discarded = reviewed(failed.with(|world| _ = world.incarnations.pop()), PASSES);
+    let discarded = reviewed(failed.with(|world| _ = world.members.pop()), PASSES);
     assert_eq!(discarded.template().options.snapshot_count, EDITED);
 
     let failed_too = reviewed(discarded.successor(Some("no node fits")).change(5, with_edit), PASSES);
     assert_eq!(failed_too.decision_summary(), "Discard 5");
 
-    let discarded = reviewed(failed_too.with(|world| _ = world.incarnations.pop()), PASSES);
+    let discarded = reviewed(failed_too.with(|world| _ = world.members.pop()), PASSES);
     assert_eq!(discarded.template().options.snapshot_count, None);
 }
 
 #[test]
 fn the_first_member_of_a_recovery_gets_both_configurations_in_turn() {
-    let with_founder = |world: World, founder: Option<Incarnation>| {
+    let with_founder = |world: World, founder: Option<Member>| {
         reviewed(world.with(|world| world.successor.as_mut().unwrap().member = founder), PASSES)
     };
-    let unschedulable = |world| pending(world, 4, 61).incarnations.pop();
-    let emptied = restoring(rejected()).no_quorum().with(|world| world.incarnations.clear());
+    let unschedulable = |world| pending(world, 4, 61).members.pop();
+    let emptied = restoring(rejected()).no_quorum().with(|world| world.members.clear());
 
     let failed = with_founder(emptied, unschedulable(cluster(4, 3)));
     assert_eq!(failed.decision_summary(), "Discard 4");
@@ -215,7 +215,7 @@ fn newer() -> EtcdVersion {
 /// Returns an upgrade whose last member crashes, while the others report this cluster version.
 fn last_member_fails(cluster_version: Minor) -> World {
     let mut world = reviewed(cluster(3, 3).with(|world| world.desired.version = newer()), PASSES);
-    for member in &mut world.incarnations {
+    for member in &mut world.members {
         member.version = newer();
         member.report.as_mut().unwrap().storage = Some(cluster_version);
     }

@@ -1,7 +1,7 @@
 //! The status of planned changes: it reports neither a fault nor a result that does not exist.
 
 use super::builder::*;
-use crate::{Blocker, Draining, Incarnation, PlatformKind, Process, World, status::describe};
+use crate::{Blocker, Draining, Member, PlatformKind, Process, World, status::describe};
 
 fn verdict(world: &World, kind: &str) -> String {
     let condition = world.condition(kind);
@@ -16,7 +16,7 @@ fn restarted(seconds: i64) -> World {
     })
 }
 
-fn blocked(blocker: Option<Blocker>) -> impl FnOnce(&mut Incarnation) {
+fn blocked(blocker: Option<Blocker>) -> impl FnOnce(&mut Member) {
     move |member| {
         member.process = Process::Blocked { why: "a cause".into(), at: ago(1) };
         (member.supervised, member.blocker, member.report) = (true, blocker, None);

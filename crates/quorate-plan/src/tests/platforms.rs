@@ -2,13 +2,13 @@
 
 use super::builder::*;
 use crate::{
-    Admission, BackupReach, ClusterState, Data, Decision, Incarnation, Policy, ProbeError, Process, Record,
+    Admission, BackupReach, ClusterState, Data, Decision, Member, Policy, ProbeError, Process, Record,
     Report, Step, World,
 };
 
 pub(super) fn supervised(mut world: World) -> World {
     world.on_kubernetes("demo-peers.ns.svc");
-    world.incarnations.iter_mut().for_each(|member| member.supervised = true);
+    world.members.iter_mut().for_each(|member| member.supervised = true);
     world
 }
 
@@ -16,7 +16,7 @@ fn use_kubernetes_policy(world: &mut World) {
     world.policy = Policy::kubernetes();
 }
 
-fn blocked(member: &mut Incarnation) {
+fn blocked(member: &mut Member) {
     member.process = Process::Blocked { why: "its Pod can't be scheduled".into(), at: ago(60) };
     member.report = None;
 }
@@ -26,8 +26,8 @@ fn blocked(member: &mut Incarnation) {
 fn initial_members(waiting: &[u64]) -> World {
     supervised(none(3).with(|world| {
         world.record.serial = 3;
-        world.incarnations = (1..=3).map(reserved_member).collect();
-        for (member, serial) in world.incarnations.iter_mut().zip(1..) {
+        world.members = (1..=3).map(reserved_member).collect();
+        for (member, serial) in world.members.iter_mut().zip(1..) {
             member.admission = Some(admission(ClusterState::New, 1..=3));
             if !waiting.contains(&serial) {
                 blocked(member);
@@ -61,17 +61,16 @@ fn initial_members_are_reserved_with_their_bootstrap_configuration() {
 
 #[test]
 fn reducing_the_size_discards_a_blocked_bootstrap() {
-    let five = |size: i64, change: fn(&mut Incarnation)| {
+    let five = |size: i64, change: fn(&mut Member)| {
         initial_members(&[]).with(|world| {
             world.desired.size = none(size).desired.size;
             world.record.serial = 5;
-            let more =
-                [4, 5].map(|serial| Incarnation { name: name(serial), ..world.incarnations[0].clone() });
-            world.incarnations.extend(more);
-            world.incarnations.iter_mut().for_each(change);
+            let more = [4, 5].map(|serial| Member { name: name(serial), ..world.members[0].clone() });
+            world.members.extend(more);
+            world.members.iter_mut().for_each(change);
         })
     };
-    let running = |member: &mut Incarnation| member.process = Process::Running { since: ago(5) };
+    let running = |member: &mut Member| member.process = Process::Running { since: ago(5) };
     check([
         ("five are wanted", five(5, |_| {}), "wait"),
         ("three", five(3, |_| {}), "Discard 1, Discard 2, Discard 3, Discard 4, Discard 5"),
@@ -83,7 +82,7 @@ fn reducing_the_size_discards_a_blocked_bootstrap() {
 /// Returns the first `count` of three initial members. The others were never created.
 fn partial_initial_members(count: usize) -> World {
     initial_members(&[1]).with(|world| {
-        world.incarnations.truncate(count);
+        world.members.truncate(count);
         world.record.serial = count as u64;
     })
 }
@@ -95,9 +94,9 @@ fn a_missing_initial_member_gets_the_same_configuration_as_the_others() {
     let [Step::Reserve { admission, .. }] = decision.steps() else {
         panic!("{decision:?}")
     };
-    assert_eq!(*admission, world.incarnations[0].admission);
+    assert_eq!(*admission, world.members[0].admission);
     let newer = |w: &mut World| w.desired.version = "3.6.19".parse().unwrap();
-    let ran = |w: &mut World| w.incarnations[0].data = Data::known(true, true);
+    let ran = |w: &mut World| w.members[0].data = Data::known(true, true);
     check([
         ("one ran before", partial_initial_members(2).with(ran), "Discard 1, Discard 2"),
         ("the version was edited", partial_initial_members(2).with(newer), "Discard 1, Discard 2"),
@@ -112,11 +111,7 @@ fn the_first_start_waits_until_all_members_are_provisioned() {
         ("all have", initial_members(&[1, 2, 3]), "Start 1, Start 2, Start 3"),
         ("a crash before the last was made", partial_initial_members(2), "Reserve 3"),
         ("a crash after the first was made", partial_initial_members(1), "Reserve 2, Reserve 3"),
-        (
-            "made and lost",
-            initial_members(&[1]).with(|w| drop(w.incarnations.remove(2))),
-            "Discard 1, Discard 2",
-        ),
+        ("made and lost", initial_members(&[1]).with(|w| drop(w.members.remove(2))), "Discard 1, Discard 2"),
         (
             "on volumes of a class that was corrected",
             initial_members(&[]).change(2, |member| member.misplaced = Some("spec.storage".into())),
@@ -164,10 +159,10 @@ fn a_supervised_member_is_started_by_its_platform() {
 fn a_member_is_added_to_etcd_once_it_is_provisioned() {
     let place_of = |ready: bool, age: i64| {
         supervised(cluster(4, 5).with(|world| {
-            world.incarnations.push(Incarnation { created: ago(age), ..reserved_member(5) });
+            world.members.push(Member { created: ago(age), ..reserved_member(5) });
             world.record.serial = 5;
             if !ready {
-                blocked(world.incarnations.last_mut().unwrap());
+                blocked(world.members.last_mut().unwrap());
             }
         }))
     };
@@ -188,9 +183,9 @@ fn a_member_is_added_to_etcd_once_it_is_provisioned() {
 
 #[test]
 fn a_blocked_reservation_is_discarded_once_the_spec_is_fixed() {
-    let stuck = |change: fn(&mut Incarnation)| {
+    let stuck = |change: fn(&mut Member)| {
         supervised(cluster(2, 3).with(|world| {
-            world.incarnations.push(reserved_member(3));
+            world.members.push(reserved_member(3));
             world.record.serial = 3;
         }))
         .change(3, blocked)
@@ -220,9 +215,9 @@ fn adopted(serials: &[u64], ready: &[u64]) -> World {
     supervised(none(3)).with(|world| {
         world.desired.adopt = true;
         world.record = Record { serial: 13, ..Record::default() };
-        world.incarnations = serials
+        world.members = serials
             .iter()
-            .map(|serial| Incarnation {
+            .map(|serial| Member {
                 admission: Some(Admission { token: String::new(), ..admission(ClusterState::Existing, []) }),
                 data: Data::known(true, true),
                 process: Process::Running { since: ago(5) },
@@ -241,12 +236,12 @@ fn volumes_of_a_previous_cluster_are_never_ignored() {
         ("somebody did", orphaned_volumes(3, true), "TakeUp 11, TakeUp 12, TakeUp 13"),
         (
             "a crash after the first",
-            orphaned_volumes(2, true).with(|w| w.incarnations = adopted(&[13], &[]).incarnations),
+            orphaned_volumes(2, true).with(|w| w.members = adopted(&[13], &[]).members),
             "TakeUp 11, TakeUp 12",
         ),
         (
             "a crash before the volume of the last was taken up",
-            orphaned_volumes(1, true).with(|w| w.incarnations = adopted(&[11, 12, 13], &[]).incarnations),
+            orphaned_volumes(1, true).with(|w| w.members = adopted(&[11, 12, 13], &[]).members),
             "TakeUp 11",
         ),
         ("taken up", adopted(&[11, 12, 13], &[]), "wait"),
@@ -260,7 +255,7 @@ fn volumes_of_a_previous_cluster_are_never_ignored() {
         ),
     ]);
     orphaned_volumes(3, false).waits_for("set spec.bootstrap.adopt to true");
-    let late = orphaned_volumes(3, true).with(|world| world.incarnations = initial_members(&[]).incarnations);
+    let late = orphaned_volumes(3, true).with(|world| world.members = initial_members(&[]).members);
     late.waits_for(&format!("new members ({}, ", name(1)));
     late.waits_for("delete the EtcdMembers and PVCs of the new members");
 }
@@ -276,7 +271,7 @@ fn volumes_are_adopted_only_if_the_backups_are_not_newer() {
     let reach = |world: World, backups| world.with(|world| world.desired.former.backups = backups);
     let serving = |revision| {
         adopted(&[11, 12, 13], &[11, 12]).with(|world| {
-            for report in world.incarnations.iter_mut().filter_map(|member| member.report.as_mut()) {
+            for report in world.members.iter_mut().filter_map(|member| member.report.as_mut()) {
                 report.revision = revision;
             }
         })
@@ -305,7 +300,7 @@ fn volumes_are_adopted_only_if_the_backups_are_not_newer() {
 #[test]
 fn volumes_that_never_held_a_voter_do_not_count_toward_the_quorum() {
     let growing = || adopted(&[11, 12, 13], &[11]).emptied(13);
-    let learner = |member: &mut Incarnation| {
+    let learner = |member: &mut Member| {
         member.report = Some(Report { learner: true, ready: false, ..report(12, Some(11)) });
     };
     check([
@@ -319,7 +314,7 @@ fn volumes_that_never_held_a_voter_do_not_count_toward_the_quorum() {
 fn too_few_volumes_are_reported_with_the_way_out() {
     let leaderless = |serials: &[u64], seconds| {
         adopted(serials, &[]).with(|world| {
-            for member in &mut world.incarnations {
+            for member in &mut world.members {
                 member.process = Process::Running { since: ago(seconds) };
             }
         })
@@ -360,7 +355,7 @@ fn a_single_leftover_volume_becomes_a_single_member_cluster() {
 
 #[test]
 fn an_interrupted_adoption_of_a_single_volume_is_resumed() {
-    let interrupted = orphaned_volumes(1, true).with(|w| w.incarnations = adopted(&[11], &[]).incarnations);
+    let interrupted = orphaned_volumes(1, true).with(|w| w.members = adopted(&[11], &[]).members);
     let decision = interrupted.decide();
     assert!(matches!(decision.steps(), [Step::Adopt { alone: true, .. }]), "{decision:?}");
 }
@@ -376,7 +371,7 @@ fn a_corrected_spec_is_applied_to_members_that_stay_down() {
         world.with(change)
     };
     let corrected = |world: &mut World| {
-        world.incarnations.iter_mut().for_each(outdated);
+        world.members.iter_mut().for_each(outdated);
     };
     check([
         ("nothing was corrected", stuck(|_| {}), "wait"),
@@ -394,10 +389,10 @@ fn a_corrected_spec_is_applied_to_members_that_stay_down() {
     ]);
     let newer = stuck(corrected).with(|world| world.desired.version = "3.7.3".parse().unwrap());
     for step in newer.decide().steps() {
-        let Step::Recreate { recipe: template, .. } = step else {
+        let Step::Recreate { config: template, .. } = step else {
             panic!("{step:?}")
         };
-        assert_eq!(template.version, newer.incarnations[0].version);
+        assert_eq!(template.version, newer.members[0].version);
     }
 }
 
@@ -414,7 +409,7 @@ fn clients_are_routed_to_the_remaining_voters() {
 fn unreachable_initial_members_are_not_discarded() {
     // The kubelet reports the Pods as running, but their guards do not respond.
     let unreached = || {
-        let running = |member: &mut Incarnation| member.process = Process::Running { since: ago(900) };
+        let running = |member: &mut Member| member.process = Process::Running { since: ago(900) };
         (1..=3)
             .fold(initial_members(&[]), |world, serial| world.change(serial, running))
             .with(|world| {
@@ -427,7 +422,7 @@ fn unreachable_initial_members_are_not_discarded() {
     let serves = |serial: u64| {
         move |world: &mut World| {
             world.silent.remove(&name(serial));
-            world.incarnations[serial as usize - 1].report = Some(report(serial, Some(1)));
+            world.members[serial as usize - 1].report = Some(report(serial, Some(1)));
         }
     };
     check([
@@ -452,7 +447,7 @@ fn new_members_are_provisioned_at_once_and_join_one_at_a_time() {
     let growing = || cluster(3, 5);
     let reserved = |world: World, serial| {
         supervised(world.with(|world| {
-            world.incarnations.push(reserved_member(serial));
+            world.members.push(reserved_member(serial));
             world.record.serial = serial;
         }))
     };

@@ -1,13 +1,13 @@
 //! A voter goes down only on proof, after a trial, and through the quorum check.
 
 use super::builder::*;
-use crate::{Blocker, Contents, Incarnation, Process, Step, Trial, Trials, World, may_take_down};
+use crate::{Blocker, Contents, Member, Process, Step, Trial, Trials, World, may_take_down};
 
-fn unreadable(member: &mut Incarnation) {
+fn unreadable(member: &mut Member) {
     member.data.contents = Contents::Unreadable("permission denied".into());
 }
 
-fn terminating(member: &mut Incarnation) {
+fn terminating(member: &mut Member) {
     member.data.contents = Contents::Terminating;
 }
 
@@ -30,8 +30,8 @@ fn passed(mut world: World) -> World {
     world
 }
 
-fn all(change: fn(&mut Incarnation)) -> World {
-    cluster(3, 3).with(|world| world.incarnations.iter_mut().for_each(change))
+fn all(change: fn(&mut Member)) -> World {
+    cluster(3, 3).with(|world| world.members.iter_mut().for_each(change))
 }
 
 #[test]
@@ -121,7 +121,7 @@ fn only_proof_rejects_a_change() {
     assert!(rejected().status().members_are_ready());
 }
 
-fn requested(member: &mut Incarnation) {
+fn requested(member: &mut Member) {
     member.restart_requested = Some(ago(1));
 }
 

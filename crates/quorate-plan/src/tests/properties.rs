@@ -6,7 +6,7 @@ use proptest::{option, prelude::*};
 
 use super::{builder::*, trust::*};
 use crate::{
-    Admission, ClusterId, ClusterState, Data, Decision, Draining, Incarnation, Listed, MemberId, Membership,
+    Admission, ClusterId, ClusterState, Data, Decision, Draining, Listed, Member, MemberId, Membership,
     Process, Report, Scheme, Side, Sides, Step, Transport, World,
     certificates::{Certificates, Source},
     decide,
@@ -75,14 +75,14 @@ fn arb_tls_state() -> impl Strategy<Value = (TlsState, TlsState, Option<i64>)> {
     (side(), side(), option::weighted(0.3, -9..900i64))
 }
 
-fn arb_incarnation(serial: u64) -> impl Strategy<Value = Incarnation> {
-    (bare_incarnation(serial), option::weighted(0.7, arb_transport())).prop_map(|(mut one, transport)| {
+fn arb_member(serial: u64) -> impl Strategy<Value = Member> {
+    (bare_member(serial), option::weighted(0.7, arb_transport())).prop_map(|(mut one, transport)| {
         set_transport(&mut one, &transport.unwrap_or_default());
         one
     })
 }
 
-fn bare_incarnation(serial: u64) -> impl Strategy<Value = Incarnation> {
+fn bare_member(serial: u64) -> impl Strategy<Value = Member> {
     let reported = option::weighted(0.9, (any::<bool>(), any::<bool>()));
     let requests =
         (option::weighted(0.2, 0..9i64), option::weighted(0.2, 0..9i64), prop::bool::weighted(0.2));
@@ -96,7 +96,7 @@ fn bare_incarnation(serial: u64) -> impl Strategy<Value = Incarnation> {
             (started, present),
             age,
         )| {
-            Incarnation {
+            Member {
                 process,
                 report,
                 admission: admitted.map(|(new, id)| Admission {
@@ -125,7 +125,7 @@ fn arb_listed(serial: u64) -> impl Strategy<Value = Listed> {
 }
 
 /// Gives an unstarted entry the peer URL that its member listens on, because only that URL identifies it.
-fn with_peer_url(listed: Listed, one: Option<&Incarnation>) -> Listed {
+fn with_peer_url(listed: Listed, one: Option<&Member>) -> Listed {
     match one {
         Some(one) if listed.name.is_empty() => Listed { peer_urls: vec![one.peer_url.clone()], ..listed },
         _ => listed,
@@ -136,8 +136,7 @@ fn with_peer_url(listed: Listed, one: Option<&Incarnation>) -> Listed {
 fn arb_world() -> impl Strategy<Value = World> {
     let entries: Vec<_> = (1..9u64)
         .map(|serial| {
-            let pair =
-                (option::weighted(0.6, arb_listed(serial)), option::weighted(0.6, arb_incarnation(serial)));
+            let pair = (option::weighted(0.6, arb_listed(serial)), option::weighted(0.6, arb_member(serial)));
             pair.prop_map(|(listed, one)| (listed.map(|listed| with_peer_url(listed, one.as_ref())), one))
         })
         .collect();
@@ -153,7 +152,7 @@ fn arb_world() -> impl Strategy<Value = World> {
     all.prop_map(|(entries, shape, paused, tls_state, divergence)| {
         let (size, (formed, serial), known) = shape;
         let (peer, client, rotate) = tls_state;
-        let (list, incarnations): (Vec<_>, Vec<_>) = entries.into_iter().unzip();
+        let (list, members): (Vec<_>, Vec<_>) = entries.into_iter().unzip();
         let list = list.into_iter().flatten().collect();
         none(size).with(|world| {
             world.desired.paused = paused;
@@ -163,7 +162,7 @@ fn arb_world() -> impl Strategy<Value = World> {
             world.certificates = Sides { peer: peer.1, client: client.1 };
             world.record.cluster_id = formed.then_some(CLUSTER);
             world.record.serial = serial;
-            world.incarnations = incarnations.into_iter().flatten().collect();
+            world.members = members.into_iter().flatten().collect();
             world.membership = if known {
                 Membership::Known(list)
             } else {
@@ -173,7 +172,7 @@ fn arb_world() -> impl Strategy<Value = World> {
     })
 }
 
-fn listed_of<'a>(world: &'a World, member: &Incarnation) -> Option<&'a Listed> {
+fn listed_of<'a>(world: &'a World, member: &Member) -> Option<&'a Listed> {
     let Membership::Known(list) = &world.membership else {
         return None;
     };
@@ -182,8 +181,8 @@ fn listed_of<'a>(world: &'a World, member: &Incarnation) -> Option<&'a Listed> {
 
 /// Returns whether a voter is serving and has its data.
 fn healthy(world: &World, listed: &Listed) -> bool {
-    let is_listed = |member: &&Incarnation| member.name == name(listed.id.0);
-    world.incarnations.iter().find(is_listed).is_some_and(|member| {
+    let is_listed = |member: &&Member| member.name == name(listed.id.0);
+    world.members.iter().find(is_listed).is_some_and(|member| {
         let ready = |report: &Report| report.ready && report.cluster_id == ClusterId(0xc1);
         member.running() && member.report.as_ref().is_some_and(ready) && member.data_loss_evidence().is_none()
     })
@@ -226,12 +225,12 @@ proptest! {
         };
         let formed = world.record.cluster_id.is_some();
         let voters: Vec<_> = known.iter().filter(|one| !one.learner).collect();
-        let members: Vec<_> = world.incarnations.iter().filter(|one| listed_of(&world, one).is_some()).collect();
+        let members: Vec<_> = world.members.iter().filter(|one| listed_of(&world, one).is_some()).collect();
         for step in steps {
             let gone = match step {
                 Step::Remove { id, .. } => voters.iter().find(|one| one.id == *id),
                 // Recreating a stopped member takes no voter down.
-                Step::Recreate { name, .. } if !world.incarnations.iter().any(|one| one.name == *name && one.running()) => None,
+                Step::Recreate { name, .. } if !world.members.iter().any(|one| one.name == *name && one.running()) => None,
                 Step::Stop { name } | Step::Recreate { name, .. } => voters.iter().find(|one| one.name == name.0),
                 _ => None,
             };
@@ -239,7 +238,7 @@ proptest! {
                 let rest = voters.iter().filter(|one| one.id != gone.id && healthy(&world, one)).count();
                 prop_assert!(rest >= quorum(voters.len()), "{step:?} leaves {rest} of {}", voters.len());
             }
-            let one = world.incarnations.iter().find(|one| one.name.0 == step.member());
+            let one = world.members.iter().find(|one| one.name.0 == step.member());
             if let (Some(gone), Step::Remove { .. }) = (gone, step) {
                 let agreed = !matches!(world.divergence.as_ref().map(|last| &last.outcome), None | Some(Outcome::Differ(_)));
                 let pressing = one.is_none_or(|one| one.replace_requested || one.data_loss_evidence().is_some());
@@ -257,11 +256,11 @@ proptest! {
                 Step::Promote { .. } | Step::MoveLeader { .. } | Step::Remove { .. } => prop_assert!(formed && !known.is_empty()),
                 Step::RecordFormed { .. } => prop_assert!(!formed),
                 Step::UpdatePeerUrl { peer_url, .. } => {
-                    let listens = |one: &&Incarnation| one.transport.peer.listen.has(Scheme::of(peer_url));
+                    let listens = |one: &&Member| one.transport.peer.listen.has(Scheme::of(peer_url));
                     prop_assert!(members.iter().all(listens));
                 }
                 Step::UseAuthority { side, id } => {
-                    let trusts = |one: &&Incarnation| {
+                    let trusts = |one: &&Member| {
                         let channel = one.transport.get(*side);
                         channel.listen == Listen::Plain || channel.trust.contains(id)
                     };
@@ -272,18 +271,18 @@ proptest! {
                     let signed = certificates.leaves.iter().any(|leaf| leaf.issuer == *id);
                     prop_assert!(!signed && certificates.issuer.as_ref() != Some(id));
                 }
-                Step::Recreate { recipe, .. } if formed => {
+                Step::Recreate { config, .. } if formed => {
                     let Some(one) = one else { return Err(TestCaseError::fail("the member to recreate does not exist")) };
                     for url in known.iter().flat_map(|listed| &listed.peer_urls) {
                         let scheme = Scheme::of(url);
                         let had = one.transport.peer.listen.has(scheme);
-                        prop_assert!(!had || recipe.transport.peer.listen.has(scheme), "{url}: {recipe:?}");
+                        prop_assert!(!had || config.transport.peer.listen.has(scheme), "{url}: {config:?}");
                     }
                     for side in Side::ALL {
                         let unusable = world.certificates.get(side).problem.is_some();
                         let wanted = *world.desired.tls.get(side) != Source::None;
-                        let same = recipe.transport.get(side) == one.transport.get(side);
-                        prop_assert!(same || !unusable || !wanted, "{side}: {recipe:?}");
+                        let same = config.transport.get(side) == one.transport.get(side);
+                        prop_assert!(same || !unusable || !wanted, "{side}: {config:?}");
                     }
                 }
                 _ => {}

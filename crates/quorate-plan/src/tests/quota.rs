@@ -9,7 +9,7 @@ const MB: i64 = 1_000_000;
 fn with_quotas(current: [Option<i64>; 3], desired: Option<i64>, size: i64) -> World {
     cluster(3, 3).with(|world| {
         world.desired.options.quota_backend_bytes = desired;
-        for (member, quota) in world.incarnations.iter_mut().zip(current) {
+        for (member, quota) in world.members.iter_mut().zip(current) {
             member.options.quota_backend_bytes = quota;
             member.report.as_mut().unwrap().db_size = size;
         }

@@ -1,7 +1,7 @@
 //! Misplaced members: which are replaced, in which order, and what the status reports.
 
 use super::builder::*;
-use crate::{Decision, EtcdOptions, Incarnation, OperationKind, Process, Step, World};
+use crate::{Decision, EtcdOptions, Member, OperationKind, Process, Step, World};
 
 const REASON: &str = "its volume has 1Gi, 2Gi is wanted";
 
@@ -27,7 +27,7 @@ fn members_are_replaced_one_at_a_time_and_the_leader_last() {
     let all = || misplaced(3, 3, &[1, 2, 3]);
     let joined = || {
         misplaced(4, 3, &[1, 3]).unlisted(2).with(|world| {
-            world.incarnations.retain(|member| member.name != name(2));
+            world.members.retain(|member| member.name != name(2));
         })
     };
     let caught_up = |world: World| world.learner(4, true);
@@ -124,9 +124,7 @@ fn a_reservation_with_outdated_storage_is_discarded() {
     let reserved = |wrong: bool| {
         misplaced(2, 3, &[]).with(|world| {
             let misplaced = wrong.then(|| REASON.to_owned());
-            world
-                .incarnations
-                .push(Incarnation { created: ago(1), misplaced, ..reserved_member(3) });
+            world.members.push(Member { created: ago(1), misplaced, ..reserved_member(3) });
             world.record.serial = 3;
         })
     };
@@ -163,7 +161,7 @@ fn a_joining_member_gets_options_that_are_compatible_with_all_members() {
         ..EtcdOptions::default()
     };
     let reserved = |world: World| match world.decide().steps() {
-        [Step::Reserve { recipe: template, .. }] => (**template).clone(),
+        [Step::Reserve { config: template, .. }] => (**template).clone(),
         other => panic!("{other:?}"),
     };
     let grows = |desired: EtcdOptions| cluster(3, 5).with(|world| world.desired.options = desired.clone());

@@ -2,13 +2,13 @@
 
 use super::builder::*;
 use crate::{
-    Admission, Blocker, ClusterId, ClusterState, Contents, Data, Incarnation, MemberName, Process, Report,
-    Step, Successor, World, restore,
+    Admission, Blocker, ClusterId, ClusterState, Contents, Data, Member, MemberName, Process, Report, Step,
+    Successor, World, restore,
 };
 
 /// Returns the member that receives the restored data.
-fn next(serves: bool) -> Option<Incarnation> {
-    Some(Incarnation {
+fn next(serves: bool) -> Option<Member> {
+    Some(Member {
         admission: Some(Admission { token: "new".into(), ..admission(ClusterState::New, [4]) }),
         process: Process::Running { since: ago(5) },
         data: Data::known(serves, serves),
@@ -18,7 +18,7 @@ fn next(serves: bool) -> Option<Incarnation> {
     })
 }
 
-pub fn with_data_request(world: World, member: Option<Incarnation>) -> World {
+pub fn with_data_request(world: World, member: Option<Member>) -> World {
     world.with(|world| {
         world.on_kubernetes("demo-peers.ns.svc");
         world.desired.restores = true;
@@ -27,14 +27,14 @@ pub fn with_data_request(world: World, member: Option<Incarnation>) -> World {
 }
 
 fn remove_all_members(world: &mut World) {
-    world.incarnations.clear();
+    world.members.clear();
 }
 
 fn volume(world: &mut World) {
     world.successor.as_mut().unwrap().waits_for_volume = true;
 }
 
-fn wiped(member: &mut Incarnation) {
+fn wiped(member: &mut Member) {
     member.data.contents = Contents::Absent;
     member.process = Process::NotStarted;
     member.report = None;
@@ -74,7 +74,7 @@ fn a_database_without_its_log_is_a_candidate_but_no_part_of_a_quorum() {
 
     let survivors = |contents: Contents| {
         let world = cluster(3, 3).no_quorum().with(|world| {
-            for member in &mut world.incarnations {
+            for member in &mut world.members {
                 member.process = Process::Exited { at: ago(1), failures: 3, last_words: String::new() };
                 member.report = None;
                 member.data.contents = contents.clone();
@@ -118,7 +118,7 @@ fn the_status_explains_the_rollback_once_the_previous_members_are_gone() {
     let canceled = |serves| {
         failing.clone().with(|world| {
             world.successor = None;
-            world.incarnations.extend(next(serves));
+            world.members.extend(next(serves));
         })
     };
     for world in [canceled(false), canceled(true), failing.clone()] {
@@ -128,8 +128,8 @@ fn the_status_explains_the_rollback_once_the_previous_members_are_gone() {
 
 #[test]
 fn a_new_member_gets_the_data_and_replaces_all_others() {
-    let misplaced = next(true).map(|one| Incarnation { misplaced: Some("other storage".into()), ..one });
-    let emptied = next(true).map(|item| Incarnation { data: Data::known(true, false), ..item });
+    let misplaced = next(true).map(|one| Member { misplaced: Some("other storage".into()), ..one });
+    let emptied = next(true).map(|item| Member { data: Data::known(true, false), ..item });
     check([
         ("it is made first", with_data_request(cluster(3, 3), None), "Reserve 4"),
         ("the others serve meanwhile", with_data_request(cluster(3, 3), next(false)), "wait"),
@@ -180,7 +180,7 @@ fn the_message_of_a_restoring_guard_is_reported_in_full() {
     ] {
         let process = Process::Blocked { why: reason.into(), at: ago(5) };
         for world in [cluster(3, 3), cluster(3, 3).no_quorum(), cluster(3, 3).change(2, unready)] {
-            let member = next(false).map(|member| Incarnation {
+            let member = next(false).map(|member| Member {
                 process: process.clone(),
                 blocker: blocker.clone(),
                 ..member
@@ -193,7 +193,7 @@ fn the_message_of_a_restoring_guard_is_reported_in_full() {
 
 #[test]
 fn a_deleted_pvc_is_not_reported_as_an_empty_directory() {
-    let deleted = |member: &mut Incarnation| {
+    let deleted = |member: &mut Member| {
         wiped(member);
         member.process = Process::Blocked { why: "its PVC no longer exists".into(), at: ago(5) };
         member.blocker = Some(Blocker::Volume);

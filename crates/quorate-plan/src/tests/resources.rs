@@ -1,10 +1,10 @@
 //! Members that lack CPU or memory, and specs that are corrected without quorum.
 
 use super::{builder::*, platforms::supervised};
-use crate::{Incarnation, Process, Shortage, World};
+use crate::{Member, Process, Shortage, World};
 
-fn all(world: World, change: impl Fn(&mut Incarnation)) -> World {
-    world.with(|world| world.incarnations.iter_mut().for_each(change))
+fn all(world: World, change: impl Fn(&mut Member)) -> World {
+    world.with(|world| world.members.iter_mut().for_each(change))
 }
 
 fn outdated_without_quorum() -> World {
@@ -24,7 +24,7 @@ fn a_kill_is_reported_while_the_member_is_down_and_for_a_while_afterward() {
 
 #[test]
 fn a_cluster_is_not_ready_while_every_quorum_has_a_starved_member() {
-    let starved = |member: &mut Incarnation| member.resources.shortages = [Shortage::Starved].into();
+    let starved = |member: &mut Member| member.resources.shortages = [Shortage::Starved].into();
     let one = supervised(cluster(3, 3)).change(1, starved);
     assert!(one.status().is("Ready") && one.status().is("CPUPressure") && one.status().is("Degraded"));
     let two = one.change(2, starved);
@@ -48,7 +48,7 @@ fn running_members_are_recreated_only_if_they_should_have_formed_a_quorum() {
     let unready =
         |seconds| all(outdated_without_quorum(), |member| member.unready_since = Some(ago(seconds)));
     let updated = |seconds| {
-        move |member: &mut Incarnation| {
+        move |member: &mut Member| {
             (member.drift, member.process) = (None, Process::Running { since: ago(seconds) });
         }
     };

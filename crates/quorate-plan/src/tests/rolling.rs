@@ -3,7 +3,7 @@
 
 use super::builder::*;
 use crate::{
-    ClusterSize, EtcdOptions, EtcdVersion, Incarnation, MemberId, OperationKind, Process, Report, Snapshot,
+    ClusterSize, EtcdOptions, EtcdVersion, Member, MemberId, OperationKind, Process, Report, Snapshot,
     SnapshotState, Step, World,
     version::Minor::{self, V3_5, V3_6, V3_7},
 };
@@ -20,16 +20,16 @@ fn edited() -> World {
 fn with_options(count: i64) -> World {
     cluster(3, 3).with(|world| {
         world.desired.options = options(count);
-        world.incarnations.iter_mut().for_each(|member| member.options = options(count));
+        world.members.iter_mut().for_each(|member| member.options = options(count));
     })
 }
 
-fn changed(member: &mut Incarnation) {
+fn changed(member: &mut Member) {
     member.options = options(2);
 }
 
 /// Makes a member restart and receive clients again `seconds` ago.
-fn back(member: &mut Incarnation, seconds: i64) {
+fn back(member: &mut Member, seconds: i64) {
     member.process = Process::Running { since: ago(seconds) };
     member.returned = Some(ago(seconds));
 }
@@ -50,7 +50,7 @@ fn followers_are_updated_before_the_leader() {
         ("all", edited().change(1, changed).change(2, changed).change(3, changed), "settled"),
     ]);
     // The process started long ago, but has only just become ready.
-    let slow = |member: &mut Incarnation| {
+    let slow = |member: &mut Member| {
         changed(member);
         member.returned = Some(ago(1));
     };
@@ -77,7 +77,7 @@ fn unhealthy_members_are_updated_first() {
 fn five(world: &World) -> World {
     let mut five = cluster(5, 5);
     five.desired.options = world.desired.options.clone();
-    five.incarnations.iter_mut().for_each(|member| member.options = options(1));
+    five.members.iter_mut().for_each(|member| member.options = options(1));
     five
 }
 
@@ -130,7 +130,7 @@ fn a_rolling_update_waits_for_the_election_timeout() {
         world.with(|world| {
             world.desired.options.election_timeout = election;
             world
-                .incarnations
+                .members
                 .iter_mut()
                 .for_each(|member| member.options.election_timeout = election);
         })
@@ -196,7 +196,7 @@ fn a_rolling_update_stops_at_a_member_that_is_out_of_service() {
 #[test]
 fn a_spec_change_never_destroys_the_last_copies_of_the_data() {
     let kept_in_pods =
-        |world: World| world.with(|w| w.incarnations.iter_mut().for_each(|member| member.ephemeral = true));
+        |world: World| world.with(|w| w.members.iter_mut().for_each(|member| member.ephemeral = true));
     let down = || kept_in_pods(edited().exited(1, 3, 100, "").exited(2, 3, 100, "").no_quorum());
     check([
         ("without a quorum", down(), "Start 1, Start 2"),
@@ -238,7 +238,7 @@ fn a_spec_that_etcd_is_known_to_reject_is_not_rolled_out() {
     ]);
 }
 
-fn restart(member: &mut Incarnation) {
+fn restart(member: &mut Member) {
     member.restart_requested = Some(ago(1));
 }
 
@@ -280,7 +280,7 @@ fn versions(from: &str, to: &str) -> World {
     let minor = version(from).minor();
     cluster(3, 3).with(|world| {
         world.desired.version = version(to);
-        for member in &mut world.incarnations {
+        for member in &mut world.members {
             member.version = version(from);
             member.report = member.report.take().map(|report| with_cluster_version(report, minor));
         }
@@ -296,7 +296,7 @@ fn with_cluster_version(report: Report, cluster: Minor) -> Report {
 fn reports(world: World, change: impl Fn(&mut Report)) -> World {
     world.with(|world| {
         world
-            .incarnations
+            .members
             .iter_mut()
             .filter_map(|member| member.report.as_mut())
             .for_each(change);
@@ -371,7 +371,7 @@ fn a_snapshot_that_lacks_space_waits_for_the_volume_replacement() {
     let small = |serials: &[u64], seconds| {
         let up = versions("3.5.35", "3.6.18").with(|world| world.desired.replaces_misplaced = true);
         let narrow =
-            |member: &mut Incarnation| member.misplaced = Some("its volume has 1Gi, 2Gi is wanted".into());
+            |member: &mut Member| member.misplaced = Some("its volume has 1Gi, 2Gi is wanted".into());
         let world = serials.iter().fold(up, |world, serial| world.change(*serial, narrow));
         world.with(state(V3_6, failed(seconds)))
     };
@@ -386,11 +386,10 @@ fn a_snapshot_that_lacks_space_waits_for_the_volume_replacement() {
         small(&[1, 2, 3], 5).with(|world| {
             world.desired.size = ClusterSize::new(5).unwrap();
             for serial in [4, 5] {
-                let incarnation = &world.incarnations[0];
-                let report = Report { id: MemberId(serial), ..incarnation.report.clone().unwrap() };
-                let created =
-                    Incarnation { version: incarnation.version, report: Some(report), ..member(serial, 1) };
-                world.incarnations.push(created);
+                let first = &world.members[0];
+                let report = Report { id: MemberId(serial), ..first.report.clone().unwrap() };
+                let created = Member { version: first.version, report: Some(report), ..member(serial, 1) };
+                world.members.push(created);
                 world.list().push(listed(serial));
             }
         })
@@ -450,7 +449,7 @@ fn a_failing_member_is_fixed_without_changing_its_minor_version() {
         ("nothing but the version differs", up().exited(2, 2, 100, ""), "Start 2"),
     ]);
     let decision = wrong().decide();
-    let [Step::Recreate { recipe: template, .. }] = decision.steps() else {
+    let [Step::Recreate { config: template, .. }] = decision.steps() else {
         panic!("{decision:?}")
     };
     assert_eq!((template.version, &template.options), (version("3.6.18"), &EtcdOptions::default()));
@@ -490,7 +489,7 @@ fn a_minor_version_change_is_complete_when_the_storage_version_matches() {
         (
             "a cluster that was just made begins with an older one",
             all("3.7.3", Some(V3_5))
-                .with(|w| w.incarnations.iter_mut().for_each(|member| member.created = ago(9))),
+                .with(|w| w.members.iter_mut().for_each(|member| member.created = ago(9))),
             "settled",
         ),
         (
@@ -520,7 +519,7 @@ fn unsupported_version_changes_are_reported_and_not_applied() {
         assert!(applied.status == "False" && applied.message.contains(expected), "{}", applied.message);
         let other = world.with(|world| world.desired.options = options(2)).drained(2);
         let decision = other.decide();
-        let [Step::Recreate { recipe: template, .. }] = decision.steps() else {
+        let [Step::Recreate { config: template, .. }] = decision.steps() else {
             panic!("{decision:?}")
         };
         assert_eq!(template.version, version(from), "options are applied, the version stays");

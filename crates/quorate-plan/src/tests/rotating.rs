@@ -2,7 +2,7 @@
 
 use super::{builder::*, trust::*};
 use crate::{
-    Admission, ClusterState, Decision, Incarnation, Side, Step, World,
+    Admission, ClusterState, Decision, Member, Side, Step, World,
     auth::{AuthChange, AuthStore},
     certificates::{CaChange, Certificates, Source},
     transport::Listen::{Both, Plain, Tls},
@@ -14,7 +14,7 @@ fn peers() -> World {
         world.desired.tls.client = Source::None;
         world.certificates.client = Certificates::default();
         world
-            .incarnations
+            .members
             .iter_mut()
             .for_each(|member| member.transport.client = Default::default());
     })
@@ -29,7 +29,7 @@ fn with_second_ca(seconds: i64) -> World {
     peers().with(|world| world.certificates.peer.authorities.push(authority("9f3c", seconds)))
 }
 
-fn trusting(member: &mut Incarnation) {
+fn trusting(member: &mut Member) {
     member.transport.peer.trust = [id("1a2b"), id("9f3c")].into();
 }
 
@@ -117,7 +117,7 @@ fn a_ca_is_rotated_step_by_step() {
         (
             "done",
             dropped().with(|w| {
-                w.incarnations
+                w.members
                     .iter_mut()
                     .for_each(|member| member.transport.peer.trust = [id("9f3c")].into());
             }),
@@ -165,7 +165,7 @@ fn changing(edit: impl FnOnce(&mut CaChange)) -> World {
     world.desired.tls.client = Source::Given;
     world.certificates.client.authorities.push(authority("9f3c", 5000));
     world
-        .incarnations
+        .members
         .iter_mut()
         .for_each(|member| _ = member.transport.client.trust.insert(id("9f3c")));
     if change.is_switched {
@@ -319,16 +319,13 @@ fn initial_members_are_created_with_tls() {
     let placed = |listen| {
         ready().with(|world| {
             world.record.serial = 3;
-            world.incarnations = (1..=3).map(reserved_member).collect();
-            world
-                .incarnations
-                .iter_mut()
-                .for_each(|member| listens(member, listen, &["1a2b"]));
+            world.members = (1..=3).map(reserved_member).collect();
+            world.members.iter_mut().for_each(|member| listens(member, listen, &["1a2b"]));
         })
     };
     let admission = |listen| {
         placed(listen).with(|world| {
-            for member in &mut world.incarnations {
+            for member in &mut world.members {
                 member.admission = Some(admission(ClusterState::New, 1..=3));
             }
         })
@@ -358,7 +355,7 @@ fn initial_members_are_created_with_tls() {
     };
     assert!(admission.initial_cluster.iter().all(|peer| peer.url.starts_with("https://")), "{admission:?}");
     let placeless = ready().with(|world| world.on_kubernetes("p.ns.svc")).decide();
-    let Step::Reserve { admission: Some(admitted), recipe: template, .. } = &placeless.steps()[0] else {
+    let Step::Reserve { admission: Some(admitted), config: template, .. } = &placeless.steps()[0] else {
         panic!("{placeless:?}")
     };
     assert_eq!(admitted.initial_cluster[0].url, format!("https://{}.p.ns.svc:2383", name(1)));
@@ -385,8 +382,8 @@ fn an_adopted_plaintext_cluster_listens_on_both_peer_schemes() {
     assert_eq!((transport.peer.listen, transport.client.listen), (Both, Tls));
     let back = left(true).with(|world| {
         world.orphaned_volumes.clear();
-        world.incarnations = (1..=3).map(|n| member(n, 1)).collect();
-        for member in &mut world.incarnations {
+        world.members = (1..=3).map(|n| member(n, 1)).collect();
+        for member in &mut world.members {
             member.admission = Some(Admission::over_data());
             listens(member, Both, &["1a2b"]);
         }
@@ -407,7 +404,7 @@ fn peer_and_client_cas_are_rotated_without_an_outage() {
             Decision::Settled => break,
             Decision::Wait { .. } => panic!("{decision:?}"),
         }
-        for member in &world.incarnations {
+        for member in &world.members {
             let strange = |side: Side| {
                 let issuers = world.certificates.get(side).leaves.iter().map(|leaf| &leaf.issuer);
                 issuers
@@ -427,7 +424,7 @@ fn peer_and_client_cas_are_rotated_without_an_outage() {
         assert_eq!(known.trusted(), [id("0b01")].into(), "the second that was made is the only one");
         assert!(
             world
-                .incarnations
+                .members
                 .iter()
                 .all(|member| member.transport.get(side).trust == known.trusted())
         );

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{builder::*, replacing::with_data_request, trust::listens};
 use crate::{
-    Admission, ClusterState, Incarnation, Review, Sides, Step, Transport, World,
+    Admission, ClusterState, Member, Review, Sides, Step, Transport, World,
     auth::AuthStore,
     certificates::Source,
     review,
@@ -59,15 +59,14 @@ fn reviewed(mut world: World) -> World {
 }
 
 fn without_members(world: World) -> World {
-    world.no_quorum().with(|world| world.incarnations.clear())
+    world.no_quorum().with(|world| world.members.clear())
 }
 
 #[test]
 fn the_record_of_plaintext_outlives_the_members() {
     let plain = || reviewed(cluster(3, 3));
     let secured = || reviewed(cluster(3, 3).secured());
-    let successor =
-        Incarnation { transport: secured().incarnations[0].transport.clone(), ..reserved_member(4) };
+    let successor = Member { transport: secured().members[0].transport.clone(), ..reserved_member(4) };
 
     for (case, world, expected) in [
         ("plaintext", cluster(3, 3), true),
@@ -140,8 +139,7 @@ fn the_first_member_of_a_restore_waits_for_its_certificates() {
 #[test]
 fn a_restore_starts_over_if_its_member_accepts_plaintext_against_the_spec() {
     let restoring = |world: World, listen| {
-        let mut member =
-            Incarnation { admission: Some(admission(ClusterState::New, [4])), ..reserved_member(4) };
+        let mut member = Member { admission: Some(admission(ClusterState::New, [4])), ..reserved_member(4) };
         member.transport.peer.listen = listen;
         member.transport.client.listen = listen;
         with_data_request(world, Some(member))
@@ -169,9 +167,9 @@ fn an_adopted_member_accepts_plaintext_peers_only_if_it_did_before() {
         })
     };
     let interrupted = left(&[1]).managed().with(|world| {
-        let mut adopted = Incarnation { admission: Some(Admission::over_data()), ..member(1, 1) };
+        let mut adopted = Member { admission: Some(Admission::over_data()), ..member(1, 1) };
         listens(&mut adopted, Both, &["1a2b"]);
-        world.incarnations = vec![adopted];
+        world.members = vec![adopted];
         world.certificates.peer.problem = Some("forbidden".into());
     });
 

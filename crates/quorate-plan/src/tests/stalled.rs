@@ -5,7 +5,7 @@ use super::{
     configuration::{EDIT_FAILS, Outcome, PASSES, edited, reviewed, reviewed_after, with_edit},
 };
 use crate::{
-    Blocker, Incarnation, PodSettings, ProblemKind, Process, TrialError, World,
+    Blocker, Member, PodSettings, ProblemKind, Process, TrialError, World,
     certificates::Source,
     status::{
         ClusterStatus, Condition,
@@ -46,7 +46,7 @@ fn with_problem(kind: ProblemKind) -> World {
     cluster(3, 3).with(|world| world.desired.report(kind, ["the problem".into()]))
 }
 
-fn blocked(blocker: Blocker) -> impl FnOnce(&mut Incarnation) {
+fn blocked(blocker: Blocker) -> impl FnOnce(&mut Member) {
     |member| {
         member.process = Process::Blocked { why: "the blocker".into(), at: ago(1) };
         member.blocker = Some(blocker);
@@ -79,7 +79,7 @@ fn without_secret(trials: &[i64]) -> World {
 fn an_obstacle_stalls_the_cluster_after_its_grace_period() {
     let version = cluster(3, 3).with(|world| {
         world.desired.version = "3.7.3".parse().unwrap();
-        for member in &mut world.incarnations {
+        for member in &mut world.members {
             member.version = "3.5.35".parse().unwrap();
             member.report.as_mut().unwrap().version = "3.5.35".into();
         }

@@ -98,7 +98,7 @@ fn assert_reachable(world: &World) {
         panic!("{world:?}")
     };
     for url in list.iter().flat_map(|item| &item.peer_urls) {
-        for member in &world.incarnations {
+        for member in &world.members {
             assert!(
                 member.transport.peer.listen.has(Scheme::of(url)),
                 "{url}: {} {:?}",
@@ -107,13 +107,8 @@ fn assert_reachable(world: &World) {
             );
         }
     }
-    let clients = |scheme| {
-        world
-            .incarnations
-            .iter()
-            .all(|member| member.transport.client.listen.has(scheme))
-    };
-    assert!(clients(Scheme::Http) || clients(Scheme::Https), "{:?}", world.incarnations);
+    let clients = |scheme| world.members.iter().all(|member| member.transport.client.listen.has(scheme));
+    assert!(clients(Scheme::Http) || clients(Scheme::Https), "{:?}", world.members);
 }
 
 /// Runs decisions until the cluster settles, and returns their number. TLS is toggled in the spec after each
@@ -142,7 +137,7 @@ fn walk(mut world: World, edits: &[usize]) -> usize {
                 } else {
                     Tls
                 };
-                for member in &world.incarnations {
+                for member in &world.members {
                     assert_eq!(
                         (member.transport.peer.listen, member.transport.client.listen),
                         (listen, listen)
@@ -202,7 +197,7 @@ fn a_member_that_joins_during_the_switch_reaches_all_peers() {
             let mut member = reserved_member(4);
             member.created = ago(1);
             set_transport(&mut member, &transport);
-            world.incarnations.push(member);
+            world.members.push(member);
         });
         let decision = placed.decide();
         let [Step::AddLearner { peer_url: url, .. }] = decision.steps() else {
@@ -222,9 +217,7 @@ fn a_member_that_joins_during_the_switch_reaches_all_peers() {
 fn a_learner_gets_the_peer_urls_of_the_member_list() {
     let world = tls_requested().all(Both).https([2]).with(|world| {
         world.desired.size = crate::ClusterSize::new(5).unwrap();
-        world
-            .incarnations
-            .push(crate::Incarnation { created: ago(1), ..reserved_member(4) });
+        world.members.push(crate::Member { created: ago(1), ..reserved_member(4) });
         let listed = Listed { learner: true, name: String::new(), ..listed(4) };
         world
             .list()
@@ -250,7 +243,7 @@ fn the_status_reports_the_remaining_work_between_two_rounds() {
     assert_eq!((&*between.status, &*between.reason), ("False", "RollingOut"));
     assert_eq!(between.message, "2 of 3 peer URLs in the member list still have to be switched to https");
     assert_eq!(applied(cluster(3, 3).secured()).status, "True");
-    let trust = tls_migration::difference(&cluster(3, 3).secured().incarnations[0].transport, &{
+    let trust = tls_migration::difference(&cluster(3, 3).secured().members[0].transport, &{
         let mut member = member(1, 1);
         listens(&mut member, Tls, &["1a2b", "9f3c"]);
         member.transport
@@ -301,7 +294,7 @@ fn missing_certificates_are_reported_and_restart_no_member() {
 fn client_done(world: &mut World) {
     world.desired.tls.client = Source::None;
     world
-        .incarnations
+        .members
         .iter_mut()
         .for_each(|member| member.transport.client = Default::default());
 }

@@ -2,7 +2,7 @@
 
 use super::builder::*;
 use crate::{
-    Decision, Draining, Incarnation, MemberTemplate, Scheme, Side, Step, Transport, World,
+    Decision, Draining, Member, MemberTemplate, Scheme, Side, Step, Transport, World,
     certificates::{Authority, Certificates, Leaf, Source},
     transport::{AuthorityId, Channel, Listen},
 };
@@ -28,7 +28,7 @@ pub fn peer_url(serial: u64, scheme: Scheme) -> String {
 }
 
 /// Sets the listeners and trusted CAs of a member for both peer and client connections.
-pub fn listens(member: &mut Incarnation, listen: Listen, trust: &[&str]) {
+pub fn listens(member: &mut Member, listen: Listen, trust: &[&str]) {
     let trust = if listen == Listen::Plain {
         Default::default()
     } else {
@@ -39,7 +39,7 @@ pub fn listens(member: &mut Incarnation, listen: Listen, trust: &[&str]) {
 }
 
 /// Sets a member's transport and the matching peer URLs.
-pub fn set_transport(member: &mut Incarnation, transport: &Transport) {
+pub fn set_transport(member: &mut Member, transport: &Transport) {
     let serial = (0..20).find(|n| name(*n) == member.name).unwrap();
     let of = |scheme| peer_url(serial, scheme);
     (member.peer_url, member.second_peer_url) = match transport.peer.listen {
@@ -74,7 +74,7 @@ impl World {
 
     /// Gives every member certificates that `issuer` issued long ago.
     pub fn issue(&mut self, issuer: &str) {
-        let holders: Vec<_> = self.incarnations.iter().map(|member| member.name.0.clone()).collect();
+        let holders: Vec<_> = self.members.iter().map(|member| member.name.0.clone()).collect();
         for side in Side::ALL {
             self.certificates.get_mut(side).leaves =
                 holders.iter().map(|holder| leaf(holder, issuer, 900)).collect();
@@ -84,10 +84,7 @@ impl World {
     /// Sets the listeners of all members, and makes them trust `1a2b`.
     pub fn all(self, listen: Listen) -> Self {
         self.with(|world| {
-            world
-                .incarnations
-                .iter_mut()
-                .for_each(|member| listens(member, listen, &["1a2b"]));
+            world.members.iter_mut().for_each(|member| listens(member, listen, &["1a2b"]));
         })
     }
 
@@ -108,14 +105,14 @@ impl World {
 
     /// Returns the cluster with peer and client TLS fully rolled out.
     pub fn secured(self) -> Self {
-        let count = self.incarnations.len() as u64;
+        let count = self.members.len() as u64;
         self.managed().all(Listen::Tls).https(1..=count)
     }
 
     /// Returns the member template in the next step.
     pub fn template(&self) -> MemberTemplate {
         match self.decide().steps() {
-            [Step::Recreate { recipe: template, .. } | Step::Reserve { recipe: template, .. }, ..] => {
+            [Step::Recreate { config: template, .. } | Step::Reserve { config: template, .. }, ..] => {
                 template.template().clone()
             }
             other => panic!("{other:?}"),
@@ -125,15 +122,15 @@ impl World {
     /// Applies a decision instantly and without failures.
     pub fn apply_decision(&mut self, decision: &Decision) {
         for step in decision.steps() {
-            let member = self.incarnations.iter_mut().find(|member| member.name.0 == step.member());
+            let member = self.members.iter_mut().find(|member| member.name.0 == step.member());
             match (step, member) {
                 (Step::Drain { .. }, Some(member)) => member.draining = Some(Draining::seen(ago(10))),
                 (Step::Undrain { .. }, Some(member)) => member.draining = None,
-                (Step::Recreate { recipe: template, .. }, Some(one)) => {
+                (Step::Recreate { config: template, .. }, Some(one)) => {
                     set_transport(one, &template.transport);
                 }
                 (Step::MoveLeader { to, .. }, _) => {
-                    for report in self.incarnations.iter_mut().filter_map(|member| member.report.as_mut()) {
+                    for report in self.members.iter_mut().filter_map(|member| member.report.as_mut()) {
                         report.leader = Some(*to);
                     }
                 }

@@ -8,7 +8,7 @@ const MIB: u64 = 1 << 20;
 fn on_kubernetes() -> World {
     cluster(3, 3).with(|world| {
         world.on_kubernetes("demo-peer");
-        world.incarnations.iter_mut().for_each(|member| member.supervised = true);
+        world.members.iter_mut().for_each(|member| member.supervised = true);
     })
 }
 
@@ -82,12 +82,12 @@ fn io_errors_call_for_a_new_pod_first() {
 
 #[test]
 fn the_switch_to_restored_data_is_no_loss_of_quorum() {
-    let switching = |change: fn(&mut crate::Incarnation)| {
+    let switching = |change: fn(&mut crate::Member)| {
         let mut successor = member(4, 4);
         change(&mut successor);
         let world = with_data_request(on_kubernetes(), None).no_quorum().with(|world| {
             world.list().clear();
-            world.incarnations.clear();
+            world.members.clear();
             world.successor.as_mut().unwrap().member = Some(successor);
         });
         (world.condition("QuorumLost"), world.condition("Available"))

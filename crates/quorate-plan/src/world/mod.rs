@@ -9,7 +9,7 @@ mod data;
 mod desired;
 mod facts;
 mod former;
-mod incarnation;
+mod member;
 mod record;
 mod report;
 mod resources;
@@ -36,7 +36,7 @@ pub use self::{
     desired::{Desired, ProblemKind, SpecProblem},
     facts::{Blocker, Deferral, Drift, DriftCause, InPlace, InPlaceChange, PlatformKind},
     former::{BackupReach, FormerCluster},
-    incarnation::{Admission, ClusterState, Draining, Incarnation, Peer, Process},
+    member::{Admission, ClusterState, Draining, Member, Peer, Process},
     record::{Record, SecurityRecord},
     report::{Listed, Membership, OldMember, Report},
     resources::{Eviction, Resources, Shortage, Space, Stall},
@@ -74,7 +74,7 @@ pub struct World {
     /// The known-good configuration, and what is known about the spec's.
     pub configurations: ConfigurationRecord,
     /// The members that exist on the platform, whether or not etcd lists them.
-    pub incarnations: Vec<Incarnation>,
+    pub members: Vec<Member>,
     /// The source members, during a migration.
     pub old: Vec<OldMember>,
     /// The running members that did not report their status in this pass.
@@ -136,7 +136,7 @@ impl World {
     /// # Errors
     /// Returns an error if any member cannot move to the version in the spec. No member changes its version then.
     pub(crate) fn target_version(&self) -> Result<EtcdVersion, TransitionError> {
-        for member in self.incarnations.iter().filter(|member| member.admission.is_some()) {
+        for member in self.members.iter().filter(|member| member.admission.is_some()) {
             version::transition(member.version, self.desired.version)?;
         }
 
@@ -144,8 +144,8 @@ impl World {
     }
 
     /// Returns all members except `member`.
-    pub(crate) fn others(&self, member: Option<&Incarnation>) -> impl Iterator<Item = &Incarnation> {
-        self.incarnations
+    pub(crate) fn others(&self, member: Option<&Member>) -> impl Iterator<Item = &Member> {
+        self.members
             .iter()
             .filter(move |other| member.is_none_or(|member| member.name != other.name))
     }
@@ -158,7 +158,7 @@ impl World {
     /// Returns whether a member may be replaced because its HashKV result differs from that of a quorum. All
     /// members must run the same version, because etcd releases have differed in what they hash.
     pub(super) fn may_outvote(&self) -> bool {
-        let versions = || self.incarnations.iter().map(|member| member.version);
+        let versions = || self.members.iter().map(|member| member.version);
         self.desired.maintenance.replace_corrupt && versions().min() == versions().max()
     }
 
@@ -175,17 +175,17 @@ impl World {
 
     /// Returns whether the NOSPACE alarm is raised.
     pub fn is_full(&self) -> bool {
-        let reports = self.incarnations.iter().filter_map(|member| member.report.as_ref());
+        let reports = self.members.iter().filter_map(|member| member.report.as_ref());
         reports.flat_map(|report| &report.alarms).any(|alarm| alarm == NOSPACE)
     }
 
     /// Returns whether a command has stopped all members, and nothing is wrong with their data.
     pub(super) fn is_stopped(&self) -> bool {
-        if self.record.cluster_id.is_none() || self.incarnations.is_empty() {
+        if self.record.cluster_id.is_none() || self.members.is_empty() {
             return false;
         }
 
-        self.incarnations.iter().all(|member| {
+        self.members.iter().all(|member| {
             let has_intact_data = member.data_loss_evidence().is_none() && member.data.risk().is_none();
             member.blocker == Some(Blocker::Stopped) && has_intact_data
         })
@@ -193,17 +193,15 @@ impl World {
 
     /// Returns whether the cluster is asleep, with all members stopped.
     pub(super) fn is_asleep(&self) -> bool {
-        self.desired.asleep
-            && self.record.cluster_id.is_some()
-            && !self.incarnations.iter().any(Incarnation::running)
+        self.desired.asleep && self.record.cluster_id.is_some() && !self.members.iter().any(Member::running)
     }
 }
 
 /// The first member of a restored cluster, which exists alongside the members that it will replace.
 #[derive(Debug, Clone, Default)]
 pub struct Successor {
-    /// The member, once it has been created. It is not part of [`World::incarnations`].
-    pub member: Option<Incarnation>,
+    /// The member, once it has been created. It is not part of [`World::members`].
+    pub member: Option<Member>,
     /// Whether the data is on an existing member's volume, which makes the request a recovery. The data cannot
     /// be read until that member is gone.
     pub waits_for_volume: bool,

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use quorate_plan::{
-    Decision, Incarnation, Listed, Membership, Process, Step, World,
+    Decision, Listed, Member, Membership, Process, Step, World,
     comparison::{self, MAX_POSTPONEMENT},
     divergence::{Divergence, Outcome},
 };
@@ -61,19 +61,19 @@ impl Comparisons {
     }
 }
 
-fn voters(world: &World) -> impl Iterator<Item = (&Listed, &Incarnation)> {
+fn voters(world: &World) -> impl Iterator<Item = (&Listed, &Member)> {
     let list = match &world.membership {
         Membership::Known(list) => list.as_slice(),
         Membership::Unknown { .. } => &[],
     };
     list.iter().filter(|listed| !listed.learner).filter_map(|listed| {
-        let member = world.incarnations.iter().find(|member| member.is_at(&listed.peer_urls))?;
+        let member = world.members.iter().find(|member| member.is_at(&listed.peer_urls))?;
         Some((listed, member))
     })
 }
 
 /// Returns whether the operator has just stopped a member that can start again.
-fn is_restarting(member: &Incarnation, now: i64) -> bool {
+fn is_restarting(member: &Member, now: i64) -> bool {
     let was_drained = member.draining.is_some_and(|drain| drain.since + MAX_POSTPONEMENT > at(now));
     let was_stopped = matches!(member.process, Process::Exited { failures: 0, .. });
     was_drained && was_stopped && member.data.is_present() && member.data_loss_evidence().is_none()

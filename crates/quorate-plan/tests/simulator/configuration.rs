@@ -92,7 +92,7 @@ pub fn parse_pod(pod: Option<&PodSettings>) -> (u64, Setting) {
 
 /// Checks a step that builds a member.
 pub fn check_step(model: &Model, world: &World, step: &Step) -> Result<(), Violation> {
-    let (Step::Reserve { name, recipe, .. } | Step::Recreate { name, recipe }) = step else {
+    let (Step::Reserve { name, config, .. } | Step::Recreate { name, config }) = step else {
         return Ok(());
     };
     let Some(known_good) = &world.configurations.known_good else {
@@ -102,14 +102,14 @@ pub fn check_step(model: &Model, world: &World, step: &Step) -> Result<(), Viola
     let works = !is_bad(&known_good.options) && !pods::is_bad(parse_pod(known_good.pod.as_ref()).0);
     require(works, HAS_SERVED, || format!("{known_good:?}"))?;
 
-    let (template, _) = parse_pod(recipe.pod());
+    let (template, _) = parse_pod(config.pod());
     let has_same_fault = |member: &&SimMember| {
         member.pod.template == template
-            && member.version == recipe.version
-            && member.options.snapshot_count == recipe.options.snapshot_count
-            && is_bad(&member.options) == is_bad(&recipe.options)
+            && member.version == config.version
+            && member.options.snapshot_count == config.options.snapshot_count
+            && is_bad(&member.options) == is_bad(&config.options)
     };
-    let is_broken = is_bad(&recipe.options) || pods::is_bad(template);
+    let is_broken = is_bad(&config.options) || pods::is_bad(template);
     if !is_broken || model.members.iter().filter(has_same_fault).any(|member| member.name == *name) {
         return Ok(());
     }
@@ -124,7 +124,7 @@ pub fn check_step(model: &Model, world: &World, step: &Step) -> Result<(), Viola
     }
 
     let runs_etcd = model.configurations.trials_run_etcd && !model.environment.skips_trials;
-    let fails_trial = runs_etcd && is_bad(&recipe.options);
+    let fails_trial = runs_etcd && is_bad(&config.options);
     let was_tried = world.configurations.candidate.is_some();
     let is_rejected = configuration::is_rejected(world) || (fails_trial && was_tried);
     require(!is_rejected, REACHES_NO_MEMBER, || format!("{step:?}"))?;

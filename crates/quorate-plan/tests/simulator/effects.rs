@@ -26,7 +26,7 @@ impl Model {
         }
         let now = self.now;
         match step {
-            Step::Reserve { name, serial, recipe: template, predecessor, .. } => {
+            Step::Reserve { name, serial, config: template, predecessor, .. } => {
                 let predecessor = predecessor.as_ref().and_then(|name| self.index(name));
                 self.predecessor_node = predecessor.map(|index| self.members[index].node.clone());
                 self.record.serial = *serial;
@@ -84,7 +84,7 @@ impl Model {
                 self.members[index].pod = self.create_pod(self.members[index].pod.template, false);
                 Ok(Ok(()))
             }
-            Step::Recreate { name, recipe: template } => {
+            Step::Recreate { name, config: template } => {
                 let Some(index) = self.index(name) else {
                     return Ok(Err("no such member"));
                 };

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_plan::{Blocker, EtcdOptions, EtcdVersion, Incarnation, Process};
+use quorate_plan::{Blocker, EtcdOptions, EtcdVersion, Member, Process};
 
 use crate::{
     model::{Model, SimMember, State, at, is_bad},
@@ -131,7 +131,7 @@ impl Model {
     }
 
     /// Adds what the platform reports about a Pod that waits for a node.
-    pub fn through_environment(&self, truth: &SimMember, mut member: Incarnation) -> Incarnation {
+    pub fn through_environment(&self, truth: &SimMember, mut member: Member) -> Member {
         if truth.pod.is_pending {
             member.process = unschedulable(truth.pod.stage_began);
             member.blocker = Some(Blocker::Unschedulable);

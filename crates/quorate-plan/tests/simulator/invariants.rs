@@ -2,8 +2,8 @@
 //! planner.
 
 use quorate_plan::{
-    Admission, Change, ClusterState, Data, Decision, Incarnation, Listed, Membership, ProbeError, Scheme,
-    Side, Step, TrialError, World, certificates::Source, quorum, transport::Listen,
+    Admission, Change, ClusterState, Data, Decision, Listed, Member, Membership, ProbeError, Scheme, Side,
+    Step, TrialError, World, certificates::Source, quorum, transport::Listen,
 };
 
 use crate::{
@@ -69,13 +69,13 @@ pub fn decision(world: &World, decision: &Decision) -> Result<(), Violation> {
     let changes = steps.iter().filter(changes).count();
     require(changes <= 1, "one membership change", all)?;
     require(!world.desired.paused || steps.is_empty(), "paused", all)?;
-    let says_so = |member: &Incarnation| {
+    let says_so = |member: &Member| {
         !member.supervised
             || member.report.is_some()
             || world.silent.get(&member.name) == Some(&ProbeError::NoLeader)
     };
     let abandoned = decision.reason().contains("did not form within");
-    require(!abandoned || world.incarnations.iter().any(says_so), "no cluster is given up unheard", all)?;
+    require(!abandoned || world.members.iter().any(says_so), "no cluster is given up unheard", all)?;
     let confirmed = matches!(world.membership, Membership::Known(_));
     require(confirmed || changes == 0, "unconfirmed list", all)?;
     if let Membership::Known(list) = &world.membership {
@@ -84,7 +84,7 @@ pub fn decision(world: &World, decision: &Decision) -> Result<(), Violation> {
         let takes = |step: &Step| match step {
             Step::Stop { .. } => true,
             Step::Recreate { name, .. } => {
-                world.incarnations.iter().any(|member| member.name == *name && member.running())
+                world.members.iter().any(|member| member.name == *name && member.running())
             }
             Step::Remove { id, .. } => voters.iter().any(|voter| voter.id == *id),
             _ => false,
@@ -99,8 +99,8 @@ pub fn decision(world: &World, decision: &Decision) -> Result<(), Violation> {
 }
 
 fn lost(world: &World, listed: &Listed) -> bool {
-    let member = world.incarnations.iter().find(|member| member.is_at(&listed.peer_urls));
-    member.is_none_or(|incarnation| incarnation.data_loss_evidence().is_some())
+    let member = world.members.iter().find(|member| member.is_at(&listed.peer_urls));
+    member.is_none_or(|member| member.data_loss_evidence().is_some())
 }
 
 /// Checks a step just before it is executed. `from` is when the observation began.
@@ -120,7 +120,7 @@ pub fn step(model: &Model, world: &World, from: i64, step: &Step) -> Result<(), 
         }
         Step::Start { name, .. } => {
             let emptied = world
-                .incarnations
+                .members
                 .iter()
                 .any(|member| member.name == *name && member.data == Data::known(true, false));
             require(!emptied, "no start on an emptied folder", all)
@@ -128,7 +128,7 @@ pub fn step(model: &Model, world: &World, from: i64, step: &Step) -> Result<(), 
         Step::AddLearner { .. } => {
             require(list.iter().all(|member| !member.learner), "one learner", all)?;
             let leaving = world
-                .incarnations
+                .members
                 .iter()
                 .any(|member| member.admission.is_some() && !list.iter().any(|l| member.is_at(&l.peer_urls)));
             require(!leaving, "one membership change", all)
@@ -163,7 +163,7 @@ pub fn step(model: &Model, world: &World, from: i64, step: &Step) -> Result<(), 
             let machine = model.machines.of(&model.members[index]);
             let silent = machine.is_some_and(|machine| model.machines.noticed(machine, from));
             require(!silent, "no restart on a silent machine", all)?;
-            if let Step::Recreate { recipe: template, .. } = step {
+            if let Step::Recreate { config: template, .. } = step {
                 trust::secrets(model, index, &template.transport, all)?;
                 minors::renewed(model, &model.members[index], template.version)?;
             }
@@ -171,7 +171,7 @@ pub fn step(model: &Model, world: &World, from: i64, step: &Step) -> Result<(), 
         }
         Step::Discard { name } if formed => {
             let confirmed = matches!(world.membership, Membership::Known(_));
-            let member = world.incarnations.iter().find(|member| member.name == *name);
+            let member = world.members.iter().find(|member| member.name == *name);
             let listed = member.is_some_and(|item| list.iter().any(|l| item.is_at(&l.peer_urls)));
             require(confirmed && !listed, "wiped only after the removal was read back", all)?;
             let truth = model.index(name).map(|index| &model.members[index]);
@@ -190,15 +190,15 @@ pub fn step(model: &Model, world: &World, from: i64, step: &Step) -> Result<(), 
 /// Checks that a member that serves in a confirmed cluster restarts only after that exact change has passed its
 /// trial, or as much of it as can run.
 pub fn tried(world: &World, step: &Step) -> Result<(), Violation> {
-    let serves = |member: &&Incarnation| {
+    let serves = |member: &&Member| {
         member.name.0 == step.member()
             && member.running()
             && member.report.as_ref().is_some_and(|report| report.ready)
     };
-    let expected = match (step, world.incarnations.iter().find(serves), &world.membership) {
+    let expected = match (step, world.members.iter().find(serves), &world.membership) {
         (Step::Stop { .. }, Some(member), Membership::Known(_)) => (member.template(), member.pod.as_ref()),
-        (Step::Recreate { recipe, .. }, Some(_), Membership::Known(_)) => {
-            (recipe.template().clone(), recipe.pod())
+        (Step::Recreate { config, .. }, Some(_), Membership::Known(_)) => {
+            (config.template().clone(), config.pod())
         }
         _ => return Ok(()),
     };
@@ -227,14 +227,14 @@ fn ready_to_vote(
     all: impl FnOnce() -> String,
 ) -> Result<(), Violation> {
     let newest = world
-        .incarnations
+        .members
         .iter()
         .filter_map(|member| member.report.as_ref())
         .filter(|report| report.ready)
         .map(|report| report.raft_index)
         .max();
     let learner = world
-        .incarnations
+        .members
         .iter()
         .find(|member| member.name == *name)
         .and_then(|member| member.report.as_ref());

@@ -1,8 +1,8 @@
 //! Models faults that last until an administrator removes them, and the observations and trials that they make fail.
 
 use quorate_plan::{
-    Change, Contents, EtcdOptions, Incarnation, MemberName, PlatformKind, Process, Review, Ruling, Step,
-    Trial, TrialError, Trials, World, apply_rules, review,
+    Change, Contents, EtcdOptions, Member, MemberName, PlatformKind, Process, Review, Ruling, Step, Trial,
+    TrialError, Trials, World, apply_rules, review,
 };
 
 use crate::{
@@ -116,7 +116,7 @@ impl Model {
     }
 
     /// Changes the observation of a member to what the platform can find out during the fault.
-    pub fn through_fault(&self, truth: &SimMember, mut member: Incarnation) -> Incarnation {
+    pub fn through_fault(&self, truth: &SimMember, mut member: Member) -> Member {
         let error = self.start_error(truth);
         if let (Some(error), Process::Blocked { why, .. }) = (error, &mut member.process) {
             *why = error.into();

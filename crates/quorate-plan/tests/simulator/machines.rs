@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use quorate_plan::{
-    Blocker, Contents, Data, Incarnation, Process,
+    Blocker, Contents, Data, Member, Process,
     hosts::{self, Host},
 };
 
@@ -169,7 +169,7 @@ impl Model {
     }
 
     /// Changes a member's true state to what the platform knows of it.
-    pub fn through_machine(&self, sim_member: &SimMember, mut member: Incarnation) -> Incarnation {
+    pub fn through_machine(&self, sim_member: &SimMember, mut member: Member) -> Member {
         let machine = self.machines.of(sim_member);
         let silence = machine.and_then(|machine| machine.silence);
         // On Kubernetes, the guard responds as long as the network reaches it.
@@ -235,7 +235,7 @@ impl Model {
             if self.members[index].node != name {
                 continue;
             }
-            let Incarnation { process, data, .. } = self.incarnation(&self.members[index], None);
+            let Member { process, data, .. } = self.observe_member(&self.members[index], None);
             let member = &mut self.members[index];
             self.machines.stale.insert(member.uid, (process, data));
             if silence.off && member.running() {

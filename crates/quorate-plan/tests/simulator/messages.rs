@@ -66,7 +66,7 @@ fn messages(world: &mut World) -> Vec<&mut String> {
     );
     all.extend(world.hosts.iter_mut().filter_map(|host| host.trouble.as_mut()));
     let successor = world.successor.iter_mut().filter_map(|successor| successor.member.as_mut());
-    for member in world.incarnations.iter_mut().chain(successor) {
+    for member in world.members.iter_mut().chain(successor) {
         all.extend(member.closed.iter_mut().chain(&mut member.misplaced));
         if let Contents::Unreadable(error) = &mut member.data.contents {
             all.push(error);

@@ -5,7 +5,7 @@ use std::{collections::HashSet, fmt::Write as _};
 use jiff::Timestamp;
 use quorate_plan::{
     Admission, Attempts, ClusterId, ClusterSize, Contents, Data, Deferral, Desired, Draining, EtcdOptions,
-    EtcdVersion, Incarnation, MemberId, MemberName, Policy, Process, Record, Report, Sides, Transport,
+    EtcdVersion, Member, MemberId, MemberName, Policy, Process, Record, Report, Sides, Transport,
     certificates::{Certificates, LeafFacts, Source},
     evidence::Integrity,
 };
@@ -280,9 +280,9 @@ impl Model {
     }
 
     /// Returns a member as the platform reports it.
-    pub fn incarnation(&self, member: &SimMember, report: Option<Report>) -> Incarnation {
+    pub fn observe_member(&self, member: &SimMember, report: Option<Report>) -> Member {
         let (peer_url, second_peer_url) = member.urls();
-        Incarnation {
+        Member {
             name: member.name.clone(),
             peer_url,
             second_peer_url,

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_plan::{Incarnation, Listed, Membership, Sides, World, divergence::Outcome, hosts};
+use quorate_plan::{Listed, Member, Membership, Sides, World, divergence::Outcome, hosts};
 
 use crate::{
     invariants::{self, Violation, require},
@@ -16,8 +16,8 @@ pub const KEEPS_VOTERS: &str = "a planned move keeps its voters";
 pub const BRIEFLY_EVEN: &str = "the additional voter is brief";
 pub const COSTS_NOTHING: &str = "a successor that cannot start costs nothing";
 
-fn member_of<'w>(world: &'w World, listed: &Listed) -> Option<&'w Incarnation> {
-    world.incarnations.iter().find(|member| member.is_at(&listed.peer_urls))
+fn member_of<'w>(world: &'w World, listed: &Listed) -> Option<&'w Member> {
+    world.members.iter().find(|member| member.is_at(&listed.peer_urls))
 }
 
 /// Returns whether a member was observed to serve with its data.
@@ -57,7 +57,7 @@ pub fn check_removal(
 }
 
 /// Returns whether a successor needs the machine of `member`.
-fn takes_room(model: &Model, world: &World, member: &Incarnation) -> bool {
+fn takes_room(model: &Model, world: &World, member: &Member) -> bool {
     if model.machines.nodes {
         let mut occupants = model.members.iter().filter_map(|successor| model.occupant(successor));
         return occupants.any(|occupant| occupant.name == member.name);

@@ -6,8 +6,8 @@ mod versions;
 
 use jiff::Timestamp;
 use quorate_plan::{
-    Data, Incarnation, Listed, Membership, ProbeError, Process, Report, Scheme, Side, Sides, Transport,
-    World, divergence::Outcome, transport::Listen,
+    Data, Listed, Member, Membership, ProbeError, Process, Report, Scheme, Side, Sides, Transport, World,
+    divergence::Outcome, transport::Listen,
 };
 
 /// Generates [`Mutation`] and [`TABLE`]. Each row has a description, the invariant that must catch the
@@ -184,7 +184,7 @@ impl Mutation {
             Mutation::GateOff => pretend_healthy(world),
             Mutation::GuardOff | Mutation::GuardOffUnseen => {
                 world
-                    .incarnations
+                    .members
                     .iter_mut()
                     .for_each(|member| member.data = Data::known(member.data.started, member.data.started));
             }
@@ -198,9 +198,9 @@ impl Mutation {
             }
             Mutation::PromoteAtOnce => pretend_learners_caught_up(world),
             Mutation::SerialReused if world.record.serial > 1 => world.record.serial -= 1,
-            Mutation::DeadTakenForRemoved => keep(world, |member, sim_member| {
-                member.learner || sim_member.is_some_and(Incarnation::running)
-            }),
+            Mutation::DeadTakenForRemoved => {
+                keep(world, |member, sim_member| member.learner || sim_member.is_some_and(Member::running))
+            }
             Mutation::HearsayTrusted => {
                 if let Membership::Unknown { hearsay: unconfirmed_members, .. } = &world.membership
                     && !unconfirmed_members.is_empty()
@@ -211,31 +211,30 @@ impl Mutation {
             Mutation::LeaderMistaken => mistake_leader(world),
             Mutation::NoPause => world.policy.settle = std::time::Duration::ZERO,
             Mutation::MisplacedUnseen => {
-                world.incarnations.iter_mut().for_each(|member| member.misplaced = None);
+                world.members.iter_mut().for_each(|member| member.misplaced = None);
             }
             Mutation::PromoteBeforeDrain => {
                 let drained = Some(quorate_plan::Draining::seen(Timestamp::UNIX_EPOCH));
-                let learns =
-                    |member: &Incarnation| member.report.as_ref().is_some_and(|report| report.learner);
-                if world.incarnations.iter().any(learns) {
-                    let requested = world.incarnations.iter_mut().filter(|member| member.replace_requested);
+                let learns = |member: &Member| member.report.as_ref().is_some_and(|report| report.learner);
+                if world.members.iter().any(learns) {
+                    let requested = world.members.iter_mut().filter(|member| member.replace_requested);
                     requested.for_each(|member| member.draining = drained);
                 }
             }
             Mutation::PausedIgnored => world.desired.paused = false,
             Mutation::LossOfMajorityUnseen => {
-                for member in world.incarnations.iter_mut().filter(|member| member.running()) {
+                for member in world.members.iter_mut().filter(|member| member.running()) {
                     member.data = Data::known(member.data.started, member.data.started);
                 }
             }
             Mutation::ChangeWhileLearning
-                if world.incarnations.iter().any(|member| member.data_loss_evidence().is_some()) =>
+                if world.members.iter().any(|member| member.data_loss_evidence().is_some()) =>
             {
                 pretend_learners_vote(world);
             }
             Mutation::UrlBeforeAllListen => {
                 for member in world
-                    .incarnations
+                    .members
                     .iter_mut()
                     .filter(|member| member.transport.peer.listen == Listen::Plain)
                 {
@@ -247,7 +246,7 @@ impl Mutation {
             Mutation::UsedBeforeAllTrust => {
                 for side in Side::ALL {
                     let trust = world.certificates.get(side).trusted();
-                    world.incarnations.iter_mut().for_each(|member| {
+                    world.members.iter_mut().for_each(|member| {
                         member.transport.get_mut(side).trust.extend(trust.clone());
                     });
                 }
@@ -278,7 +277,7 @@ impl Mutation {
                 world.divergence.iter_mut().for_each(|last| last.outcome = Outcome::Agree);
             }
             Mutation::FullDiskAssumed => {
-                for member in &mut world.incarnations {
+                for member in &mut world.members {
                     if let Process::Exited { last_words: log_tail, .. } = &mut member.process {
                         log_tail.push_str("no space left on device");
                         world.configurations.known_good = Some(Box::new(member.configuration()));
@@ -296,10 +295,7 @@ impl Mutation {
                 world.silent.values_mut().for_each(|silence| *silence = ProbeError::NoLeader);
             }
             Mutation::LastReportBelieved => {
-                world
-                    .incarnations
-                    .iter_mut()
-                    .for_each(|member| member.supervisor_responded = true);
+                world.members.iter_mut().for_each(|member| member.supervisor_responded = true);
             }
             Mutation::SilenceUnseen => world.hosts.iter_mut().for_each(|host| host.trouble = None),
             Mutation::SilenceUnnamed => {
@@ -309,17 +305,15 @@ impl Mutation {
                     .flat_map(|host| &mut host.trouble)
                     .for_each(|reason| *reason = "silent".into());
             }
-            Mutation::ClientsForgotten => {
-                world.incarnations.iter_mut().for_each(|member| member.returned = None)
-            }
+            Mutation::ClientsForgotten => world.members.iter_mut().for_each(|member| member.returned = None),
             Mutation::TlsFromResponses
                 if world.record.cluster_id.is_some()
-                    && world.incarnations.iter().any(|member| member.report.is_none()) =>
+                    && world.members.iter().any(|member| member.report.is_none()) =>
             {
                 world.desired.tls = Sides::default();
             }
             Mutation::UnreadyPodsUnseen => {
-                for member in &mut world.incarnations {
+                for member in &mut world.members {
                     member.closed = None;
                     member.unready_since = None;
                 }
@@ -350,7 +344,7 @@ fn pretend_plain_while_joining(world: &mut World) {
         .flat_map(|item| &mut item.peer_urls)
         .for_each(|url| *url = under(url, Scheme::Http));
     world.desired.tls = Sides::default();
-    for member in &mut world.incarnations {
+    for member in &mut world.members {
         member.transport = Transport::default();
         member.peer_url = under(&member.peer_url, Scheme::Http);
         member.second_peer_url = None;
@@ -364,18 +358,16 @@ fn list(world: &World) -> Vec<Listed> {
     }
 }
 
-fn keep(world: &mut World, keep: impl Fn(&Listed, Option<&Incarnation>) -> bool) {
-    let World { membership: Membership::Known(list), incarnations, .. } = world else {
+fn keep(world: &mut World, keep: impl Fn(&Listed, Option<&Member>) -> bool) {
+    let World { membership: Membership::Known(list), members, .. } = world else {
         return;
     };
-    list.retain(|member| {
-        keep(member, incarnations.iter().find(|sim_member| sim_member.is_at(&member.peer_urls)))
-    });
+    list.retain(|member| keep(member, members.iter().find(|sim_member| sim_member.is_at(&member.peer_urls))));
 }
 
 fn fake_report(listed: &Listed, world: &World) -> Option<Report> {
     let newest = world
-        .incarnations
+        .members
         .iter()
         .filter_map(|member| member.report.as_ref())
         .max_by_key(|r| r.raft_index)?;
@@ -391,7 +383,7 @@ fn fake_report(listed: &Listed, world: &World) -> Option<Report> {
 fn pretend_healthy(world: &mut World) {
     for listed in list(world).iter().filter(|member| !member.learner) {
         let report = fake_report(listed, world);
-        let entry = world.incarnations.iter_mut().find(|member| member.is_at(&listed.peer_urls));
+        let entry = world.members.iter_mut().find(|member| member.is_at(&listed.peer_urls));
         if let (Some(member), Some(report)) = (entry, report)
             && member.data.is_present()
         {
@@ -407,7 +399,7 @@ fn pretend_healthy(world: &mut World) {
 fn pretend_learners_caught_up(world: &mut World) {
     for listed in list(world).iter().filter(|member| member.learner) {
         let report = fake_report(listed, world);
-        if let Some(member) = world.incarnations.iter_mut().find(|member| member.is_at(&listed.peer_urls)) {
+        if let Some(member) = world.members.iter_mut().find(|member| member.is_at(&listed.peer_urls)) {
             member.report = report;
         }
     }
@@ -421,7 +413,7 @@ fn pretend_learners_vote(world: &mut World) {
 
 fn mistake_leader(world: &mut World) {
     let list = list(world);
-    for report in world.incarnations.iter_mut().filter_map(|member| member.report.as_mut()) {
+    for report in world.members.iter_mut().filter_map(|member| member.report.as_mut()) {
         let other = list.iter().find(|member| !member.learner && Some(member.id) != report.leader);
         report.leader = report.leader.and(other.map(|item| item.id));
     }

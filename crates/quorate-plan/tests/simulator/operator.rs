@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use quorate_plan::{
-    self as plan, Decision, Desired, Incarnation, Listed, Membership, PlatformKind, ProbeError, Report,
-    Ruling, Step, World, status, version,
+    self as plan, Decision, Desired, Listed, Member, Membership, PlatformKind, ProbeError, Report, Ruling,
+    Step, World, status, version,
 };
 
 use crate::{
@@ -160,7 +160,7 @@ impl Model {
             let slice = self.rng.between(1, 300);
             self.pass_time(slice)?;
         }
-        let mut incarnations: Vec<Incarnation> = Vec::with_capacity(self.members.len());
+        let mut members: Vec<Member> = Vec::with_capacity(self.members.len());
         let mut silent = BTreeMap::new();
         let none = || vec![None; self.members.len()];
         let reports = self.etcd.as_ref().map_or_else(none, |etcd| etcd.reports(&self.members));
@@ -193,10 +193,10 @@ impl Model {
                 };
                 silent.insert(member.name.clone(), silence);
             }
-            let observed = self.through_fault(member, self.incarnation(member, report));
+            let observed = self.through_fault(member, self.observe_member(member, report));
             let observed = self.through_kubelet(member, observed);
             let observed = self.through_machine(member, observed);
-            incarnations.push(self.through_environment(member, observed));
+            members.push(self.through_environment(member, observed));
         }
         let world = World {
             orphaned_volumes: self.volumes.iter().map(|volume| volume.name.clone()).collect(),
@@ -218,7 +218,7 @@ impl Model {
             },
             configurations: self.configurations.record.clone(),
             record: self.record.clone(),
-            incarnations,
+            members,
             silent,
             missing_role: None,
             rejected_logins: [].into(),

@@ -1,7 +1,7 @@
 //! Models a platform such as Kubernetes that restarts members on its own. A Pod takes time to start, or never
 //! starts with a bad template, and clients are routed to a member only while its whole Pod is ready.
 
-use quorate_plan::{Drift, DriftCause, Incarnation, PlatformKind, World, status};
+use quorate_plan::{Drift, DriftCause, Member, PlatformKind, World, status};
 
 use crate::{
     etcd::Etcd,
@@ -83,7 +83,7 @@ impl Model {
     }
 
     /// Adds the readiness of a member's Pod, which on Kubernetes covers etcd, the sidecars and the readiness gate.
-    pub fn through_kubelet(&self, truth: &SimMember, mut member: Incarnation) -> Incarnation {
+    pub fn through_kubelet(&self, truth: &SimMember, mut member: Member) -> Member {
         if self.platform() != PlatformKind::Kubernetes {
             return member;
         }

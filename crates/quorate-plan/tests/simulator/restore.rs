@@ -5,7 +5,7 @@
 //! when the new member has taken over, since the cluster then grows by an ordinary scale-out.
 
 use quorate_plan::{
-    self as plan, Admission, Blocker, ClusterId, ClusterState, Contents, Data, EtcdVersion, Incarnation,
+    self as plan, Admission, Blocker, ClusterId, ClusterState, Contents, Data, EtcdVersion, Member,
     MemberConfig, MemberId, MemberName, Membership, Peer, PeerDomain, PlatformKind, Process, Report, Sides,
     Step, Successor, World, configuration,
     restore::{self, Next, Withdrawal},
@@ -155,13 +155,13 @@ impl<'m> Run<'m> {
         }
 
         if self.flaw == Some(Flaw::SilenceIsLoss) {
-            let silent = world.incarnations.iter_mut().filter(|member| member.report.is_none());
+            let silent = world.members.iter_mut().filter(|member| member.report.is_none());
             silent.for_each(|member| member.data.contents = Contents::Absent);
         }
         if self.flaw != Some(Flaw::ForgetsVolumes) {
             world.orphaned_volumes.clone_from(&self.request.set_aside);
         }
-        if self.flaw == Some(Flaw::TlsFromMembers) && world.incarnations.is_empty() {
+        if self.flaw == Some(Flaw::TlsFromMembers) && world.members.is_empty() {
             world.desired.tls = Sides::default();
         }
         Ok(world)
@@ -201,7 +201,7 @@ impl<'m> Run<'m> {
         self.model.can_spec_run() && self.request.can_open_with(self.model.desired.version)
     }
 
-    fn new_member(&self) -> Option<Incarnation> {
+    fn new_member(&self) -> Option<Member> {
         let new = self.request.new.as_ref()?;
         let ready = new.loaded || (new.started && self.flaw == Some(Flaw::ReadyEarly));
         let now = at(self.model.now);
@@ -215,20 +215,14 @@ impl<'m> Run<'m> {
             (None, None) => (Process::NotStarted, None),
         };
         let data = Data::known(ready, ready);
-        Some(Incarnation {
+        Some(Member {
             admission: new.admission.clone(),
             supervised: true,
             supervisor_responded: new.started,
             pod: new.config.pod().cloned(),
             blocker,
             report: ready.then(leader_of_new_cluster),
-            ..Incarnation::new(
-                new.name.clone(),
-                new.config.template().clone(),
-                at(new.created),
-                process,
-                data,
-            )
+            ..Member::new(new.name.clone(), new.config.template().clone(), at(new.created), process, data)
         })
     }
 
@@ -315,11 +309,9 @@ impl<'m> Run<'m> {
 
     fn observe_request(&mut self) -> Result<World, Violation> {
         let mut world = self.observe()?;
-        let is_source = |member: &Incarnation| Some(&member.name) == self.request.survivor.as_ref();
-        let waits_for_volume = world
-            .incarnations
-            .iter()
-            .any(|member| is_source(member) && !member.data.is_absent());
+        let is_source = |member: &Member| Some(&member.name) == self.request.survivor.as_ref();
+        let waits_for_volume =
+            world.members.iter().any(|member| is_source(member) && !member.data.is_absent());
         world.successor = Some(Successor { member: self.new_member(), waits_for_volume });
         // The model assigns addresses when it creates a member, so only the new member gets them in advance.
         if self.request.new.is_none() {
@@ -377,14 +369,14 @@ impl<'m> Run<'m> {
                         break;
                     }
                 }
-                Step::Reserve { name, serial, recipe, admission, .. } => {
+                Step::Reserve { name, serial, config, admission, .. } => {
                     self.model.record.serial = *serial;
-                    self.model.security.successor = Some(recipe.transport.clone());
+                    self.model.security.successor = Some(config.transport.clone());
                     self.request.new = Some(NewMember {
                         name: name.clone(),
-                        config: MemberConfig::clone(recipe),
+                        config: MemberConfig::clone(config),
                         created: self.model.now,
-                        is_pending: self.model.environment.lacks_nodes(parse_pod(recipe.pod()).0),
+                        is_pending: self.model.environment.lacks_nodes(parse_pod(config.pod()).0),
                         admission: admission.clone(),
                         started: false,
                         loaded: false,
@@ -451,7 +443,7 @@ impl<'m> Run<'m> {
         } else {
             self.observe_request()?
         };
-        world.incarnations.extend(self.new_member().filter(|_| withdrawn));
+        world.members.extend(self.new_member().filter(|_| withdrawn));
         if self.request.set_aside.is_empty() || !majority_lost(self.model) {
             return Ok(());
         }
@@ -542,8 +534,8 @@ fn take_over(model: &mut Model, config: MemberConfig) -> Result<(), Violation> {
 
     let serial = model.record.serial + 1;
     let name = MemberName::nth("demo", "uid", serial);
-    let recipe = Box::new(config);
-    let reserve = Step::Reserve { name: name.clone(), serial, recipe, admission: None, predecessor: None };
+    let config = Box::new(config);
+    let reserve = Step::Reserve { name: name.clone(), serial, config, admission: None, predecessor: None };
     model.execute(&reserve)?.unwrap();
     model.members[0].pod.is_pending = false;
 

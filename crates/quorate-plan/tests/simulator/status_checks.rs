@@ -26,9 +26,9 @@ pub fn check(model: &Model, world: &World, status: &ClusterStatus) -> Result<(),
     let is_false = |kind| status.get(kind).unwrap().is_false();
     let responded = |member: &SimMember| {
         world
-            .incarnations
+            .members
             .iter()
-            .any(|incarnation| incarnation.name == member.name && incarnation.report.is_some())
+            .any(|observed| observed.name == member.name && observed.report.is_some())
     };
 
     let message = &status.get(QuorumLost).unwrap().message;

@@ -220,7 +220,7 @@ impl Cell {
             other => &[other.start_error().unwrap()],
         };
         let is_at_risk = world
-            .incarnations
+            .members
             .iter()
             .any(|member| member.data.started && member.data.risk().is_some());
         let is_named = names.iter().any(|name| messages.contains(name));

@@ -10,7 +10,7 @@ use std::{
 
 use quorate_engine::StepError;
 use quorate_plan::{
-    Decision, Incarnation, Membership, Policy, Side, Step, World, transport::Listen, version::Minor,
+    Decision, Member, Membership, Policy, Side, Step, World, transport::Listen, version::Minor,
 };
 use quorate_test::{
     etcd::{Binary, binary},
@@ -76,7 +76,7 @@ struct FinalState<T> {
 
 /// Writes the key that must survive the scenario.
 async fn put_key(world: &World) {
-    let mut client = connect(&world.incarnations[0].client_url).await.unwrap();
+    let mut client = connect(&world.members[0].client_url).await.unwrap();
     client.put("kept", "through it all", None).await.unwrap();
 }
 
@@ -86,11 +86,11 @@ impl<T> FinalState<T> {
     }
 
     async fn of(up: &Up, world: &World, subject: T) -> Self {
-        let mut client = connect(&world.incarnations[0].client_url).await.unwrap();
+        let mut client = connect(&world.members[0].client_url).await.unwrap();
         let read = client.get("kept", None).await.unwrap();
         Self {
             processes: up.processes().len(),
-            draining: world.incarnations.iter().filter(|member| member.draining.is_some()).count(),
+            draining: world.members.iter().filter(|member| member.draining.is_some()).count(),
             key: read.kvs().first().map(|kv| kv.value_str().unwrap().to_owned()),
             subject,
         }
@@ -116,11 +116,11 @@ fn resize(binary: &Binary, scenario: &mut Scenario) -> FinalState<Resized> {
             up.write_manifest(&format!("{{size: {size}, version: {}}}", binary.version));
             if phase == "replace" {
                 let last: &World = world.as_ref().unwrap();
-                let leads = |member: &&Incarnation| {
+                let leads = |member: &&Member| {
                     member.report.as_ref().is_some_and(|report| report.leader == Some(report.id))
                 };
                 // Replace the leader, so that the steps include a leadership transfer.
-                replaced = last.incarnations.iter().find(leads).unwrap().name.0.clone();
+                replaced = last.members.iter().find(leads).unwrap().name.0.clone();
                 fs::write(up.member_dir(&replaced).join("replace.request"), "now\n").unwrap();
             }
             scenario.next_phase();
@@ -131,7 +131,7 @@ fn resize(binary: &Binary, scenario: &mut Scenario) -> FinalState<Resized> {
                 |_, step, result| scenario.then(step, result),
                 |world, decision| {
                     settled(size)(world, decision)
-                        && !world.incarnations.iter().any(|member| member.name.0 == replaced)
+                        && !world.members.iter().any(|member| member.name.0 == replaced)
                 },
             )
             .await;
@@ -178,7 +178,7 @@ fn roll([first, second, third]: &[Binary; 3], scenario: &mut Scenario) -> FinalS
             let spec = format!("{{size: 3, version: {}, etcd: {{snapshotCount: 5000}}}}", binary.version);
             up.write_manifest(&spec);
             let followed =
-                |world: &World| world.incarnations.iter().all(|member| member.version == binary.version);
+                |world: &World| world.members.iter().all(|member| member.version == binary.version);
             let mut is_settled = settled(3);
             let done = |world: &World, decision: &Decision| is_settled(world, decision) && followed(world);
             scenario.next_phase();
@@ -188,12 +188,12 @@ fn roll([first, second, third]: &[Binary; 3], scenario: &mut Scenario) -> FinalS
         }
         let line = |name: &str| fs::read(format!("/proc/{}/cmdline", up.member_pid(name).unwrap())).unwrap();
         let flagged = |name: &str| String::from_utf8_lossy(&line(name)).contains("--snapshot-count=5000");
-        let member = |incarnation: &Incarnation| {
-            (incarnation.report.as_ref().unwrap().version.clone(), flagged(&incarnation.name.0))
+        let member = |observed: &Member| {
+            (observed.report.as_ref().unwrap().version.clone(), flagged(&observed.name.0))
         };
         let is_kept = |minor: &&str| up.dir().join(format!("snapshots/before-{minor}.db")).exists();
         let rolled = Rolled {
-            members: world.incarnations.iter().map(member).collect(),
+            members: world.members.iter().map(member).collect(),
             snapshots: ["3.6", "3.7"].iter().all(is_kept),
         };
         FinalState::of(&up, &world, rolled).await
@@ -228,10 +228,9 @@ fn switch_tls(binary: &Binary, scenario: &mut Scenario) -> FinalState<TlsSwitche
             }
             let old = issuers.last().cloned();
             let listens = |world: &World| {
-                let there = |member: &Incarnation| {
-                    Side::ALL.map(|side| member.transport.get(side).listen) == [listen; 2]
-                };
-                world.incarnations.iter().all(there)
+                let there =
+                    |member: &Member| Side::ALL.map(|side| member.transport.get(side).listen) == [listen; 2];
+                world.members.iter().all(there)
             };
             let issuer = |world: &World| Side::ALL.map(|side| world.certificates.get(side).issuer.clone());
             let signed =

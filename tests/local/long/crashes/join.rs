@@ -45,7 +45,7 @@ fn with_kills(of_old: bool, abandoned: bool) {
             }
             retired.extend(matches!(step, Step::Retire { .. }).then(|| step.member().to_owned()));
             let new = world
-                .incarnations
+                .members
                 .iter()
                 .filter(|member| member.report.is_some())
                 .max_by_key(|member| member.created);
@@ -81,7 +81,7 @@ fn with_kills(of_old: bool, abandoned: bool) {
     } else {
         (JoinPhase::Finished, 3)
     };
-    assert_eq!((world.record.join().unwrap().phase, world.incarnations.len()), end, "{steps:?}");
+    assert_eq!((world.record.join().unwrap().phase, world.members.len()), end, "{steps:?}");
     let outcome = load.finish();
     assert!(outcome.lost == 0 && outcome.acknowledged() > if abandoned { 10 } else { 100 }, "{outcome}");
 }

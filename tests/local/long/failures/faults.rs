@@ -4,7 +4,7 @@
 use std::{process::Command, time::Duration};
 
 use quorate_etcd::{Class, Endpoint, MemberClient, http::Http};
-use quorate_plan::{Incarnation, Membership, Policy, Step, World, status::ClusterStatus, version::Minor};
+use quorate_plan::{Member, Membership, Policy, Step, World, status::ClusterStatus, version::Minor};
 use quorate_test::{
     etcd::{binary, wait_until},
     in_process::{AfterStep, drive, engine, fast_policy, member_dirs, runtime, settled},
@@ -23,7 +23,7 @@ fn resize(up: &Up, size: u8) {
     up.write_manifest(&format!("{{size: {size}, version: {}}}", up.binary.version));
 }
 
-fn client(member: &Incarnation) -> MemberClient {
+fn client(member: &Member) -> MemberClient {
     let endpoint = Endpoint {
         client_url: member.client_url.clone(),
         peer_url: member.peer_url.clone(),
@@ -76,7 +76,7 @@ fn adding_the_same_learner_twice_is_idempotent() {
             }
         };
         let world = drive(&up, fast_policy(), CHANGE_TIMEOUT, stop, |_, _| false).await;
-        let reserved = world.incarnations.iter().find(|member| member.admission.is_none()).unwrap();
+        let reserved = world.members.iter().find(|member| member.admission.is_none()).unwrap();
         let step = Step::AddLearner { name: reserved.name.clone(), peer_url: reserved.peer_url.clone() };
         let mut operator = engine(&up, fast_policy()).await;
         operator.ensure().await.unwrap();
@@ -100,11 +100,10 @@ fn the_cluster_recovers_from_a_removal_that_may_commit_late() {
     let up = Up::prepare(&binary(Minor::V3_6), 3);
     runtime().block_on(async {
         let world = form(&up).await;
-        let leads = |member: &&Incarnation| {
-            member.report.as_ref().is_some_and(|report| report.leader == Some(report.id))
-        };
-        let leader = world.incarnations.iter().find(leads).unwrap();
-        let others: Vec<_> = world.incarnations.iter().filter(|member| member.name != leader.name).collect();
+        let leads =
+            |member: &&Member| member.report.as_ref().is_some_and(|report| report.leader == Some(report.id));
+        let leader = world.members.iter().find(leads).unwrap();
+        let others: Vec<_> = world.members.iter().filter(|member| member.name != leader.name).collect();
         // The leader rejects removals until its peer connections are 5 s old.
         tokio::time::sleep(Duration::from_secs(6)).await;
         for member in &others {
@@ -118,7 +117,7 @@ fn the_cluster_recovers_from_a_removal_that_may_commit_late() {
         // if another member is. Either way the cluster recovers.
         let world =
             drive(&up, fast_policy(), CHANGE_TIMEOUT, |_, _, _| AfterStep::Continue, settled(3)).await;
-        let stayed = world.incarnations.iter().any(|member| member.name == gone.name);
+        let stayed = world.members.iter().any(|member| member.name == gone.name);
         println!(
             "the removal {}",
             if stayed {
@@ -127,7 +126,7 @@ fn the_cluster_recovers_from_a_removal_that_may_commit_late() {
                 "committed late, and the member was replaced"
             }
         );
-        let names: Vec<_> = world.incarnations.iter().map(|member| member.name.0.clone()).collect();
+        let names: Vec<_> = world.members.iter().map(|member| member.name.0.clone()).collect();
         assert_eq!(member_dirs(&up.dir()), names);
         assert_eq!(up.processes().len(), 3);
     });
@@ -155,7 +154,7 @@ fn a_learner_that_never_catches_up_is_replaced() {
         let world = drive(&up, policy, CHANGE_TIMEOUT, freeze, settled(5)).await;
         let frozen = frozen.unwrap();
         assert_eq!(removed.len(), 1, "one learner was removed");
-        assert!(!world.incarnations.iter().any(|member| member.name.0 == frozen), "the learner was replaced");
+        assert!(!world.members.iter().any(|member| member.name.0 == frozen), "the learner was replaced");
         assert!(!up.member_dir(&frozen).exists());
         assert_eq!(up.processes().len(), 5, "the frozen process is gone too");
     });
@@ -185,7 +184,7 @@ fn a_learner_whose_directory_is_deleted_before_it_starts_is_replaced() {
             panic!("no member list")
         };
         assert_eq!(list.len(), 5, "{list:?}");
-        assert!(world.incarnations.iter().all(|member| Some(&member.name) != deleted.as_ref()));
+        assert!(world.members.iter().all(|member| Some(&member.name) != deleted.as_ref()));
     });
 }
 
@@ -211,10 +210,7 @@ fn a_cluster_that_never_forms_is_bootstrapped_again_with_new_names() {
         let world = drive(&up, policy, CHANGE_TIMEOUT, freeze, settled(3)).await;
         assert_eq!(first.len(), 3);
         for name in &first {
-            assert!(
-                !world.incarnations.iter().any(|member| member.name.0 == *name),
-                "{name} is not used again"
-            );
+            assert!(!world.members.iter().any(|member| member.name.0 == *name), "{name} is not used again");
             assert!(!up.member_dir(name).exists());
         }
         assert_eq!(up.processes().len(), 3);

@@ -14,7 +14,7 @@ use quorate_backup::{
     timeline::{Branch, Lineage, Provenance},
 };
 use quorate_plan::{
-    Admission, ClusterState, DriftCause, Incarnation, MemberConfig, MemberName, Peer, Side, Transport, World,
+    Admission, ClusterState, DriftCause, Member, MemberConfig, MemberName, Peer, Side, Transport, World,
     quorum,
     reading::Reading,
     recovery::{Finding, Position},
@@ -65,7 +65,7 @@ pub(crate) struct History {
 /// # Errors
 /// Returns the reason why the cluster must not or cannot be recovered.
 pub fn losses(world: &World) -> std::result::Result<Losses, Refusal> {
-    let members = &world.incarnations;
+    let members = &world.members;
     let staying = members.iter().filter(|member| !has_moved(member)).count();
 
     match restore::losses(world) {
@@ -82,7 +82,7 @@ pub fn losses(world: &World) -> std::result::Result<Losses, Refusal> {
     }
 }
 
-fn has_moved(member: &Incarnation) -> bool {
+fn has_moved(member: &Member) -> bool {
     member
         .drift
         .as_ref()
@@ -231,7 +231,7 @@ impl Admin {
 
     /// Describes how clients log in, with the admin password that [`Self::found`] gives to the agents.
     fn client_access(&self, replica: &Replica, world: &World) -> Result<ClientAccess> {
-        let reports = world.incarnations.iter().filter_map(|member| member.report.as_ref());
+        let reports = world.members.iter().filter_map(|member| member.report.as_ref());
         let admin_password = match &replica.password {
             Some(password) => password.clone(),
             None => ensure_password(&self.folder)?,

@@ -5,7 +5,7 @@ use std::{convert::Infallible, path::PathBuf, rc::Rc, time::Duration};
 use quorate_api::BackupStore;
 use quorate_backup::{Protection, store::directory_id};
 use quorate_engine::Observed;
-use quorate_plan::Incarnation;
+use quorate_plan::Member;
 use tokio::time::{Instant, sleep};
 use tracing::error;
 
@@ -111,7 +111,7 @@ impl ClusterAccess for LeaderAccess {
         admin::probe(&self.admin, &self.platform.replica()).await
     }
 
-    fn etcd(&self, member: &Incarnation) -> Result<PathBuf> {
+    fn etcd(&self, member: &Member) -> Result<PathBuf> {
         self.admin.etcd(member)
     }
 

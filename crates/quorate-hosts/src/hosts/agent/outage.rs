@@ -111,7 +111,7 @@ async fn repair(platform: &HostsPlatform) -> Result<()> {
 }
 
 fn may_recreate(world: &World, name: &MemberName) -> bool {
-    let member = world.incarnations.iter().find(|member| member.name == *name);
+    let member = world.members.iter().find(|member| member.name == *name);
     member.is_some_and(|member| is_failing(&member.process) && member.blocker != Some(Blocker::Stopped))
 }
 

@@ -116,7 +116,7 @@ fn a_new_member_goes_to_a_spare_that_can_run_it() {
     let seen = observed(&state.into(), &all, Default::default(), Timestamp::now()).unwrap();
     assert_eq!(choose(&seen.hosts).unwrap().name, "f");
     assert!(seen.hosts[1].trouble.as_ref().unwrap().ends_with("run `quorate host forget b`"));
-    assert!(seen.incarnations.iter().all(|member| member.drift.is_none()));
+    assert!(seen.members.iter().all(|member| member.drift.is_none()));
 }
 
 #[test]

@@ -36,7 +36,7 @@ impl UserFiles {
             return Self::default();
         };
 
-        let voters = world.incarnations.iter().filter(|member| {
+        let voters = world.members.iter().filter(|member| {
             member.data.started && member.report.as_ref().is_none_or(|report| !report.learner)
         });
 

@@ -33,7 +33,7 @@ use crate::{
     labels,
     platform::{
         cluster::{OperatorState, Shared},
-        formed, incarnation,
+        formed, member,
     },
     render,
     resources::references,
@@ -104,7 +104,7 @@ fn find_objects(stores: &Stores, Key { namespace, name }: &Key) -> Option<Member
     Some(MemberObjects {
         pod: stores.pods.get(namespace, name),
         pvc: stores.claims.get(namespace, name),
-        started: incarnation::started(&member, formed::may_have_formed(&cluster, &member.object), None),
+        started: member::started(&member, formed::may_have_formed(&cluster, &member.object), None),
         member,
         cluster,
     })

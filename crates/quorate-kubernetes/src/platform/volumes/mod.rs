@@ -12,7 +12,7 @@ use std::{
 use kube::ResourceExt;
 use parking_lot::Mutex;
 use quorate_api::{EtcdCluster, EtcdMember, Quantity};
-use quorate_plan::{Admission, Incarnation, Process};
+use quorate_plan::{Admission, Member, Process};
 use serde_json::json;
 
 use self::compare::VolumeChange;
@@ -108,7 +108,7 @@ impl Storage {
     }
 
     /// Adds these facts to the observed members.
-    pub fn complete(&self, members: &mut [Incarnation]) {
+    pub fn complete(&self, members: &mut [Member]) {
         for member in members {
             member.shrinks_to = self.shrinking.get(&member.name.0).copied();
 

@@ -25,7 +25,7 @@ impl Mutation {
             Mutation::ClientRoundSkipped => skip_round(steps, world, Side::Client),
             Mutation::TrustReplaced => {
                 for step in steps.iter_mut() {
-                    if let Step::Recreate { recipe: template, .. } = step
+                    if let Step::Recreate { config: template, .. } = step
                         && let Some(newest) = world.certificates.peer.authorities.last()
                     {
                         edit(template, |template| {
@@ -36,7 +36,7 @@ impl Mutation {
             }
             Mutation::JoinedInNewVersion => {
                 for step in steps.iter_mut() {
-                    if let Step::Reserve { recipe: template, .. } = step {
+                    if let Step::Reserve { config: template, .. } = step {
                         edit(template, |template| template.version = world.desired.version);
                     }
                 }
@@ -47,14 +47,14 @@ impl Mutation {
             }
             Mutation::TimesAtOnce => {
                 for step in steps.iter_mut() {
-                    if let Step::Recreate { recipe: template, .. } = step {
+                    if let Step::Recreate { config: template, .. } = step {
                         edit(template, |template| template.options = world.desired.options.clone());
                     }
                 }
             }
             Mutation::JoinedOnTheNewSpec => {
                 for step in steps.iter_mut() {
-                    if let Step::Reserve { recipe: template, .. } = step {
+                    if let Step::Reserve { config: template, .. } = step {
                         edit(template, |template| template.options = world.desired.options.clone());
                     }
                 }
@@ -75,20 +75,20 @@ impl Mutation {
                 for step in steps.iter_mut().filter(|step| matches!(step, Step::Remove { .. })) {
                     let serial = world.record.serial + 1;
                     let name = quorate_plan::MemberName::nth(&world.cluster, &world.uid, serial);
-                    let others = world.incarnations.first().map(|member| &member.transport);
+                    let others = world.members.first().map(|member| &member.transport);
                     let template = template(world, others.unwrap_or(&Transport::default()));
                     *step = Step::Reserve {
                         name,
                         serial,
                         predecessor: None,
-                        recipe: Box::new(template),
+                        config: Box::new(template),
                         admission: None,
                     };
                 }
             }
             Mutation::RemoveBeforePromote if operation.kind == OperationKind::Replace => {
                 let outgoing = world
-                    .incarnations
+                    .members
                     .iter()
                     .find(|member| Some(&member.name) == operation.member.as_ref());
                 if let ([step @ Step::Promote { .. }], Some(report)) =
@@ -99,10 +99,7 @@ impl Mutation {
             }
             Mutation::TwoAtOnce => {
                 if let [Step::Stop { name } | Step::Drain { name }] = steps.as_slice() {
-                    let other = world
-                        .incarnations
-                        .iter()
-                        .find(|member| member.name != *name && member.running());
+                    let other = world.members.iter().find(|member| member.name != *name && member.running());
                     let stops: Vec<_> =
                         other.map(|item| item.name.clone()).into_iter().chain([name.clone()]).collect();
                     *steps = stops.into_iter().map(|name| Step::Stop { name }).collect();
@@ -118,11 +115,11 @@ fn renew_before_start(steps: &mut Vec<Step>, world: &World) {
     let [Step::Start { name, .. }] = steps.as_slice() else {
         return;
     };
-    let Some(member) = world.incarnations.iter().find(|member| member.name == *name) else {
+    let Some(member) = world.members.iter().find(|member| member.name == *name) else {
         return;
     };
     let template = Box::new(template(world, &member.transport));
-    steps.insert(0, Step::Recreate { name: name.clone(), recipe: template });
+    steps.insert(0, Step::Recreate { name: name.clone(), config: template });
 }
 
 /// Returns the member template for the current spec.
@@ -137,11 +134,11 @@ fn template(world: &World, transport: &Transport) -> MemberConfig {
 /// Skips the round of a switch to TLS in which members listen on both schemes.
 fn skip_round(steps: &mut [Step], world: &World, side: Side) {
     for step in steps {
-        if let Step::Recreate { recipe, .. } = step
-            && recipe.transport.get(side).listen == Listen::Both
+        if let Step::Recreate { config, .. } = step
+            && config.transport.get(side).listen == Listen::Both
             && *world.desired.tls.get(side) == Source::Managed
         {
-            edit(recipe, |template| template.transport.get_mut(side).listen = Listen::Tls);
+            edit(config, |template| template.transport.get_mut(side).listen = Listen::Tls);
         }
     }
 }

@@ -10,11 +10,8 @@ use super::Mutation;
 
 pub fn before(mutation: Mutation, world: &mut World, now: Timestamp) {
     let desired = world.desired.version;
-    let arrived = world
-        .incarnations
-        .iter()
-        .all(|member| member.version.minor() == desired.minor());
-    let goes_down = world.incarnations.iter().any(|member| member.version.minor() > desired.minor());
+    let arrived = world.members.iter().all(|member| member.version.minor() == desired.minor());
+    let goes_down = world.members.iter().any(|member| member.version.minor() > desired.minor());
     match mutation {
         Mutation::SnapshotNotWaitedFor => {
             let taken = |to| Snapshot { to, state: SnapshotState::Taken { at: now } };
@@ -33,7 +30,7 @@ pub fn before(mutation: Mutation, world: &mut World, now: Timestamp) {
             report.storage = Some(desired.minor());
         }),
         Mutation::RefusalIgnored => {
-            for member in &mut world.incarnations {
+            for member in &mut world.members {
                 if transition(member.version, desired).is_err() {
                     member.version = "3.6.16".parse().unwrap();
                 }
@@ -45,7 +42,7 @@ pub fn before(mutation: Mutation, world: &mut World, now: Timestamp) {
 
 fn reports(world: &mut World, change: impl FnMut(&mut Report)) {
     world
-        .incarnations
+        .members
         .iter_mut()
         .filter_map(|member| member.report.as_mut())
         .for_each(change);

@@ -111,7 +111,7 @@ impl Installation {
             return Ok(());
         };
 
-        let members = admin::observe(&self.admin, &survey.replica).await?.incarnations;
+        let members = admin::observe(&self.admin, &survey.replica).await?.members;
         let running = members.iter().filter_map(|member| Minor::of(&member.report.as_ref()?.version));
         if running.min().is_none_or(|oldest| oldest <= configured.minor()) {
             return Ok(());

@@ -3,9 +3,9 @@
 use jiff::Timestamp;
 use quorate_api::{EtcdMember, EtcdMemberSpec};
 use quorate_member::guard::protocol::{GuardState, Phase};
-use quorate_plan::{Blocker, Contents, Data, Incarnation, PeerDomain, Process, Scheme};
+use quorate_plan::{Blocker, Contents, Data, Member, PeerDomain, Process, Scheme};
 
-use super::{Facts, PodWait, incarnation};
+use super::{Facts, PodWait, from_facts};
 use crate::cache::{
     cached::{ContainerView, MemberView, PodView, PvcView, Readiness, Termination},
     store::Identity,
@@ -75,10 +75,10 @@ fn fixture() -> Fixture {
 }
 
 /// Applies `change` to the default scene, and returns the planner's view of the member.
-fn observed(change: impl FnOnce(&mut Fixture)) -> Incarnation {
+fn observed(change: impl FnOnce(&mut Fixture)) -> Member {
     let mut fixture = fixture();
     change(&mut fixture);
-    incarnation(&Facts {
+    from_facts(&Facts {
         member: &fixture.member,
         pod: fixture.pod.as_ref(),
         pvc: fixture.pvc.as_ref(),
@@ -105,8 +105,8 @@ fn observed(change: impl FnOnce(&mut Fixture)) -> Incarnation {
     })
 }
 
-fn blocked(incarnation: &Incarnation) -> &str {
-    match &incarnation.process {
+fn blocked(member: &Member) -> &str {
+    match &member.process {
         Process::Blocked { why: reason, .. } => reason,
         other => panic!("{other:?}"),
     }

@@ -11,7 +11,7 @@ use jiff::{SignedDuration, Timestamp};
 
 pub use self::data::started;
 use quorate_member::guard::protocol::GuardState;
-use quorate_plan::{Blocker, Contents, Drift, Incarnation, MemberName, MemberTemplate, PeerDomain, Scheme};
+use quorate_plan::{Blocker, Contents, Drift, Member, MemberName, MemberTemplate, PeerDomain, Scheme};
 
 use self::{
     clients::{closed, draining, returned},
@@ -78,7 +78,7 @@ pub struct Facts<'a> {
 }
 
 /// Returns the member as the planner sees it.
-pub fn incarnation(facts: &Facts<'_>) -> Incarnation {
+pub fn from_facts(facts: &Facts<'_>) -> Member {
     let Facts { member, pod, .. } = facts;
     let spec = &member.object.spec;
     let name = MemberName(member.identity.name.clone());
@@ -104,7 +104,7 @@ pub fn incarnation(facts: &Facts<'_>) -> Incarnation {
         _ => facts.misplaced.clone(),
     };
 
-    Incarnation {
+    Member {
         client_url: client_url(facts, &name),
         peer_url,
         second_peer_url,
@@ -127,7 +127,7 @@ pub fn incarnation(facts: &Facts<'_>) -> Incarnation {
             .max(facts.restart_all),
         replace_requested: annotation(labels::REPLACE).is_some(),
         node: pod.and_then(|pod| pod.node.clone()).unwrap_or_default(),
-        ..Incarnation::new(name, member_template, admitted.or(created).unwrap_or(facts.now), process, data)
+        ..Member::new(name, member_template, admitted.or(created).unwrap_or(facts.now), process, data)
     }
 }
 

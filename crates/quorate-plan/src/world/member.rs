@@ -24,7 +24,7 @@ const EMPTY: &str = "its data directory is empty although it was started before"
 
 /// A member instance on the platform: a name, a data directory or volume, and a process or Pod.
 #[derive(Debug, Clone)]
-pub struct Incarnation {
+pub struct Member {
     /// The member name, which is never reused.
     pub name: MemberName,
     /// The peer URL. This is the plaintext URL while the member listens on both schemes.
@@ -212,7 +212,7 @@ impl Draining {
     }
 }
 
-impl Incarnation {
+impl Member {
     /// Creates a member with all remaining fields empty.
     pub fn new(
         name: MemberName,
