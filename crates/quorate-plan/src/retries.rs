@@ -3,7 +3,7 @@
 //! If a successor fails as its predecessor did, the cause is probably outside the member. Each further attempt would
 //! cost a volume and destroy the evidence, so the successor is kept:
 //!
-//! * A member that has only timed out stays, because it joins as soon as the cause is fixed.
+//! * A member that has only timed out, or is on a drained node, stays, because it joins as soon as the cause is fixed.
 //! * A member whose data is lost is replaced after a growing delay, and at most [`MAX_ATTEMPTS`] times.
 //!
 //! The count starts again when the spec changes, when a repair has helped, and in a new reconciler.
@@ -58,8 +58,8 @@ pub(crate) fn hold(world: &World, member: &Member, failure: Failure, now: Timest
         return None;
     }
 
-    let has_timed_out_again = failure == Failure::Timeout && attempts.last.failure == Failure::Timeout;
-    let next = if attempts.count >= MAX_ATTEMPTS || has_timed_out_again {
+    let is_stuck_like_its_predecessor = failure != Failure::Data && failure == attempts.last.failure;
+    let next = if attempts.count >= MAX_ATTEMPTS || is_stuck_like_its_predecessor {
         "there is no further attempt".to_owned()
     } else {
         let delay = FIRST_DELAY * 3_u32.pow(attempts.count.saturating_sub(1));

@@ -76,6 +76,7 @@ pub fn begin(view: &View<'_>, causes: &[Cause]) -> Option<Move> {
     Some(match room(view, outgoing) {
         Room::Available => Move::Advancing(reserve(view, outgoing, &reason)),
         Room::Pending(successor, delay) => {
+            let delay = reservation::with_remedy(view, successor, delay);
             let reason =
                 format!("{reason}; waiting for its successor {} to be provisioned: {delay}", successor.name);
             let wait = Decision::wait(WaitingOn::Room, operation(successor), reason);

@@ -86,8 +86,8 @@ pub fn usable<'a>(view: &View<'a>) -> Vec<&'a Member> {
 /// Returns whether a reserved member is still usable.
 fn may_join(view: &View<'_>, member: &Member) -> bool {
     let world = view.world;
-    if let Some(failure) = failure(view, member) {
-        return retries::hold(world, member, failure, view.now).is_some();
+    if failure(view, member).is_some() {
+        return hold_reason(view, member).is_some();
     }
 
     let is_up_to_date = configuration::is_usable_reservation(world, member) && member.misplaced.is_none();
@@ -118,10 +118,23 @@ pub fn failure(view: &View<'_>, member: &Member) -> Option<Failure> {
         return Some(Failure::Data);
     }
     if outgoing::is_on_drained_node(world, member) && is_overdue(view, member) {
-        return Some(Failure::Timeout);
+        return Some(Failure::Placement);
     }
 
     None
+}
+
+/// Returns why a reserved member is kept although it has failed, and what ends that.
+fn hold_reason(view: &View<'_>, member: &Member) -> Option<String> {
+    retries::hold(view.world, member, failure(view, member)?, view.now)
+}
+
+/// Adds to the [`delay`] of a reserved member what ends it, if the member is kept although it has failed.
+pub fn with_remedy(view: &View<'_>, member: &Member, delay: String) -> String {
+    match hold_reason(view, member) {
+        Some(hold) => format!("{delay}; {hold}"),
+        None => delay,
+    }
 }
 
 /// Returns whether a successor still fits the cluster, which rolling updates change while the successor waits.

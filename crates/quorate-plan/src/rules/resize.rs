@@ -187,6 +187,7 @@ fn grow(view: &View<'_>) -> Option<Decision> {
             return Some(Decision::act(operation, vec![reservation::add_learner(world, member)], reason));
         };
         if unreserved.is_empty() {
+            let cause = reservation::with_remedy(view, member, cause);
             let reason = format!("{reason}; waiting for {name} to be provisioned: {cause}");
             return Some(Decision::wait(WaitingOn::Room, operation, reason));
         }

@@ -1,7 +1,10 @@
 //! Planned moves: the successor joins before the old voter is removed, unless it needs that voter's room.
 
 use super::{builder::*, hosts::on_hosts};
-use crate::{Blocker, Draining, Member, PlatformKind, Process, Step, World, hosts::Host};
+use crate::{
+    Attempts, Blocker, Draining, FailedMember, Failure, Member, PlatformKind, Process, Step, World,
+    hosts::Host,
+};
 
 /// Returns `count` voters of a cluster of three, with a request to replace one.
 fn requested(count: u64, serial: u64) -> World {
@@ -180,4 +183,18 @@ fn a_volume_shrinks_only_if_twice_the_database_fits() {
     check([("it fits", shrinking(1000), "Reserve 4"), ("it does not", shrinking(999), "settled")]);
     let applied = shrinking(999).condition("SpecApplied");
     assert!(applied.reason == "NotApplied" && applied.message.contains("at least 1000Mi"), "{applied:?}");
+}
+
+#[test]
+fn a_successor_on_a_drained_node_is_kept_only_if_its_predecessor_was_on_one_too() {
+    let after = |failure| {
+        let last = FailedMember { name: name(0), failure };
+        let attempts = Attempts { serial: 3, count: 1, last, at: ago(100) };
+
+        let world = cordoned(on_nodes(requested(3, 1).successor(None), "abca"), 4);
+        world.with(|world| world.attempts = Some(attempts))
+    };
+
+    assert_eq!(after(Failure::Timeout).decision_summary(), "Discard 4");
+    after(Failure::Placement).waits_for(&format!("run `quorate replace {}`", name(4)));
 }

@@ -20,6 +20,8 @@ pub enum Failure {
     Data,
     /// It did not join in time, but still can.
     Timeout,
+    /// It was placed on a node that is being drained, and can join if the drain is canceled.
+    Placement,
 }
 
 /// A series of failed members. The reconciler keeps it in memory, because it only ever delays a step.
