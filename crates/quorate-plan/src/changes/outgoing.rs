@@ -91,8 +91,8 @@ fn missing_space(world: &World, member: &Member) -> Option<u64> {
     (needed > offered).then_some(needed)
 }
 
-/// Returns the voter to replace next. In order of preference, that is a voter that is unhealthy, already drained,
-/// due for the most urgent cause, in the most crowded zone and node, a follower, or the oldest.
+/// Returns the voter to replace next. In order of preference, that is a voter that is unhealthy, already drained, closed to
+/// clients, due for the most urgent cause, in the most crowded zone and node, a follower, or the oldest.
 ///
 /// The successor counts toward its zone and node. If several voters are due, the choice therefore follows the
 /// scheduler, and the members stay spread out. No voter is chosen while the members' data differs.
@@ -108,6 +108,7 @@ pub fn next<'a>(view: &View<'a>) -> Option<Outgoing<'a>> {
         (
             entry.is_healthy(world),
             !entry.is_drained(),
+            member.closed.is_none(),
             *cause,
             Reverse(world.neighbors(member, world.members.iter())),
             leader == Some(entry.listed.id),

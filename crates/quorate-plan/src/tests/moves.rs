@@ -198,3 +198,10 @@ fn a_successor_on_a_drained_node_is_kept_only_if_its_predecessor_was_on_one_too(
     assert_eq!(after(Failure::Timeout).decision_summary(), "Discard 4");
     after(Failure::Placement).waits_for(&format!("run `quorate replace {}`", name(4)));
 }
+
+#[test]
+fn of_two_outgoing_voters_the_one_without_clients_leaves_first() {
+    let world = requested(4, 2).change(3, |member| member.replace_requested = true);
+
+    assert_eq!(world.change(3, closed).decision_summary(), "Drain 3");
+}
