@@ -21,7 +21,7 @@ enum Remedy<'a> {
     Machine(&'a str),
     /// Replace a member that stays out of service.
     Replace(&'a Member),
-    /// Fix a member whose requested replacement waits for the quorum, which that member may be needed for.
+    /// Fix a member that the quorum may need, and that a replacement would not help or is already waiting for.
     Fix(&'a Member),
 }
 
@@ -32,7 +32,7 @@ pub fn add(world: &World, view: Option<&View<'_>>, decision: &mut Decision) {
         return;
     };
 
-    let advice = match remedy(world, view) {
+    let advice = match remedy(world, view, *on) {
         Some(Remedy::Machine(message)) => Some(message.to_owned()),
         Some(Remedy::Replace(_)) if *on == WaitingOn::Backoff => None,
         // A new member would need DNS too.
@@ -62,7 +62,7 @@ pub fn add(world: &World, view: Option<&View<'_>>, decision: &mut Decision) {
     }
 }
 
-fn remedy<'a>(world: &'a World, view: Option<&View<'a>>) -> Option<Remedy<'a>> {
+fn remedy<'a>(world: &'a World, view: Option<&View<'a>>, on: WaitingOn) -> Option<Remedy<'a>> {
     // Without a quorum, no single member can be given up, and the reason describes the outage as a whole.
     let is_outage = world.record.cluster_id.is_some() && view.is_none_or(View::majority_data_lost);
     if is_outage || world.desired.paused || world.is_abandoned() {
@@ -74,10 +74,12 @@ fn remedy<'a>(world: &'a World, view: Option<&View<'a>>) -> Option<Remedy<'a>> {
     }
 
     let view = view?;
-    if !replacement_helps(view) {
-        return None;
-    }
     let member = overdue_member(view)?;
+
+    if !replacement_helps(view) {
+        // Any other wait names its own remedy.
+        return (on == WaitingOn::Quorum).then_some(Remedy::Fix(member));
+    }
 
     // The member may hold one of the last copies that can be read again.
     if world.others(Some(member)).any(|other| other.data.is_unreadable()) {
@@ -113,7 +115,7 @@ fn replacement_helps(view: &View<'_>) -> bool {
         && !view.data_differs()
 }
 
-/// Returns a member that has been out of service for too long.
+/// Returns a member that has been out of service for too long, preferably one that is not about to be replaced anyway.
 fn overdue_member<'a>(view: &View<'a>) -> Option<&'a Member> {
     let voters = view
         .voters
@@ -123,7 +125,7 @@ fn overdue_member<'a>(view: &View<'a>) -> Option<&'a Member> {
     let reserved = view.unlisted().filter(|member| member.admission.is_none());
 
     let overdue = voters.chain(reserved).filter(|member| is_overdue(view, member));
-    overdue.min_by_key(|member| member.replace_requested)
+    overdue.min_by_key(|member| (member.data_loss_evidence().is_some(), member.replace_requested))
 }
 
 /// Returns whether a voter serves no clients, for a reason other than its defragmentation or a Pod that is due to be updated.

@@ -528,3 +528,18 @@ fn unsupported_version_changes_are_reported_and_not_applied() {
     let mixed = versions("3.5.35", "3.7.3").change(2, |member| member.version = version("3.6.18"));
     assert_eq!(mixed.decision_summary(), "settled");
 }
+
+#[test]
+fn a_repair_that_waits_for_the_quorum_names_the_member_at_which_an_update_has_stopped() {
+    let blocked = |member: &mut Member| {
+        member.process = Process::Blocked { why: "its port is taken".into(), at: ago(100) };
+        member.supervised = true;
+        member.report = None;
+    };
+
+    let world = cluster(5, 5).with(|world| world.desired.options = options(2));
+    let world = world.change(2, changed).change(2, blocked).change(3, unready).emptied(1);
+
+    world.waits_for("waiting to protect quorum");
+    world.waits_for("cannot start: its port is taken; fix that, or revert");
+}
