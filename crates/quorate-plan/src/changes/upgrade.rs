@@ -61,7 +61,11 @@ pub fn needs_preparation(world: &World, member: &Member, to: EtcdVersion) -> boo
         return false;
     }
 
-    let has_begun = world.members.iter().any(|other| other.version.minor() == to.minor());
+    // The first updated member may have taken the snapshot, and then lost it with its data.
+    let has_begun = world
+        .members
+        .iter()
+        .any(|other| other.version.minor() == to.minor() && other.data_loss_evidence().is_none());
     !has_begun
 }
 

@@ -5,6 +5,7 @@ use super::builder::*;
 use crate::{
     ClusterSize, EtcdOptions, EtcdVersion, Member, MemberId, OperationKind, Process, Report, Snapshot,
     SnapshotState, Step, World,
+    changes::upgrade::needs_preparation,
     version::Minor::{self, V3_5, V3_6, V3_7},
 };
 
@@ -353,6 +354,16 @@ fn a_snapshot_is_taken_before_a_minor_version_change() {
     ]);
     assert_eq!(up().decide().operation().unwrap().kind, OperationKind::Upgrade);
     up().with(state(V3_6, failed(5))).waits_for("disk full");
+}
+
+#[test]
+fn a_version_change_has_not_begun_if_its_only_member_has_lost_its_data() {
+    let target = version("3.6.18");
+    let begun = versions("3.5.35", "3.6.18").change(2, |member| member.version = target);
+    assert!(!needs_preparation(&begun, &begun.members[2], target));
+
+    let lost = begun.dead(2).emptied(2);
+    assert!(needs_preparation(&lost, &lost.members[2], target));
 }
 
 #[test]
