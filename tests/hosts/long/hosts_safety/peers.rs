@@ -20,6 +20,13 @@ fn the_leader_is_not_restarted_until_the_followers_reach_each_other() {
         );
         hosts.sh(host, &format!("nft '{chain}; {rule}'"));
     }
+
+    // etcd notices the loss only at its next heartbeat on that connection.
+    for host in followers {
+        let metrics = format!("curl --silent --noproxy '*' http://{}:2381/metrics", hosts.address(host));
+        hosts.wait_on(host, &format!("{metrics} | grep --quiet '^etcd_network_active_peers.* 0$'"));
+    }
+
     let before = processes(&hosts);
     hosts.succeed(&["restart", &hosts.member_on(leader).name]);
     hosts.wait_for_message("has no connection to");
