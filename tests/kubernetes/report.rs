@@ -110,9 +110,9 @@ fn a_report_has_no_secrets_and_survives_failures() {
     namespace.wait("demo", "the edit is rejected", |status| {
         status
             .condition("SpecApplied")
-            .is_some_and(|condition| condition.message.contains("invalid value"))
+            .is_some_and(|condition| condition.message.contains(&format!("invalid value \"{MARK}")))
     });
-    take(&[]).assert_has("status.yaml", "[redacted]");
+    take(&[]).assert_has("status.yaml", "last log line: [redacted]");
 
     let kubeconfig = dir.path().join("kubeconfig");
     restrict(&namespace, &kubeconfig);

@@ -5,6 +5,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use quorate_test::{
     etcd::WRONG_OPTIONS,
+    etcd::wait_until,
     kubernetes::namespace::{IN_PLAIN_TEXT, TestNamespace},
     load::RATE,
 };
@@ -106,13 +107,12 @@ fn restarts_skip_the_initial_check_unless_it_is_required(namespace: &TestNamespa
     namespace.wait_applied();
     assert_eq!(namespace.pod_uids(), pods, "the edit restarts no member");
 
+    // A start skips the check unless both peers respond within a second, and the DNS cache may still have their old addresses.
     let follower = namespace.follower();
-    namespace.quorate(&["restart", &follower, "--wait"]);
-
-    // etcd's log would depend on timing: the check also needs a quorum of peers to respond within a second.
-    let variables = "--output=jsonpath={.spec.containers[*].env[*].name}";
-    let variables = namespace.kubectl.must(&["get", "pod", &follower, variables], "");
-    assert!(variables.contains("QUORATE_REQUIRE_INITIAL_CHECK"), "{variables}");
+    wait_until("a planned restart runs the check", || {
+        namespace.quorate(&["restart", &follower, "--wait"]);
+        was_checked(&follower)
+    });
 }
 
 #[test]

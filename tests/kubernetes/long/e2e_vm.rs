@@ -131,6 +131,10 @@ fn a_lack_of_memory_is_reported_and_the_limit_raised(namespace: &TestNamespace, 
     // A restart for the new GOMEMLIMIT may delete a cgroup at any time.
     let limits = || on_vm(&format!("cat {POD_CGROUPS}/*.scope/memory.max || true"));
     until("the container has the new limit", limits, |limits| limits.contains("1073741824"));
+
+    namespace.wait_up_to("demo", "the shortage has ended", SECONDS(600), |status| {
+        status.is("Ready") && !status.holds(ConditionType::MemoryPressure)
+    });
 }
 
 /// With cgroup v2, the kernel kills every process of the container, so none is left to report the cause.
