@@ -2,7 +2,7 @@
 
 use quorate_test::{
     SECONDS,
-    scenario::noise::{Noise, Seen},
+    scenario::noise::{Machine, Noise, Seen},
 };
 
 #[test]
@@ -22,4 +22,15 @@ fn only_measured_overload_excuses_a_timeout_and_only_for_a_minute() {
     }
 
     assert_eq!(noise.unexcused(), "[busy] timed out\n[later] timed out\n[unknown] timed out\n");
+}
+
+#[test]
+fn nothing_excuses_a_timeout_of_a_scenario_that_runs_alone() {
+    let errors = ["timed out".into()].into();
+    let seen = Seen { errors, pressure: Some(0.9), ..Seen::default() };
+
+    let mut noise = Noise::new(Machine::Exclusive);
+    noise.add("overloaded", &seen, "");
+
+    assert_eq!(noise.unexcused(), "[overloaded] timed out\n");
 }

@@ -1,18 +1,13 @@
-//! The cases of [`crate::scenario`] that run in the suite `scenarios`.
+//! Further cases of [`crate::scenario`].
 
 use quorate_test::{
     hosts::Hosts,
-    scenario::{Setup, hosts::HOSTS, rejected_edit, run, unread},
+    scenario::{Setup, hosts::HOSTS, rejected_edit, run, run_alone, unread},
 };
 
 #[test]
-fn plain_text_without_authentication() {
-    run(&mut Hosts::prepare(HOSTS), Setup { tls: false, auth: false });
-}
-
-#[test]
-fn tls_with_authentication() {
-    run(&mut Hosts::prepare(HOSTS), Setup { tls: true, auth: true });
+fn tls_with_authentication_is_quiet() {
+    run_alone(&mut Hosts::prepare(HOSTS));
 }
 
 #[test]

@@ -1,9 +1,8 @@
-//! The cases of [`crate::scenario`] that run in the suite `e2e-scenarios`. TLS with authentication runs in
-//! `e2e-portable`, `e2e-slow` and `e2e-cloud`.
+//! Further cases of [`crate::scenario`].
 
 use quorate_test::{
     kubernetes::namespace::TestNamespace,
-    scenario::{Platform, Setup, exit_codes, rejected_edit, run},
+    scenario::{Platform, Setup, exit_codes, rejected_edit, run, run_alone},
 };
 
 #[test]
@@ -19,8 +18,8 @@ fn an_exit_code_tells_whether_the_change_is_in_effect() {
 }
 
 #[test]
-fn plain_text_without_authentication() {
-    run(&mut TestNamespace::new("quorate-scenario"), Setup { tls: false, auth: false });
+fn tls_with_authentication_is_quiet() {
+    run_alone(&mut TestNamespace::new("quorate-scenario"));
 }
 
 #[test]

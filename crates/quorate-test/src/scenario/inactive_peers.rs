@@ -11,14 +11,14 @@ use std::{
 use etcd_client::MemberAddOptions;
 use quorate_plan::status::MemberStatus;
 
-use super::{Platform, Scenario, Setup, Step, eventually, process::Etcd, run_steps};
+use super::{Machine, Platform, Scenario, Setup, Step, eventually, process::Etcd, run_steps};
 use crate::SECONDS;
 
 /// Repairs a member and scales in, with authentication and the TLS settings in `fields`.
 pub fn run(platform: &mut dyn Platform, fields: &'static [&'static str]) {
     let steps: [(&str, Step); 3] =
         [("create", |scenario| scenario.create()), ("repair", repair), ("scale-in", scale_in)];
-    run_steps(platform, &steps, Setup { tls: true, auth: true }, fields, false);
+    run_steps(platform, &steps, Setup { tls: true, auth: true }, fields, Machine::Shared);
 }
 
 /// Neither of the two remaining voters accepts a learner, and a restart of either would be an outage.

@@ -1,6 +1,6 @@
 //! One scenario for all platforms: every operation on one cluster, through the `quorate` binary.
 //!
-//! Features that work alone can fail together, so each platform runs the scenario with every [`Setup`].
+//! Features that work alone can fail together, so each platform runs the scenario with several of [`Setup`]'s combinations.
 
 pub mod client;
 pub mod exit_codes;
@@ -29,7 +29,7 @@ use quorate_plan::status::{ClusterStatus, MemberStatus, Status};
 
 use self::{
     client::{Contents, Endpoint, Files, Keys, Login},
-    noise::Noise,
+    noise::{Machine, Noise},
     observer::{Network, Observer, STATUS_LAG},
     watch::Watch,
 };
@@ -124,7 +124,13 @@ const STEPS: [(&str, Step); 10] = [
 
 /// Runs the scenario. The cluster must be quiet until the last step destroys data.
 pub fn run(platform: &mut dyn Platform, setup: Setup) {
-    run_steps(platform, &STEPS, setup, &[], false).assert_quiet();
+    run_steps(platform, &STEPS, setup, &[], Machine::Shared).assert_quiet();
+}
+
+/// Runs the scenario with TLS and authentication, and excuses no timeout or election. `.config/nextest.toml` must give the test
+/// the whole machine.
+pub fn run_alone(platform: &mut dyn Platform) {
+    run_steps(platform, &STEPS, Setup { tls: true, auth: true }, &[], Machine::Exclusive).assert_quiet();
 }
 
 /// Runs the scenario with TLS, authentication and more `fields` in the spec. While the cluster keeps its data, no condition may
@@ -132,7 +138,7 @@ pub fn run(platform: &mut dyn Platform, setup: Setup) {
 pub fn run_strictly(platform: &mut dyn Platform, fields: &'static [&'static str]) {
     // A host would come back without the delays that the caller has injected.
     let steps = Vec::from_iter(STEPS.into_iter().filter(|(name, _)| *name != "reboot"));
-    run_steps(platform, &steps, Setup { tls: true, auth: true }, fields, true).assert_quiet();
+    run_steps(platform, &steps, Setup { tls: true, auth: true }, fields, Machine::Slow).assert_quiet();
 }
 
 fn run_steps(
@@ -140,9 +146,10 @@ fn run_steps(
     steps: &[(&str, Step)],
     setup: Setup,
     fields: &'static [&'static str],
-    is_strict: bool,
+    machine: Machine,
 ) -> Noise {
-    let mut noise = Noise::new(is_strict);
+    let is_strict = machine == Machine::Slow;
+    let mut noise = Noise::new(machine);
     let status_command = build_command(platform, &["status", "-o", "json"]);
     let observer = platform
         .network()

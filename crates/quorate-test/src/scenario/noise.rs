@@ -1,10 +1,9 @@
 //! Checks that a healthy cluster is quiet: planned operations cause no Warning Event, no warning or error in a log,
 //! and no condition that reports a fault.
 //!
-//! Timeouts and elections are excused only in a step that ran on an overloaded machine, and shortly after it.
-//! `QUORATE_TEST_OVERLOAD=fail` turns that excuse off, for a scenario that has the machine to itself.
+//! Whether timeouts and elections are excused depends on the [`Machine`].
 
-use std::{collections::BTreeSet, env, time::Duration};
+use std::{collections::BTreeSet, time::Duration};
 
 use quorate_plan::status::{Condition, ConditionType, Reason};
 
@@ -52,12 +51,23 @@ const OVERLOAD: [&str; 20] = [
     "CPUThrottled",
 ];
 
+/// The conditions under which a scenario runs.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub enum Machine {
+    /// No other test runs. No timeout and no election is excused.
+    Exclusive,
+    /// Other tests run too. Timeouts and elections are excused in a step with measured overload, and shortly after it.
+    #[default]
+    Shared,
+    /// The test itself delays the disks or the network, which excuses timeouts and elections in every step.
+    Slow,
+}
+
 /// All that was reported, each with the step in which it appeared.
 #[derive(Default)]
 pub struct Noise {
     found: BTreeSet<(String, String)>,
-    is_slow: bool,
-    ignores_pressure: bool,
+    machine: Machine,
     /// The steps in which [`OVERLOAD`] is excused.
     overloaded: BTreeSet<String>,
     /// What is left of the [`AFTERMATH`] of the last overloaded step.
@@ -65,10 +75,8 @@ pub struct Noise {
 }
 
 impl Noise {
-    /// `is_slow` is whether the test itself delays the disks or the network.
-    pub(super) fn new(is_slow: bool) -> Self {
-        let ignores_pressure = env::var("QUORATE_TEST_OVERLOAD").is_ok_and(|value| value == "fail");
-        Self { is_slow, ignores_pressure, ..Self::default() }
+    pub fn new(machine: Machine) -> Self {
+        Self { machine, ..Self::default() }
     }
 
     /// Adds the findings of a step. `logs` covers the earlier steps too.
@@ -102,8 +110,12 @@ impl Noise {
         let percentage = seen.pressure.map_or("unknown".into(), |share| format!("{:.0}%", share * 100.0));
         println!("--- step {step} had pressure: {percentage}");
 
-        let is_overloaded = !self.ignores_pressure && seen.pressure.is_some_and(|share| share >= OVERLOADED);
-        if self.is_slow || is_overloaded || !self.aftermath.is_zero() {
+        if self.machine == Machine::Exclusive {
+            return;
+        }
+
+        let is_overloaded = seen.pressure.is_some_and(|share| share >= OVERLOADED);
+        if self.machine == Machine::Slow || is_overloaded || !self.aftermath.is_zero() {
             self.overloaded.insert(step.to_owned());
         }
 

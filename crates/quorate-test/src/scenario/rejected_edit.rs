@@ -2,7 +2,7 @@
 
 use quorate_plan::status::{ClusterStatus, ConditionType, Reason, Status, rejections::RejectionKind};
 
-use super::{Platform, Scenario, Setup, Step, eventually, process::Etcd, run_steps};
+use super::{Machine, Platform, Scenario, Setup, Step, eventually, process::Etcd, run_steps};
 
 const EDIT: &str = "etcd: {extraArgs: {no-such-flag: x}}";
 const FLAG: &str = "no-such-flag";
@@ -24,7 +24,7 @@ const STEPS: [(&str, Step); 11] = [
 
 /// Runs the operations with TLS and authentication. Each must end with all voters serving without the edit.
 pub fn run(platform: &mut dyn Platform) {
-    run_steps(platform, &STEPS, Setup { tls: true, auth: true }, &[], false);
+    run_steps(platform, &STEPS, Setup { tls: true, auth: true }, &[], Machine::Shared);
 }
 
 /// Returns whether only a rejected edit keeps the cluster from being ready.

@@ -1,20 +1,18 @@
-//! The cases of [`crate::scenario`] that run in the suite `scenarios`.
+//! Further cases of [`crate::scenario`].
 
 use quorate_plan::version::Minor;
 use quorate_test::{
     etcd::binary,
-    scenario::{Setup, rejected_edit, run, unread},
+    scenario::{Setup, rejected_edit, run, run_alone, unread},
     up::Up,
 };
 
 #[test]
-fn plain_text_without_authentication() {
-    run(&mut Up::prepare(&binary(Minor::V3_6), 3).without_root(), Setup { tls: false, auth: false });
-}
+fn tls_with_authentication_and_production_timers_is_quiet() {
+    let mut up = Up::prepare(&binary(Minor::V3_6), 3).without_root();
+    up.environment.push(("QUORATE_TEST_TIMERS".into(), "production".into()));
 
-#[test]
-fn tls_with_authentication() {
-    run(&mut Up::prepare(&binary(Minor::V3_6), 3).without_root(), Setup { tls: true, auth: true });
+    run_alone(&mut up);
 }
 
 #[test]
