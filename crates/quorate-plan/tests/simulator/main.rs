@@ -68,6 +68,8 @@ mod waits;
 
 use std::{
     env,
+    hash::{BuildHasher, RandomState},
+    ops::Range,
     sync::{
         Mutex,
         atomic::{AtomicU64, Ordering},
@@ -79,7 +81,7 @@ use std::{
 use coverage::Coverage;
 use mutations::{Mutation, TABLE};
 
-/// The number of seeds in a short run. The `simulation` suite runs 1,500, and every modeled event occurs
+/// The number of seeds in a short run. The gate runs 1,500, and every modeled event occurs
 /// within the first 1,000.
 const SEEDS: u64 = 200;
 /// The number of seeds within which a mutation must be caught.
@@ -91,21 +93,27 @@ fn number(variable: &str) -> Option<u64> {
         .map(|text| text.parse().unwrap_or_else(|_| panic!("{variable}={text} is not a number")))
 }
 
-/// Runs `0..seeds` on all cores, and stops soon after the first failure.
-fn all(seeds: u64, mutation: Option<(Mutation, &str)>) -> Result<Coverage, Box<run::Failure>> {
-    let (next, found) = (AtomicU64::new(0), Mutex::new((Coverage::default(), None)));
+/// Returns the first of a range of seeds that no earlier run is likely to have used.
+fn new_seed() -> u64 {
+    RandomState::new().hash_one(0_u8) % 1_000_000_000
+}
+
+/// Runs the seeds on all cores, and stops soon after the first failure.
+fn all(seeds: Range<u64>, mutation: Option<(Mutation, &str)>) -> Result<Coverage, Box<run::Failure>> {
+    let next = AtomicU64::new(seeds.start);
+    let found = Mutex::new((Coverage::default(), None));
     let worker = || {
         let mut cover = Coverage::default();
         let mut failure = None;
         loop {
             let seed = next.fetch_add(1, Ordering::Relaxed);
-            if seed >= seeds {
+            if seed >= seeds.end {
                 break;
             }
             match run::seed(seed, mutation, false) {
                 Ok(one) => cover.merge(&one),
                 Err(one) => {
-                    next.store(seeds, Ordering::Relaxed);
+                    next.store(seeds.end, Ordering::Relaxed);
                     failure = Some(one);
                     break;
                 }
@@ -136,7 +144,7 @@ fn the_invariants_hold_for_every_seed() {
     }
     let seeds = number("QUORATE_SIM_SEEDS").unwrap_or(SEEDS);
     let start = Instant::now();
-    let cover = all(seeds, None).unwrap_or_else(|failure| panic!("{}", failure.report()));
+    let cover = all(0..seeds, None).unwrap_or_else(|failure| panic!("{}", failure.report()));
     let seconds = start.elapsed().as_secs_f64();
     let rate = seeds as f64 / seconds;
     let (steps, passes, longest) = (cover.steps, cover.passes, cover.longest / 1000);
@@ -154,6 +162,16 @@ mod long {
         #[test]
         fn every_mutation_is_caught() {
             crate::catch_every_mutation();
+        }
+
+        #[test]
+        fn the_invariants_hold_for_new_seeds() {
+            let first = crate::new_seed();
+            let count = crate::number("QUORATE_SIM_SEEDS").unwrap_or(crate::SEEDS);
+
+            if let Err(failure) = crate::all(first..first + count, None) {
+                panic!("{}", failure.report());
+            }
         }
 
         #[test]
@@ -179,7 +197,7 @@ fn catch_every_mutation() {
             println!("{description} {known}");
             continue;
         }
-        match all(MUTANT_SEEDS, broken) {
+        match all(0..MUTANT_SEEDS, broken) {
             Ok(_) => wrong.push(format!("{mutation:?} never breaks \"{invariant}\"")),
             Err(failure) => {
                 println!("{description} {} instead of {known}: update mutations.rs", failure.seed)

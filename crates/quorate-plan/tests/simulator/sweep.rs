@@ -285,13 +285,16 @@ fn heal(model: &mut Model) -> Result<(), Violation> {
     invariants::converged(model).map_err(|detail| Violation::new(HEALS, detail))
 }
 
-/// Runs every cell, once for each 1,500 seeds.
+/// Runs every cell with a new seed, once for each 1,500 seeds.
 pub fn run_all() {
     let cells = cells();
     let rounds = crate::number("QUORATE_SIM_SEEDS").unwrap_or(crate::SEEDS).div_ceil(1500);
     let only = crate::number("QUORATE_SIM_SEED");
+    let first = crate::new_seed();
+    let new_seeds = first..first + rounds * cells.len() as u64;
+
     let mut failures = Vec::new();
-    for seed in only.map_or(0..rounds * cells.len() as u64, |seed| seed..seed + 1) {
+    for seed in only.map_or(new_seeds, |seed| seed..seed + 1) {
         let (cell, mut model) = (cells[seed as usize % cells.len()], Model::new(seed, only.is_some()));
         if let Err(Violation { invariant, detail }) = cell.run(&mut model, None) {
             let trace = model.trace.unwrap_or_default();

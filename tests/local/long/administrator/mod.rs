@@ -68,17 +68,23 @@ fn seed_passes(seed: u64) -> bool {
     passes(&format!("seed {seed}"), &actions::draw(seed, setting("LENGTH").unwrap_or(12)))
 }
 
-/// Plays what the environment selects, or else seed 2.
+/// Plays what the environment selects, or else a new seed.
 #[test]
 fn selected_seeds() {
     if let Some(actions) = setting::<Vec<Action>>("ACTIONS") {
         return assert!(passes("the given sequence", &actions));
     }
     let deadline = Instant::now() + Duration::from_mins(setting("MINUTES").unwrap_or(0));
-    let (first, count) = (setting("SEED").unwrap_or(2_u64), setting("SEEDS").unwrap_or(1));
+    let first = setting("SEED").unwrap_or_else(|| fastrand::u64(..1_000_000));
+    let count = setting("SEEDS").unwrap_or(1);
     let seeds = (first..).take_while(|seed| seed - first < count || Instant::now() < deadline);
     let failed: Vec<_> = seeds.filter(|seed| !seed_passes(*seed)).collect();
     assert!(failed.is_empty(), "these seeds failed: {failed:?}");
+}
+
+#[test]
+fn seed_2() {
+    assert!(seed_passes(2));
 }
 
 #[test]

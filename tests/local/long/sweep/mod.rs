@@ -26,6 +26,11 @@ use serde_json::Value;
 use self::machine::{Machine, with_private_mounts};
 
 #[test]
+fn a_sample_of_operations_under_lasting_faults() {
+    with_private_mounts(|| sweep::run::<Local>(Selection::Covering));
+}
+
+#[test]
 fn no_fault_makes_an_operation_do_damage() {
     with_private_mounts(|| sweep::run::<Local>(Selection::All));
 }
