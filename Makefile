@@ -12,7 +12,7 @@ SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 .ONESHELL:
 .DEFAULT_GOAL := help
-.PHONY: help demo test e2e test-all robustness lint bench crds deploy docs site image push package sbom rehearse tour setup
+.PHONY: help demo test e2e gate test-all robustness lint bench crds deploy docs site image push package sbom rehearse tour setup
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "make %-10s  %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
@@ -26,17 +26,19 @@ demo: setup ## run a three-member etcd cluster in local mode, in ./demo (Ctrl-C 
 
 # make passes SIGTERM only to the recipe's own process, hence `exec`.
 test: setup ## test the main path of every feature against real etcd
-	@exec scripts/test main
+	@exec scripts/test quick machine
 
 e2e: setup ## test the main path of every feature on the Kubernetes of $KUBECONFIG, with an unoptimized image
-	@exec scripts/test e2e
+	@exec scripts/test quick kubernetes
 
-test-all: setup ## run every suite that has not yet passed on these files, or only GROUP=NAME or SUITE=NAME of .config/nextest.toml
-	@# Some shells export a variable GROUP of their own.
-	exec scripts/test $(or $(SUITE),all $(if $(filter command line,$(origin GROUP)),$(GROUP)))
+gate: setup ## test every safety guarantee on all three platforms, as root; starts Docker and the test cluster
+	@exec .ci/run gate
+
+test-all: setup ## run every test like `make gate`, or only SUITE=NAME of scripts/lib/suites.bash
+	@exec .ci/run all $(SUITE)
 
 robustness: setup ## check linearizability and watches during every operation with etcd's validator, or one with SCENARIO=NAME
-	@exec $(if $(SCENARIO),scripts/check/robustness $(SCENARIO),scripts/test robustness e2e-robustness)
+	@exec $(if $(SCENARIO),scripts/check/robustness $(SCENARIO),env QUORATE_TEST_FILTER='test(/^long::robustness::/)' scripts/test all machine nodes)
 
 lint: setup ## check formatting, versions, clippy lints, dependencies, Python and shell scripts, workflows and alert rules
 	@cargo fmt --all --check

@@ -1,4 +1,4 @@
-# Runs the four groups of long suites in parallel: before a release, every week, and on request.
+# Runs every test, with one job for each suite: before a release, every week, and on request.
 name: long
 on:
   schedule:
@@ -8,11 +8,11 @@ on:
 permissions:
   contents: read
 jobs:
-  group:
+  suite:
     strategy:
       fail-fast: false
       matrix:
-        group: [local, hosts, operator, infrastructure]
+        suite: [machine, no-operator, nodes, vm, oldest, kubernetes]
     runs-on: ubuntu-24.04
     timeout-minutes: 360
     steps:
@@ -21,4 +21,4 @@ jobs:
         with: { fetch-depth: 0 }
       - uses: ./.github/actions/ci
         with:
-          group: ${{ matrix.group }}
+          suite: ${{ matrix.suite }}

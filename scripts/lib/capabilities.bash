@@ -1,10 +1,16 @@
 # What a machine may lack, for scripts/test. `needs[NAME]` is the filterset of the tests that are skipped unless `has_NAME` succeeds.
+# That function runs only if such a test is selected, and installs what it can.
 # shellcheck shell=bash disable=SC2034,SC2154 # the variables are shared with scripts/test
 
 # Succeeds if the programs are installed. As root, installs those that are missing.
 are_installed() { # PROGRAM[:PACKAGE]...
   if [ "$(id -u)" = 0 ]; then scripts/setup "$@" || return; fi
   PATH=$PATH:/usr/sbin hash "${@%:*}"
+}
+
+install_tools() { # NAME...
+  local name
+  for name; do scripts/install-tool "$name" || return; done
 }
 
 # Root with the privilege to create namespaces and mounts, which a container usually lacks.
@@ -33,7 +39,7 @@ needs[default_route]='binary(registrator) & test(/^hosts::the_address_of_a_conta
 has_default_route() { awk '$2 == "00000000" { found = 1 } END { exit !found }' /proc/net/route; }
 
 needs[programs]='binary(local) & test(/^(commands::(demo|live|tables)|old_kernel)::/)
-  | binary(repository) & test(/^(results::|purity::clippy_|quick_start::a_clone_|workflows::(etcd_|a_runner_))/)'
+  | binary(repository) & test(/^(runner::|purity::clippy_|quick_start::a_clone_|workflows::(etcd_|a_runner_))/)'
 has_programs() { are_installed git python3 strace tmux unzip && strace -o /dev/null true && clippy-driver --version; }
 
 needs[go_tools]='binary(local) & test(/^(backup::encryption|passwords::advisories)::/)
@@ -48,8 +54,66 @@ needs[kubernetes]='binary(kubernetes)'
 has_kubernetes() { [ -n "${KUBECONFIG:-}" ]; }
 
 # The cluster of tests/cluster, whose nodes the tests may add and turn off.
-needs[test_cluster]='binary(kubernetes) & test(/^long::(e2e_cloud|e2e_drains|e2e_first_hour|e2e_nodes|e2e_oldest|e2e_vm)::/)'
+needs[test_cluster]='binary(kubernetes) & test(/^long::(e2e_cloud|e2e_drains|e2e_first_hour|e2e_nodes|e2e_oldest|e2e_vm|robustness)::/)'
 has_test_cluster() { tests/cluster/cluster active && [ -n "${QUORATE_LOAD_IMAGE:-}" ]; }
 
 needs[audit_log]='binary(kubernetes) & test(/^(long::e2e_permissions|permissions)::/)'
 has_audit_log() { [ -f "${QUORATE_AUDIT_LOG:-}" ]; }
+
+# Only long tests need the rest. A test installs any other tool itself, if that takes only seconds.
+
+needs[debian_packages]='test(/^long::/)'
+has_debian_packages() {
+  are_installed busybox:busybox-static faketime fio fish haproxy jq mkfs.ext4:e2fsprogs pg_ctlcluster:postgresql prometheus \
+    python3 strace sudo tcsh tmux zstd
+}
+
+# These tests start engines of their own.
+needs[container_engine]='test(/^long::(arm64|registrator|hosts::from_v2)::/)'
+has_container_engine() {
+  are_installed dockerd:docker.io ip:iproute2 iptables && are_installed docker:docker-cli && install_tools docker-26 || return
+  if [ "${QUORATE_TEST_ENGINE:-}" = podman ]; then are_installed podman; fi
+}
+
+# Some of these tests run on a private host, which cannot download a tool.
+needs[clients]='test(/^long::(clients|registrator::outages::shipped)::/)'
+has_clients() { install_tools docker-compose traefik && tests/cluster/cluster build; }
+
+needs[former_default_etcd]='test(/^long::(hosts|versions)::/)'
+has_former_default_etcd() { scripts/etcd 3.6.16; }
+
+needs[object_store]='test(/^long::(stores|e2e_changes|e2e_cloud|e2e_procedures|e2e_recovery)::/)'
+has_object_store() { install_tools versitygw; }
+
+needs[cert_manager]='test(/^long::e2e_cert_manager::/)'
+has_cert_manager() { install_tools cert-manager; }
+
+needs[flux]='test(/^long::e2e_charts::gitops::/)'
+has_flux() { install_tools flux; }
+
+needs[systemd_hosts]='test(/^long::systemd::/)'
+has_systemd_hosts() { scripts/testbed/manage-systemd-hosts install; }
+
+needs[emulated_node]='test(/^long::e2e_vm::/)'
+has_emulated_node() { tests/cluster/vm build; }
+
+needs[arm64_build]='test(/^long::arm64::/)'
+has_arm64_build() { are_installed zstd && scripts/check/arm64 build; }
+
+needs[packages]='test(/^long::packages::/)'
+has_packages() { scripts/build/packages && IMAGE_BY=files scripts/build/images; }
+
+# The earlier releases are built from the history, which a shallow clone lacks.
+build_release() { # COMMIT
+  local dir
+  dir=$(PROFILE=dev scripts/build/earlier-release "$1") && export "QUORATE_${1^^}=$dir/quorate"
+}
+
+needs[last_release]='test(/^long::mixed_versions::.*dc998d0/)'
+has_last_release() { build_release dc998d0; }
+
+needs[older_releases]='test(/^long::(mixed_versions|systemd)::.*(cfcb24f|08effe3)/)'
+has_older_releases() { build_release cfcb24f && build_release 08effe3; }
+
+needs[first_release]='test(/^long::upgrades::(operator_chart|registrator|running)::/)'
+has_first_release() { QUORATE_RELEASED=$(scripts/build/earlier-release) && export QUORATE_RELEASED; }

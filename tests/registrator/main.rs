@@ -8,7 +8,7 @@
     clippy::indexing_slicing,
     reason = "tests report failure by panicking"
 )]
-#![cfg_attr(not(feature = "long"), allow(dead_code, reason = "the long suites use more of the helpers"))]
+#![cfg_attr(not(feature = "long"), allow(dead_code, reason = "the long tests use more of the helpers"))]
 
 mod address;
 mod cases;

@@ -21,7 +21,7 @@ mod noise;
 mod purity;
 mod quick_start;
 mod release;
-mod results;
+mod runner;
 mod suites;
 mod sweep;
 mod workflows;

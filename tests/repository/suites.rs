@@ -1,4 +1,4 @@
-//! Every test belongs to a suite, and every suite to a group that a release requires.
+//! The filtersets name real tests, and a release requires every suite.
 
 use std::fs;
 
@@ -14,7 +14,7 @@ fn the_filtersets_name_only_existing_modules_and_tests() {
         .concat();
     let sources: String = files.iter().map(|file| fs::read_to_string(file).unwrap()).collect();
 
-    for file in [".config/nextest.toml", "scripts/lib/capabilities.bash", "scripts/lib/setups.bash"] {
+    for file in [".config/nextest.toml", "scripts/lib/capabilities.bash", "scripts/lib/suites.bash"] {
         let text = tree::read(file).replace(r"\b", "");
         let patterns = text.split("test(").skip(1).filter_map(|rest| rest.split_whitespace().next());
         for name in patterns.flat_map(|pattern| pattern.split(|c: char| !c.is_alphanumeric() && c != '_')) {
@@ -24,7 +24,7 @@ fn the_filtersets_name_only_existing_modules_and_tests() {
 }
 
 #[test]
-fn a_release_requires_every_long_suite() {
+fn a_release_requires_every_suite() {
     let jobs = |name: &str| {
         let workflow = tree::read(&format!(".github/workflows/{name}.yaml"));
         yaml::from_str::<Value>(workflow.split_once("\njobs:\n").unwrap().1).unwrap()
@@ -34,35 +34,10 @@ fn a_release_requires_every_long_suite() {
     assert_eq!(release["build"]["needs"], json!(["check", "long"]));
     assert_eq!(release["publish"]["needs"], "build");
 
-    let list =
-        |group: &str| tree::output_text(&tree::run(&tree::path("scripts/test"), &["--list", group])).unwrap();
-    let groups = jobs("long")["group"]["strategy"]["matrix"]["group"].take();
-    let suites: String = groups
-        .as_array()
-        .unwrap()
-        .iter()
-        .map(|group| list(group.as_str().unwrap()))
+    let suites: Vec<_> = tree::read("scripts/lib/suites.bash")
+        .lines()
+        .filter_map(|line| Some(line.strip_prefix("tests_of[")?.split_once(']')?.0.to_owned()))
         .collect();
-    assert_eq!(suites, list(""));
-
-    let profiles = tree::read(".config/nextest.toml");
-    let binaries = fs::read_dir(tree::path("tests")).unwrap();
-    for module in binaries
-        .flat_map(|binary| binary.unwrap().path().join("long").read_dir())
-        .flatten()
-    {
-        let module = module.unwrap().path().file_stem().unwrap().to_str().unwrap().to_owned();
-        if module == "mod" {
-            continue;
-        }
-
-        let name = module.replace('_', "-");
-        assert!(suites.lines().any(|suite| suite == name), "no group has the suite {name}");
-
-        let profile = profiles
-            .split("\n\n")
-            .find(|table| table.contains(&format!("[profile.{name}]")))
-            .unwrap();
-        assert!(profile.contains(&format!("long::{module}")), "the suite {name} leaves out its module");
-    }
+    assert_eq!(jobs("long")["suite"]["strategy"]["matrix"]["suite"], json!(suites));
+    assert!(tree::read(".ci/run").contains(&format!("set -- all {}\n", suites.join(" "))));
 }

@@ -69,22 +69,22 @@ fn a_runner_gets_the_oldest_rust_and_trusts_the_checkout() {
 }
 
 #[test]
-fn ci_ignores_cached_results_and_returns_all_files_but_system_images_even_after_a_failure() {
+fn ci_returns_all_files_but_system_images_even_after_a_failure() {
     let checkout = Checkout::new(&["scripts/ci/run-step"]);
     checkout.stub("sudo", r#"[ "$1" != --preserve-env ] || shift; "$@""#);
     checkout.stub("chown", r#"printf '%s\n' "$@" | grep -o 'quorate/.*/file$'"#);
-    checkout.stub("run", r#"ls ~/.cache/quorate | grep results; echo "$#:$*"; exit $#"#);
+    checkout.stub("run", r#"echo "$#:$*"; exit $#"#);
     let output = checkout.run(
         r#"ln -s ~/bin .ci
-        mkdir -p ~/.cargo ~/.cache/quorate/{results,target,debian,vm-node}
+        mkdir -p ~/.cargo ~/.cache/quorate/{target,debian,vm-node}
         touch ~/.cache/quorate/{target,debian,vm-node}/file
         set +e
-        for GROUP in '' hosts; do
-          scripts/ci/run-step ci "$GROUP"
+        for SUITE in '' nodes; do
+          scripts/ci/run-step ci "$SUITE"
           echo "exit $?"
         done"#,
     );
-    assert_eq!(output, "0:, quorate/target/file, exit 0, 1:hosts, quorate/target/file, exit 1");
+    assert_eq!(output, "0:, quorate/target/file, exit 0, 2:all nodes, quorate/target/file, exit 2");
 }
 
 #[test]

@@ -1,8 +1,8 @@
 name: ci
 description: Installs Rust and the installers that scripts/install-tool uses, restores the build cache, and runs .ci/run
 inputs:
-  group:
-    description: The group of long suites to run instead of the checks of every change
+  suite:
+    description: The suite whose tests all run instead of the checks of every change
     default: ""
 runs:
   using: composite
@@ -22,14 +22,17 @@ runs:
           ~/.cache/quorate/target
           ~/.cache/quorate/tools
           ~/.cargo/registry
-        key: quorate-${{ inputs.group }}-${{ hashFiles('Cargo.lock', 'scripts/install-tool', 'tests/cluster/**') }}
-    - run: scripts/ci/run-step ci "$GROUP"
+        key: quorate-${{ inputs.suite }}-${{ hashFiles('Cargo.lock', 'scripts/install-tool', 'tests/cluster/**') }}
+    - run: scripts/ci/run-step ci "$SUITE"
       shell: bash
       env:
-        GROUP: ${{ inputs.group }}
+        SUITE: ${{ inputs.suite }}
         CLUSTER_LOGS: target/cluster-logs
         # Incremental builds would fill the runner's disk.
         CARGO_INCREMENTAL: 0
     - uses: actions/upload-artifact@v7
       if: failure()
-      with: { name: "cluster-logs-${{ inputs.group }}", path: target/cluster-logs, overwrite: true }
+      with: { name: "cluster-logs-${{ inputs.suite }}", path: target/cluster-logs, overwrite: true }
+    - uses: actions/upload-artifact@v7
+      if: always()
+      with: { name: "junit-${{ inputs.suite }}", path: target/nextest/*/*.xml, overwrite: true }

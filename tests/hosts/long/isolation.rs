@@ -1,4 +1,4 @@
-//! The isolation table on hosts. The suite `systemd` has the rows that depend on systemd, such as a share that is
+//! The isolation table on hosts. [`super::systemd`] has the rows that depend on systemd, such as a share that is
 //! down at boot.
 
 use quorate_test::{

@@ -1,4 +1,4 @@
-//! The long suite `e2e-first-hour`: the README's quick start and the tour, on a Kubernetes without Quorate.
+//! The README's quick start and the tour, on a Kubernetes without Quorate.
 
 use std::{env, fs, os::unix::fs::PermissionsExt, path::PathBuf, process::Command};
 

@@ -1,4 +1,4 @@
-//! The cases of [`crate::isolation`] that run in the suite `e2e-isolation`.
+//! Further cases of [`crate::isolation`].
 
 use quorate_test::{
     kubernetes::namespace::TestNamespace,

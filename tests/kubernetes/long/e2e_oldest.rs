@@ -1,4 +1,4 @@
-//! The suite repeats tests of `make e2e`, and counts as passed only on the oldest supported Kubernetes.
+//! The suite `oldest` repeats tests of `make e2e`, and counts as passed only on the oldest supported Kubernetes.
 
 use quorate_test::kubernetes::namespace::TestNamespace;
 

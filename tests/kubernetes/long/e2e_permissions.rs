@@ -1,4 +1,4 @@
-//! The cases of [`crate::permissions`] that run in the suite `e2e-permissions`.
+//! Further cases of [`crate::permissions`].
 
 use crate::permissions::{Permission, Requests, granted, requests};
 

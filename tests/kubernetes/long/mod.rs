@@ -1,4 +1,4 @@
-//! Each module holds this binary's tests of the long suite with the same name. See `.config/nextest.toml`.
+//! The long tests, by topic. `.config/nextest.toml` selects those of the gate.
 
 mod e2e_busy_node;
 mod e2e_cert_manager;
@@ -25,4 +25,5 @@ mod e2e_slow;
 mod e2e_sweep;
 mod e2e_vm;
 mod mixed_versions;
+mod robustness;
 mod upgrades;

@@ -1,5 +1,5 @@
 //! The operator's chart on a real Kubernetes cluster, while an etcd cluster keeps serving. Each test removes the operator
-//! of `deploy/quorate.yaml` for its duration, so the tests belong to different suites.
+//! of `deploy/quorate.yaml` for its duration, so each test runs alone.
 
 pub mod cluster_snapshot;
 pub mod release;

@@ -1,4 +1,4 @@
-//! The cases of [`crate::isolation`] that run in the suite `isolation`.
+//! Further cases of [`crate::isolation`].
 
 use std::{fs, net::TcpListener, os::unix::fs::PermissionsExt};
 

@@ -1,4 +1,4 @@
-//! Each module holds this binary's tests of the long suite with the same name. See `.config/nextest.toml`.
+//! The long tests, by topic. `.config/nextest.toml` selects those of the gate.
 
 mod simulation;
 mod stores;

@@ -1,4 +1,4 @@
-//! The cases of [`crate::backups`] that run in the suite `upgrades`.
+//! Further cases of [`crate::backups`].
 
 use crate::backups::{DECLARING, continue_change_log, restored, store, target, written};
 

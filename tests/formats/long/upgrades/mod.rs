@@ -1,4 +1,4 @@
-//! The long suite `upgrades`.
+//! Upgrades from the binaries and the backups of a released build.
 
 mod backups;
 mod registrator;

@@ -1,4 +1,4 @@
-//! The cases of [`crate::registrator`] that run in the suite `upgrades`.
+//! Further cases of [`crate::registrator`].
 
 use std::{env, fs};
 

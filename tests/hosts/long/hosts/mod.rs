@@ -1,4 +1,4 @@
-//! The long suite `hosts`.
+//! Changes, failures and migrations on hosts.
 
 mod adoption;
 mod binaries;

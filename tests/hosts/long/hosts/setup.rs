@@ -1,4 +1,4 @@
-//! The cases of [`crate::setup`] that run in the suite `hosts`.
+//! Further cases of [`crate::setup`].
 
 use quorate_test::hosts::{Hosts, MEMBERS, assert_refused};
 

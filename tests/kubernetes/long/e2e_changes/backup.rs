@@ -1,4 +1,4 @@
-//! The cases of [`crate::backup`] that run in the suite `e2e-changes`.
+//! Further cases of [`crate::backup`].
 
 use kube::ResourceExt;
 use quorate_api::EtcdBackup;

@@ -1,4 +1,4 @@
-//! The cases of [`crate::external_certificates`] that run in the suite `e2e-changes`.
+//! Further cases of [`crate::external_certificates`].
 
 use jiff::Timestamp;
 use quorate_pki::Request;

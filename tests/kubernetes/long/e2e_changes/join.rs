@@ -1,4 +1,4 @@
-//! The cases of [`crate::join`] that run in the suite `e2e-changes`.
+//! Further cases of [`crate::join`].
 
 use std::process::Command;
 

@@ -1,4 +1,4 @@
-//! The long suite `e2e-changes`.
+//! Backups, certificates, migrations and rolling updates beyond their main paths.
 
 mod api_calls;
 mod backup;

@@ -1,4 +1,4 @@
-//! The cases of [`crate::moves`] that run in the suite `e2e-changes`.
+//! Further cases of [`crate::moves`].
 
 use quorate_test::{kubectl::TIMEOUT_FLAG, kubernetes::namespace::TestNamespace};
 

@@ -1,4 +1,4 @@
-//! The cases of [`crate::rolling_change`] that run in the suite `e2e-changes`.
+//! Further cases of [`crate::rolling_change`].
 
 use quorate_api::EtcdCluster;
 use quorate_test::{SECONDS, kubernetes::namespace::TestNamespace, load::connect};

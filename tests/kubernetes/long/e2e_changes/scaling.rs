@@ -1,4 +1,4 @@
-//! The cases of [`crate::scaling`] that run in the suite `e2e-changes`.
+//! Further cases of [`crate::scaling`].
 
 use std::thread;
 

@@ -1,4 +1,4 @@
-//! The cases of [`crate::timelines`] that run in the suite `e2e-changes`.
+//! Further cases of [`crate::timelines`].
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! The cases of [`crate::tls`] that run in the suite `e2e-changes`.
+//! Further cases of [`crate::tls`].
 
 use quorate_test::kubernetes::{
     clients::{self, Direction},

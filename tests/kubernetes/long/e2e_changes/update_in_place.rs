@@ -1,4 +1,4 @@
-//! The cases of [`crate::update_in_place`] that run in the suite `e2e-changes`.
+//! Further cases of [`crate::update_in_place`].
 
 use quorate_test::kubernetes::namespace::TestNamespace;
 

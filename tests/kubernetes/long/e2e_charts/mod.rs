@@ -1,4 +1,4 @@
-//! The long suite `e2e-charts`.
+//! Both charts with the real Helm, and clusters that the real Flux deploys.
 
 mod cluster_chart;
 mod flux;

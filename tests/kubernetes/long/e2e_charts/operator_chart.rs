@@ -1,4 +1,4 @@
-//! The cases of [`crate::operator_chart`] that run in the suite `e2e-charts`.
+//! Further cases of [`crate::operator_chart`].
 
 use quorate_test::{
     kubectl::{Namespace, TIMEOUT_FLAG},

@@ -1,4 +1,4 @@
-//! The cases of [`crate::adoption`] that run in the suite `e2e-failures`.
+//! Further cases of [`crate::adoption`].
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::{ResourceExt, api::ListParams};

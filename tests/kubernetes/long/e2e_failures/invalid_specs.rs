@@ -1,4 +1,4 @@
-//! The cases of [`crate::invalid_specs`] that run in the suite `e2e-failures`.
+//! Further cases of [`crate::invalid_specs`].
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The cases of [`crate::lifecycle`] that run in the suite `e2e-failures`.
+//! Further cases of [`crate::lifecycle`].
 
 use std::time::{Duration, Instant};
 

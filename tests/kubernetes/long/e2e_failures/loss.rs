@@ -1,4 +1,4 @@
-//! The cases of [`crate::loss`] that run in the suite `e2e-failures`.
+//! Further cases of [`crate::loss`].
 
 use std::path::PathBuf;
 

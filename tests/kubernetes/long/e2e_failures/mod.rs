@@ -1,4 +1,4 @@
-//! The long suite `e2e-failures`.
+//! Lost Pods and volumes, invalid specs, and adoption.
 
 mod adoption;
 mod authority;

@@ -1,4 +1,4 @@
-//! The cases of [`crate::tls`] that run in the suite `e2e-failures`.
+//! Further cases of [`crate::tls`].
 
 use quorate_test::kubernetes::namespace::{TestNamespace, secret};
 

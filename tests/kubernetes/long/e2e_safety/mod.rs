@@ -1,4 +1,4 @@
-//! The long suite `e2e-safety`: the operator never makes a fault or a mistake worse.
+//! The operator never makes a fault or a mistake worse.
 
 mod certificates;
 mod data;

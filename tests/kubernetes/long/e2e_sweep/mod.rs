@@ -1,6 +1,6 @@
-//! The long suite `e2e-sweep`: a seeded sample of [`quorate_test::sweep`] against the installed operator.
+//! A seeded sample of [`quorate_test::sweep`] against the installed operator.
 //!
-//! All members share one node, so a machine that is down is a member whose processes are frozen. The suite `e2e-nodes`
+//! All members share one node, so a machine that is down is a member whose processes are frozen. [`super::e2e_nodes`]
 //! has real node failures.
 
 mod faults;

@@ -1,3 +1,3 @@
-//! The long suite `upgrades`.
+//! The upgrade from the chart of a released build.
 
 mod operator_chart;

@@ -1,4 +1,4 @@
-//! The cases of [`crate::operator_chart`] that run in the suite `upgrades`.
+//! Further cases of [`crate::operator_chart`].
 
 use std::time::Instant;
 

@@ -1,4 +1,4 @@
-//! The cases of [`crate::clients::apisix`] that run in the suite `clients`.
+//! Further cases of [`crate::clients::apisix`].
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! The long suite `clients`.
+//! Real clients, through changes of the cluster.
 
 mod api_server;
 mod apisix;

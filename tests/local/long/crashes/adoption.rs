@@ -1,4 +1,4 @@
-//! The cases of [`crate::adoption`] that run in the suite `crashes`.
+//! Further cases of [`crate::adoption`].
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The cases of [`crate::join`] that run in the suite `crashes`.
+//! Further cases of [`crate::join`].
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The cases of [`crate::maintenance`] that run in the suite `crashes`.
+//! Further cases of [`crate::maintenance`].
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! The long suite `crashes`.
+//! Kills of the operator and of members at every step.
 
 mod adoption;
 mod backup;

@@ -1,4 +1,4 @@
-//! The cases of [`crate::users`] that run in the suite `crashes`.
+//! Further cases of [`crate::users`].
 
 use std::time::Duration;
 

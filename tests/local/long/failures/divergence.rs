@@ -1,4 +1,4 @@
-//! The cases of [`crate::divergence`] that run in the suite `failures`.
+//! Further cases of [`crate::divergence`].
 
 use std::time::Duration;
 

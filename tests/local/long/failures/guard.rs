@@ -1,4 +1,4 @@
-//! The cases of [`crate::guard`] that run in the suite `failures`.
+//! Further cases of [`crate::guard`].
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! The cases of [`crate::join`] that run in the suite `failures`.
+//! Further cases of [`crate::join`].
 
 use std::fs;
 

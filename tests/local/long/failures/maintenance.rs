@@ -1,4 +1,4 @@
-//! The cases of [`crate::maintenance`] that run in the suite `failures`.
+//! Further cases of [`crate::maintenance`].
 
 use std::{fs, path::PathBuf, time::Duration};
 

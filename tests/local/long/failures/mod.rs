@@ -1,4 +1,4 @@
-//! The long suite `failures`.
+//! Unusual sequences of changes and failures in local mode.
 
 mod configurations;
 mod damage;

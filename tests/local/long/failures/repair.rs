@@ -1,4 +1,4 @@
-//! The cases of [`crate::repair`] that run in the suite `failures`.
+//! Further cases of [`crate::repair`].
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The cases of [`crate::resize`] that run in the suite `failures`.
+//! Further cases of [`crate::resize`].
 
 use std::{
     path::Path,

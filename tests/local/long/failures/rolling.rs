@@ -1,4 +1,4 @@
-//! The cases of [`crate::rolling`] that run in the suite `failures`.
+//! Further cases of [`crate::rolling`].
 
 use std::{path::Path, process::Command};
 

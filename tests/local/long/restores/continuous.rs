@@ -1,4 +1,4 @@
-//! The cases of [`crate::backup::continuous`] that run in the suite `restores`.
+//! Further cases of [`crate::backup::continuous`].
 
 use std::{fs, path::Path, time::Duration};
 

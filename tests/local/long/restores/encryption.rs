@@ -1,4 +1,4 @@
-//! The cases of [`crate::backup::encryption`] that run in the suite `restores`.
+//! Further cases of [`crate::backup::encryption`].
 
 use std::{
     fs,

@@ -1,4 +1,4 @@
-//! The long suite `restores`.
+//! Restores after rollbacks, drills, gaps in the change log and changes of the encryption.
 
 mod backed_up;
 mod clocks;

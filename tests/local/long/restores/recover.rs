@@ -1,4 +1,4 @@
-//! The cases of [`crate::backup::recover`] that run in the suite `restores`.
+//! Further cases of [`crate::backup::recover`].
 
 use std::{fs, process::Command};
 

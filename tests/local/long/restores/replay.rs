@@ -1,4 +1,4 @@
-//! The cases of [`crate::backup::replay`] that run in the suite `restores`.
+//! Further cases of [`crate::backup::replay`].
 
 use crate::backup::replay::no_lease_expires_in_a_suspended_replay;
 

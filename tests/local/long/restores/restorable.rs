@@ -1,4 +1,4 @@
-//! The cases of [`crate::backup::restorable`] that run in the suite `restores`.
+//! Further cases of [`crate::backup::restorable`].
 //!
 //! The store is healthy between two faults, because Quorate takes a new backup after two failed checks in a row.
 

@@ -1,4 +1,4 @@
-//! The cases of [`crate::backup::restore`] that run in the suite `restores`.
+//! Further cases of [`crate::backup::restore`].
 
 use quorate_plan::version::Minor;
 use quorate_test::{

@@ -1,4 +1,4 @@
-//! The cases of [`crate::backup::timelines`] that run in the suite `restores`.
+//! Further cases of [`crate::backup::timelines`].
 
 use std::{
     fs,

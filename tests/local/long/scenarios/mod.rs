@@ -1,4 +1,4 @@
-//! The long suite `scenarios`.
+//! The scenario with TLS, and tests that mostly overlap with it.
 
 mod exit_codes;
 mod observer;

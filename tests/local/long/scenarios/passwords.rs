@@ -1,4 +1,4 @@
-//! The cases of [`crate::passwords`] that run in the suite `scenarios`.
+//! Further cases of [`crate::passwords`].
 
 use quorate_plan::version::Minor;
 use quorate_test::{

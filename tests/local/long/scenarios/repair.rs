@@ -1,4 +1,4 @@
-//! The cases of [`crate::repair`] that run in the suite `scenarios`.
+//! Further cases of [`crate::repair`].
 
 use quorate_plan::version::Minor;
 use quorate_test::{

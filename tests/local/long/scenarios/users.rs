@@ -1,4 +1,4 @@
-//! The cases of [`crate::users`] that run in the suite `scenarios`.
+//! Further cases of [`crate::users`].
 
 use crate::users::without_tls_users_have_passwords_and_the_cluster_is_still_managed;
 

@@ -1,4 +1,4 @@
-//! The cases of [`crate::keys::workload`] that run in the suite `stores`.
+//! Further cases of [`crate::keys::workload`].
 
 use jiff::Timestamp;
 use quorate_plan::version::Minor;

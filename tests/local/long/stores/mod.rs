@@ -1,4 +1,4 @@
-//! The long suite `stores`.
+//! Object stores, damaged stores and large revisions.
 
 mod archives;
 mod copies;

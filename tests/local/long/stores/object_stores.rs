@@ -1,4 +1,4 @@
-//! The cases of [`crate::backup::stores`] that run in the suite `stores`.
+//! Further cases of [`crate::backup::stores`].
 
 use std::{
     fs,

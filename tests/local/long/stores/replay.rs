@@ -1,4 +1,4 @@
-//! The cases of [`crate::backup::replay`] that run in the suite `stores`.
+//! Further cases of [`crate::backup::replay`].
 
 use std::{
     fs,

@@ -1,4 +1,4 @@
-//! The cases of [`crate::backup::restorable`] that run in the suite `stores`.
+//! Further cases of [`crate::backup::restorable`].
 
 use std::{fs, time::Duration};
 

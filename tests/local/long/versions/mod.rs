@@ -1,4 +1,4 @@
-//! The long suite `versions`.
+//! Default versions, and behavior that depends on the version of etcd.
 
 mod default;
 mod short_wal;

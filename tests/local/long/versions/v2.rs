@@ -1,4 +1,4 @@
-//! The cases of [`crate::v2`] that run in the suite `versions`.
+//! Further cases of [`crate::v2`].
 
 use quorate_plan::version::Minor;
 use quorate_test::{SECONDS, etcd::binary, up::Up};

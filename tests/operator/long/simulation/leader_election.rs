@@ -1,4 +1,4 @@
-//! The cases of [`crate::leader_election`] that run in the suite `simulation`.
+//! Further cases of [`crate::leader_election`].
 
 use std::time::Duration;
 

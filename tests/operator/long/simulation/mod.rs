@@ -1,3 +1,3 @@
-//! The long suite `simulation`.
+//! Simulations that keep a CPU busy.
 
 mod leader_election;

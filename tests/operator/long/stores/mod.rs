@@ -1,3 +1,3 @@
-//! The long suite `stores`.
+//! The health checks for Argo CD.
 
 mod argo_cd;

@@ -1,4 +1,4 @@
-//! The cases of [`crate::real`] that run in the suite `clients`.
+//! Further cases of [`crate::real`].
 
 use quorate_plan::version::Minor;
 use quorate_test::{

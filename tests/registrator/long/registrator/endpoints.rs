@@ -1,4 +1,4 @@
-//! The cases of [`crate::endpoints`] that run in the suite `registrator`.
+//! Further cases of [`crate::endpoints`].
 
 use etcd_client::{Permission, PermissionType};
 use quorate_plan::version::Minor;

@@ -1,4 +1,4 @@
-//! The long suite `registrator`.
+//! Restarts and outages of the registrator, Docker and etcd.
 
 mod endpoints;
 mod outages;

@@ -1,4 +1,4 @@
-//! The cases of [`crate::succession`] that run in the suite `registrator`.
+//! Further cases of [`crate::succession`].
 
 use quorate_test::registrator::{engine::Run, eventually};
 use rustix::process::Signal;

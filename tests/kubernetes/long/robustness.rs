@@ -1,0 +1,13 @@
+//! etcd's own validator during a drain, a move and the failure of a node. See docs/development/robustness.md.
+
+use std::process::Command;
+
+use quorate_test::{tree, up::quorate_path};
+
+#[test]
+fn drains_and_node_failures_are_linearizable() {
+    let mut check = Command::new(tree::path("scripts/check/robustness"));
+    check.arg("kubernetes").env("QUORATE_BINARY", quorate_path());
+
+    assert!(check.status().unwrap().success());
+}

@@ -1,0 +1,13 @@
+//! etcd's own validator of linearizability and watches, in local mode. See docs/development/robustness.md.
+
+use std::process::Command;
+
+use quorate_test::{tree, up::quorate_path};
+
+#[test]
+fn every_operation_is_linearizable() {
+    let mut check = Command::new(tree::path("scripts/check/robustness"));
+    check.env("QUORATE_BINARY", quorate_path());
+
+    assert!(check.status().unwrap().success());
+}
