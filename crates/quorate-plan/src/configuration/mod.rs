@@ -26,7 +26,7 @@ pub(crate) use self::{
         Edit, admitted, best_proven_member, candidate, edit, has_candidate, is_testing_candidate, known_good,
         last_failure, matches_spec, needed_by, recorded_candidate,
     },
-    health::{has_failed, is_open, is_suspect},
+    health::{has_failed, is_open, is_shut_off, is_suspect},
     rejection::{rejection, rejection_by_failure},
     versions::{is_cluster_at, is_too_old},
 };

@@ -9,6 +9,7 @@ use crate::{
         outgoing::{self, Cause, Outgoing},
         roll,
     },
+    configuration,
     decision::{Decision, Operation, OperationKind, WaitingOn},
     evidence,
     view::{ListedMember, View},
@@ -27,6 +28,10 @@ pub fn finish(view: &View<'_>) -> Option<Decision> {
     }
 
     let outgoing = outgoing::next(view)?;
+    if waits_for_closed_voter(view, outgoing) {
+        return None;
+    }
+
     let Some(unhealthy) = view.unhealthy_managed().next() else {
         let reason = outgoing.reason(world);
         return Some(departure::decide_after_comparison(view, &outgoing.entry, Purpose::Move, &reason));
@@ -47,6 +52,17 @@ pub fn finish(view: &View<'_>) -> Option<Decision> {
     let operation = Operation::on_draining(OperationKind::Replace, Some(drained.member));
     let reason = format!("{}; waiting for {} to serve", drained.reason(world), unhealthy.label());
     Some(Decision::wait(WaitingOn::Member, operation, reason))
+}
+
+/// Returns whether the outgoing voter keeps its clients, because another voter takes none for an indefinite time. The
+/// scale-in then removes that other voter, and the move starts over.
+fn waits_for_closed_voter(view: &View<'_>, outgoing: Outgoing<'_>) -> bool {
+    let has_clients = outgoing.member.draining.is_none() && outgoing.member.closed.is_none();
+    has_clients
+        && view
+            .managed_voters()
+            .filter_map(|entry| entry.member)
+            .any(configuration::is_shut_off)
 }
 
 fn may_recover(entry: &ListedMember<'_>) -> bool {

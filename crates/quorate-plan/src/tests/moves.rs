@@ -205,3 +205,8 @@ fn of_two_outgoing_voters_the_one_without_clients_leaves_first() {
 
     assert_eq!(world.change(3, closed).decision_summary(), "Drain 3");
 }
+
+#[test]
+fn a_surplus_voter_without_clients_leaves_instead_of_the_outgoing_voter() {
+    assert_eq!(requested(4, 2).change(3, closed).decision_summary(), "Drain 3");
+}
