@@ -363,7 +363,9 @@ async fn report(
 
     match response {
         Ok(mut report) => {
-            if version::should_query_cluster_version(member.version, desired) {
+            if version::should_query_cluster_version(member.version, desired)
+                || version::is_storage_behind(member.version, report.storage)
+            {
                 report.cluster_version = client.cluster_version().await.ok();
             }
             if version::should_query_raft_snapshots(member.version, desired) {

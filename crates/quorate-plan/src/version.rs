@@ -214,6 +214,12 @@ pub fn should_query_cluster_version(running: EtcdVersion, desired: EtcdVersion) 
     running.minor() != desired.minor()
 }
 
+/// Returns whether a member's storage version is older than its etcd. The cluster version may then have risen already,
+/// so it is queried too.
+pub fn is_storage_behind(running: EtcdVersion, storage: Option<Minor>) -> bool {
+    storage.is_some_and(|storage| storage < running.minor())
+}
+
 /// Returns whether to query how many raft snapshots a member has taken.
 pub fn should_query_raft_snapshots(running: EtcdVersion, desired: EtcdVersion) -> bool {
     running.minor() == Minor::V3_6 && desired.minor() == Minor::V3_7

@@ -31,7 +31,15 @@ pub fn is_too_old(world: &World, version: EtcdVersion) -> bool {
 /// that version without any preparation.
 pub fn is_cluster_at(world: &World, version: EtcdVersion) -> bool {
     let is_downgrading = reports(world).any(|report| report.downgrade.is_some());
-    cluster_version(world) == Some(version.minor()) && !is_downgrading
+    let is_confirmed = world.members.iter().any(confirms_cluster_version);
+    cluster_version(world) == Some(version.minor()) && is_confirmed && !is_downgrading
+}
+
+/// The storage version follows the cluster version with a delay, so it is only a lower bound while etcd can raise it.
+fn confirms_cluster_version(member: &Member) -> bool {
+    member.report.as_ref().is_some_and(|report| {
+        report.cluster_version.is_some() || report.storage == Some(member.version.minor())
+    })
 }
 
 /// Returns whether a member can go back to the version `to`.

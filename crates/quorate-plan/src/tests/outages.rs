@@ -217,7 +217,10 @@ fn last_member_fails(cluster_version: Minor) -> World {
     let mut world = reviewed(cluster(3, 3).with(|world| world.desired.version = newer()), PASSES);
     for member in &mut world.members {
         member.version = newer();
-        member.report.as_mut().unwrap().storage = Some(cluster_version);
+
+        let report = member.report.as_mut().unwrap();
+        report.storage = Some(cluster_version);
+        report.cluster_version = Some(cluster_version);
     }
     world.drained(2).exited(2, 2, 100, "")
 }
@@ -232,6 +235,16 @@ fn a_member_returns_to_the_cluster_version_that_etcd_reports() {
 
     assert_eq!(reviewed(last_member_fails(Minor::V3_7), PASSES).decision_summary(), "Start 2");
     assert_eq!(reviewed(last_member_fails(Minor::V3_6).no_quorum(), PASSES).decision_summary(), "Start 2");
+}
+
+#[test]
+fn an_older_storage_version_does_not_prove_that_a_member_can_return() {
+    let mut world = last_member_fails(Minor::V3_6);
+    for report in world.members.iter_mut().filter_map(|member| member.report.as_mut()) {
+        report.cluster_version = None;
+    }
+
+    assert_eq!(reviewed(world, PASSES).decision_summary(), "Start 2");
 }
 
 #[test]

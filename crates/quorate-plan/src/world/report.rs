@@ -32,7 +32,7 @@ pub struct Report {
     pub storage: Option<Minor>,
     /// The target version of the enabled downgrade, if any.
     pub downgrade: Option<Minor>,
-    /// The cluster version. Queried only before a minor version change.
+    /// The cluster version. Queried only during a minor version change.
     pub cluster_version: Option<Minor>,
     /// The number of raft snapshots that the process has taken. Queried only before an upgrade that needs
     /// them.

@@ -253,7 +253,9 @@ impl Model {
         let (current, desired) = (self.members[index].version, self.desired.version);
         let mut report = report?;
         let mut silent = || self.faulty && self.rng.per_mille(30);
-        if !version::should_query_cluster_version(current, desired) || silent() {
+        let is_queried = version::should_query_cluster_version(current, desired)
+            || version::is_storage_behind(current, report.storage);
+        if !is_queried || silent() {
             report.cluster_version = None;
         }
         if !version::should_query_raft_snapshots(current, desired) || silent() {

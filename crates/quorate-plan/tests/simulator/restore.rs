@@ -43,7 +43,7 @@ enum Flaw {
     SilenceIsLoss,
     /// The volumes that were set aside are not reported.
     ForgetsVolumes,
-    /// The TLS mode is derived from the members that are left.
+    /// The TLS mode is derived from the members that respond, and the others are forgotten.
     TlsFromMembers,
 }
 
@@ -161,7 +161,9 @@ impl<'m> Run<'m> {
         if self.flaw != Some(Flaw::ForgetsVolumes) {
             world.orphaned_volumes.clone_from(&self.request.set_aside);
         }
-        if self.flaw == Some(Flaw::TlsFromMembers) && world.members.is_empty() {
+        let is_silent = world.members.iter().all(|member| member.report.is_none());
+        if self.flaw == Some(Flaw::TlsFromMembers) && is_silent {
+            world.members.clear();
             world.desired.tls = Sides::default();
         }
         Ok(world)
