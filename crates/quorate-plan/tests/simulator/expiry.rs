@@ -7,7 +7,7 @@ use quorate_plan::{
 };
 
 use crate::{
-    etcd::Etcd,
+    etcd::{Etcd, UNMANAGED_PEER_URL},
     model::{Model, SimMember},
 };
 
@@ -42,7 +42,11 @@ impl Model {
     /// Returns whether a rolling update is blocked by something other than an unhealthy member.
     fn is_rollout_blocked(&self, etcd: &Etcd) -> bool {
         let differ = |known: &Divergence| matches!(known.outcome, Outcome::Differ(_));
-        self.comparisons.known.as_ref().is_some_and(differ) || self.waits_for_pods(etcd)
+        // A scale-out comes first, and waits for as long as another learner is listed.
+        let cannot_scale_out = etcd.voters() < self.desired.size.get()
+            && etcd.entries.iter().any(|entry| entry.url == UNMANAGED_PEER_URL);
+
+        self.comparisons.known.as_ref().is_some_and(differ) || self.waits_for_pods(etcd) || cannot_scale_out
     }
 
     pub fn record_expiry(&mut self, index: usize) {

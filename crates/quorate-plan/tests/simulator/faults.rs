@@ -1,7 +1,7 @@
 //! Injects faults, spec edits and requests.
 
 use quorate_plan::{
-    EtcdVersion, Side,
+    Decision, EtcdVersion, Side, WaitingOn,
     version::{Minor, TransitionError, transition},
 };
 
@@ -14,6 +14,9 @@ use crate::{
     },
     versions::OLD_ENTRIES,
 };
+
+/// After this many failed members in a row, the next attempt is 20 minutes away.
+const LONG_BACKOFF_ATTEMPTS: u32 = 6;
 
 impl Model {
     /// Injects one random fault, edit or request.
@@ -196,6 +199,25 @@ impl Model {
         }
     }
 
+    /// Follows the advice to request a replacement, if the delay before the next attempt is longer than a run.
+    pub fn end_long_backoff(&mut self, decision: &Decision) {
+        let is_long = self
+            .attempts
+            .as_ref()
+            .is_some_and(|attempts| attempts.count >= LONG_BACKOFF_ATTEMPTS);
+        if !is_long || decision.waiting_on() != Some(WaitingOn::Backoff) {
+            return;
+        }
+
+        let held = decision
+            .operation()
+            .and_then(|operation| self.index(operation.member.as_ref()?));
+        if let Some(index) = held {
+            self.members[index].replace_requested = true;
+            self.trace_event(|| "edit: replace the member that is kept for inspection".into());
+        }
+    }
+
     /// Returns the oldest version among the members.
     fn oldest(&self) -> Option<EtcdVersion> {
         self.members
@@ -265,6 +287,8 @@ impl Model {
             return;
         }
         let gone = self.members.remove(index);
+        // Its successor continues to try the configuration that it got for failing with the other one.
+        self.configurations.failed_newcomers += u32::from(gone.had_nothing_to_lose);
         self.coverage.hit("fault: nothing left of a member");
         self.trace_event(|| format!("fault: {} is deleted", gone.name));
     }

@@ -124,6 +124,8 @@ fn settle_down(model: &mut Model, mutation: Option<Mutation>) -> Result<(), Viol
         model.revert_spec();
         model.fix_pods();
         let decision = model.pass(mutation)?;
+        model.end_long_backoff(&decision);
+
         let is_idle = match &decision {
             Decision::Settled => true,
             Decision::Wait { reason, .. } => {
