@@ -55,7 +55,7 @@ lint: setup ## check formatting, versions, clippy lints, dependencies, Python an
 	"$$ruff" format --no-cache --line-length 130 --check tests/interface tests/hosts/*.py tests/cluster/lib
 	"$$mypy" --strict --cache-dir /dev/null tests/interface tests/hosts/*.py tests/cluster/lib
 	if command -v gofmt >/dev/null; then
-	  # scripts/check/robustness runs go vet, which needs the modules' dependencies.
+	  # `make test-all` runs go vet, which needs the modules' dependencies.
 	  gofmt -d tests | awk '{ print } END { exit NR > 0 }'
 	else
 	  echo 'go is not installed: the formatting of the Go code was not checked' >&2
