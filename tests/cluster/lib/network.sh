@@ -22,8 +22,16 @@ confine_traffic() {
   for range in 10.243.0.0/24 10.244.0.0/15; do ip route replace unreachable "$range" metric 9999; done
 }
 
+# The first `ip netns add`, such as that of the test hosts, mounts /run/netns onto itself. containerd cannot delete a network
+# namespace that is older than this mount, so the Pod would never terminate.
+mount_namespace_directory() {
+  ip netns add quorate-cluster
+  ip netns delete quorate-cluster
+}
+
 configure_network() {
   confine_traffic
+  mount_namespace_directory
   # Without br_netfilter, traffic between the Pods of one node bypasses the rules for Services and NetworkPolicies.
   [ -d /proc/sys/net/bridge ] || modprobe br_netfilter
   sysctl -qw net.ipv4.ip_forward=1 net.bridge.bridge-nf-call-iptables=1
