@@ -52,9 +52,10 @@ fn any_login_shell_works_with_and_without_sudo() {
 
     assert_eq!(uninstall(&hosts), "");
     for host in 1..=3 {
+        // A test host sees this machine's /var, where a running test cluster has its state.
         let left = hosts.sh(
             host,
-            "find /usr/local/bin /usr/local/lib /var/lib /var/log /run -maxdepth 1 -name 'quorate*'
+            "find /usr/local/bin /usr/local/lib /var/lib /var/log /run -maxdepth 1 -name 'quorate*' ! -name quorate-cluster
              grep quorate /etc/passwd /etc/group /etc/rc.local || true
              pgrep -x 'quorate|etcd|agent' || true",
         );
