@@ -77,10 +77,13 @@ fn a_report_has_no_secrets_and_survives_failures(minor: Minor) {
     let report = take(&up);
     report.assert_has("spec.yaml", "max-txn-ops");
     report.assert_has("reconciler.log", "last log line: [redacted]");
-    report.assert_lacks(&format!("members/{crashed}/metrics.txt"), "cannot read http://");
+    wait_until("the reconciler has repaired the member", || {
+        up.member(&crashed).is_some_and(|member| member.ready)
+    });
 
     // No quorum, no reconciler, and a member that accepts connections but never responds.
     up.kill();
+    up.signal_member(&crashed, Signal::KILL);
     let hung = up.names().into_iter().find(|name| *name != crashed).unwrap();
     up.signal_member(&hung, Signal::STOP);
     fs::write(up.member_dir(&crashed).join("stderr.log"), long_log()).unwrap();
@@ -88,6 +91,7 @@ fn a_report_has_no_secrets_and_survives_failures(minor: Minor) {
     report.assert_has("status.yaml", "`quorate up` is not running");
     report.assert_has("explain.txt", &crashed);
     report.assert_has(&format!("members/{hung}/etcd.log"), r#""level":"debug""#);
+    report.assert_lacks(&format!("members/{crashed}/metrics.txt"), "cannot read http://");
     report.assert_lacks(&format!("members/{hung}/metrics.txt"), "no response within");
     report.assert_lacks("reconciler.log", "`quorate up` is not running");
     assert_eq!(report.files[&format!("members/{crashed}/stderr.log")], END_OF_LONG_LOG);
