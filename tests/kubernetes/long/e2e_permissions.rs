@@ -2,7 +2,7 @@
 
 use crate::permissions::{Permission, Requests, granted, requests};
 
-/// This holds only after every test in `tests/kubernetes` has run on the same cluster.
+/// This holds only after the other tests of the suite `kubernetes` have run on the same cluster.
 #[test]
 fn every_permission_that_is_granted_is_used() {
     let Requests { own_namespace, other_namespaces: elsewhere, .. } = requests();

@@ -120,11 +120,6 @@ pub struct RemovedOperator;
 impl RemovedOperator {
     /// Deletes the operator, keeping the CRDs and clusters, and waits until it is gone.
     pub fn remove() -> Self {
-        // An operator that outlives its RoleBinding leaves denied requests in the audit log, which a later test reads.
-        let deployment = ["deployment/quorate", "--namespace=quorate-system", "--cascade=foreground"];
-        stdout(Command::new(kubectl_path()).args(["delete", TIMEOUT_FLAG]).args(deployment))
-            .expect("the operator's Pods are deleted");
-
         let delete = ["delete", "--filename", "deploy/quorate.yaml", "--ignore-not-found", TIMEOUT_FLAG];
         stdout(Command::new(kubectl_path()).args(delete)).expect("the manifest is deleted");
         Self
