@@ -51,9 +51,9 @@ lint: setup ## check formatting, versions, clippy lints, dependencies, Python an
 	"$$deny" --locked --workspace check --hide-inclusion-graph bans licenses sources
 	ruff=$$(scripts/install-tool ruff)
 	mypy=$$(scripts/install-tool mypy)
-	"$$ruff" check --no-cache tests/interface tests/hosts/*.py tests/cluster/lib
-	"$$ruff" format --no-cache --line-length 130 --check tests/interface tests/hosts/*.py tests/cluster/lib
-	"$$mypy" --strict --cache-dir /dev/null tests/interface tests/hosts/*.py tests/cluster/lib
+	"$$ruff" check --no-cache tests/hosts/*.py tests/cluster/lib
+	"$$ruff" format --no-cache --line-length 130 --check tests/hosts/*.py tests/cluster/lib
+	"$$mypy" --strict --cache-dir /dev/null tests/hosts/*.py tests/cluster/lib
 	if command -v gofmt >/dev/null; then
 	  # `make test-all` runs go vet, which needs the modules' dependencies.
 	  gofmt -d tests | awk '{ print } END { exit NR > 0 }'

@@ -318,7 +318,7 @@ spec:
                     nullable: true
                     type: array
                   mode:
-                    description: "Turns etcd authentication on or off. Enabled: a client authenticates with a certificate or a password, and has the permissions of its user. Disabled: every client has full access. If unset, a new cluster has authentication off and an existing cluster keeps its current setting."
+                    description: "Turns etcd authentication on or off. Enabled: a client authenticates with a certificate or a password, and has the permissions of its user. Disabled: every client has full access. If unset, a new cluster has authentication off and an existing cluster keeps its current setting. New users get no credentials while it is unset and authentication is off."
                     maxLength: 16
                     nullable: true
                     type: string

@@ -89,7 +89,7 @@ rules:
   resources: [persistentvolumeclaims]
   verbs: [get, list, watch, create, patch, delete]
 # OwnerReferencesPermissionEnforcement requires `delete` on the next four resources for adopting an object that has no owner,
-# as after a restore by Velero or `kubectl delete --cascade=orphan`. The operator deletes only the Secret of a replaced CA.
+# as after a restore by Velero or `kubectl delete --cascade=orphan`. The operator deletes only the Secrets of CAs that are no longer used.
 - apiGroups: [""]
   resources: [services]
   verbs: [get, list, watch, create, patch, delete]
@@ -384,3 +384,147 @@ spec:
             - ALL
           readOnlyRootFilesystem: true
         terminationMessagePolicy: FallbackToLogsOnError
+---
+# Source: quorate/templates/deletion-protection.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: quorate-clusters.quorate-system
+  labels:
+    app.kubernetes.io/name: quorate
+    app.kubernetes.io/instance: quorate
+    app.kubernetes.io/version: "0.1.0"
+spec:
+  matchConstraints:
+    objectSelector: {matchLabels: {quorate.dev/protected: "true"}}
+    resourceRules:
+    - {operations: [DELETE], apiGroups: [quorate.dev], apiVersions: ["*"], resources: [etcdclusters]}
+    # Without their PriorityClass, member Pods cannot be recreated. It has no namespace in which to find its cluster.
+    - {operations: [DELETE], apiGroups: [scheduling.k8s.io], apiVersions: ["*"], resources: [priorityclasses]}
+  validations:
+  - expression: "false"
+    reason: Forbidden
+    message: the object is protected; to delete it, first remove its label quorate.dev/protected
+---
+# Source: quorate/templates/deletion-protection.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: quorate-dependents.quorate-system
+  labels:
+    app.kubernetes.io/name: quorate
+    app.kubernetes.io/instance: quorate
+    app.kubernetes.io/version: "0.1.0"
+spec:
+  paramKind: {apiVersion: quorate.dev/v1alpha1, kind: EtcdCluster}
+  failurePolicy: Ignore
+  matchConstraints:
+    objectSelector: {matchExpressions: [{key: quorate.dev/protected-with, operator: Exists}]}
+    resourceRules:
+    - {operations: [DELETE], apiGroups: ["*"], apiVersions: ["*"], resources: ["*"], scope: Namespaced}
+  validations:
+  - expression: oldObject.metadata.labels["quorate.dev/protected-with"] != params.metadata.name
+    reason: Forbidden
+    messageExpression: '"the EtcdCluster " + params.metadata.name + " is protected; first remove its label quorate.dev/protected, or to delete only
+      this object, remove the object''s label quorate.dev/protected-with"'
+---
+# Source: quorate/templates/deletion-protection.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: quorate-namespaces.quorate-system
+  labels:
+    app.kubernetes.io/name: quorate
+    app.kubernetes.io/instance: quorate
+    app.kubernetes.io/version: "0.1.0"
+spec:
+  # The parameters are the protected clusters in the namespace. Without their CRD, every namespace must remain deletable.
+  paramKind: {apiVersion: quorate.dev/v1alpha1, kind: EtcdCluster}
+  failurePolicy: Ignore
+  matchConstraints:
+    resourceRules:
+    - {operations: [DELETE], apiGroups: [""], apiVersions: [v1], resources: [namespaces]}
+  validations:
+  - expression: "false"
+    reason: Forbidden
+    messageExpression: '"the EtcdCluster " + params.metadata.name + " is protected; to delete the namespace, first remove its label quorate.dev/protected"'
+---
+# Source: quorate/templates/deletion-protection.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: quorate-crds.quorate-system
+  labels:
+    app.kubernetes.io/name: quorate
+    app.kubernetes.io/instance: quorate
+    app.kubernetes.io/version: "0.1.0"
+spec:
+  matchConstraints:
+    resourceRules:
+    - operations: [DELETE]
+      apiGroups: [apiextensions.k8s.io]
+      apiVersions: ["*"]
+      resources: [customresourcedefinitions]
+      resourceNames: [etcdbackups.quorate.dev, etcdclusters.quorate.dev, etcdmembers.quorate.dev, etcdusers.quorate.dev]
+  validations:
+  - expression: "false"
+    reason: Forbidden
+    message: deleting this CRD would delete all of its objects; first uninstall Quorate's operator, or set deletionProtection=false in its chart
+---
+# Source: quorate/templates/deletion-protection.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: quorate-clusters.quorate-system
+  labels:
+    app.kubernetes.io/name: quorate
+    app.kubernetes.io/instance: quorate
+    app.kubernetes.io/version: "0.1.0"
+spec:
+  policyName: quorate-clusters.quorate-system
+  validationActions: [Deny]
+---
+# Source: quorate/templates/deletion-protection.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: quorate-dependents.quorate-system
+  labels:
+    app.kubernetes.io/name: quorate
+    app.kubernetes.io/instance: quorate
+    app.kubernetes.io/version: "0.1.0"
+spec:
+  policyName: quorate-dependents.quorate-system
+  validationActions: [Deny]
+  paramRef:
+    selector: {matchLabels: {quorate.dev/protected: "true"}}
+    parameterNotFoundAction: Allow
+---
+# Source: quorate/templates/deletion-protection.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: quorate-namespaces.quorate-system
+  labels:
+    app.kubernetes.io/name: quorate
+    app.kubernetes.io/instance: quorate
+    app.kubernetes.io/version: "0.1.0"
+spec:
+  policyName: quorate-namespaces.quorate-system
+  validationActions: [Deny]
+  paramRef:
+    selector: {matchLabels: {quorate.dev/protected: "true"}}
+    parameterNotFoundAction: Allow
+---
+# Source: quorate/templates/deletion-protection.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: quorate-crds.quorate-system
+  labels:
+    app.kubernetes.io/name: quorate
+    app.kubernetes.io/instance: quorate
+    app.kubernetes.io/version: "0.1.0"
+spec:
+  policyName: quorate-crds.quorate-system
+  validationActions: [Deny]

@@ -10,6 +10,7 @@
     clippy::indexing_slicing,
     reason = "a benchmark panics if it cannot take a measurement"
 )]
+#![allow(unreachable_pub, reason = "a binary exports nothing")]
 
 mod states;
 

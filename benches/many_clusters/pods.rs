@@ -7,7 +7,7 @@ use std::{
 };
 
 use jiff::Timestamp;
-use quorate_member::guard::protocol::{Assignment, GuardState, Phase, Start};
+use quorate_member::guard::protocol::{Assignment, DataReport, GuardReport, Phase, Start};
 use quorate_plan::{Admission, ClusterState};
 
 use crate::etcd::{Etcd, GrpcError};
@@ -89,7 +89,7 @@ impl Pods {
     }
 
     /// Handles the guard's `GET /state`.
-    pub fn guard(&self, address: Ipv4Addr) -> Option<GuardState> {
+    pub fn guard(&self, address: Ipv4Addr) -> Option<GuardReport> {
         let state = self.lock();
         let pod = state.pods.get(&address)?;
         let listed = || state.etcds.get(&pod.cluster).is_some_and(|etcd| etcd.lists(pod.id));
@@ -99,16 +99,12 @@ impl Pods {
             Some(_) => Phase::Refused,
         };
         let known = state.data.contains(&pod.assignment.name.0);
-        Some(GuardState {
-            restored: None,
-            phase,
-            unfit: None,
+        let data = if known { DataReport::Present } else { DataReport::Absent };
+        Some(GuardReport {
             why: (phase != Phase::Running).then(|| "waiting to start, or removed from the cluster".into()),
-            started: known || pod.assignment.started,
-            present: known,
             since: pod.since,
             told: pod.admission.clone(),
-            snapshots: Vec::new(),
+            ..GuardReport::new(phase, known || pod.assignment.started, data)
         })
     }
 

@@ -95,7 +95,9 @@ async fn handle(
     let (head, body) = request.into_parts();
     let body = body.collect().await?.to_bytes();
     Ok(match (&head.method, head.uri.path()) {
-        (&Method::GET, "/state") => json(serde_json::to_vec(&pods.guard(address)).unwrap()),
+        (&Method::GET, "/state") => {
+            json(serde_json::to_vec(&pods.guard(address).map(|report| report.to_json())).unwrap())
+        }
         (&Method::GET, "/members") => json(serde_json::to_vec(&pods.peer_members(address)).unwrap()),
         (&Method::GET, "/metrics") => Response::new(Full::from(pods.metrics(address)).boxed()),
         (&Method::POST, "/start") if pods.start(address, &body) => plain(200, "ok"),

@@ -37,6 +37,7 @@
     clippy::indexing_slicing,
     reason = "a benchmark panics if it cannot take a measurement"
 )]
+#![allow(unreachable_pub, reason = "a binary exports nothing")]
 
 mod backups;
 mod budget;

@@ -13,7 +13,7 @@ spec:
   size: 3
 
 # -- The EtcdUsers, by a key of your choice. Each has a `spec`, which is passed through and needs no `cluster`, and
-# optionally `name` (default: `CLUSTER-KEY`) and `enabled`. Permissions apply only with `spec.auth.mode: Enabled`.
+# optionally `name` (default: `CLUSTER-KEY`) and `enabled`. Requires `spec.auth.mode`.
 users: {}
 
 backupVolume:
@@ -43,7 +43,7 @@ metrics:
     # -- Relabeling rules for the scraped series.
     metricRelabelings: []
 
-# -- Labels for the chart's objects. For member Pods, use `spec.podTemplate`. With `deletionProtection` in the operator's chart,
+# -- Labels for the chart's objects. For member Pods, use `spec.podTemplate`. The label
 # `quorate.dev/protected: "true"` protects the cluster and its release.
 commonLabels: {}
 # -- Annotations for the chart's objects. For member Pods, use `spec.podTemplate`.

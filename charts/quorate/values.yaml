@@ -61,9 +61,10 @@ rbac:
   # -- The groups that may read the operator's Lease, from which `quorate status` learns whether a status is current.
   leaseReaders: ["system:authenticated"]
 
-# -- Refuse to delete an EtcdCluster with the label `quorate.dev/protected: "true"`, its namespace, its Helm release, the
-# objects with the label `quorate.dev/protected-with: CLUSTER`, and the CRDs.
-deletionProtection: false
+# -- (bool) Refuse to delete an EtcdCluster with the label `quorate.dev/protected: "true"`, its namespace, its Helm release, the
+# objects with the label `quorate.dev/protected-with: CLUSTER`, and the CRDs. By default, it is on unless the release has no
+# other cluster-wide object, and it leaves out the CRDs if `crds.keep` is false.
+deletionProtection: null
 
 serviceAccount:
   # -- Create the ServiceAccount.

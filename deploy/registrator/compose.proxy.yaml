@@ -20,8 +20,7 @@ services:
   registrator:
     image: ${REGISTRY:-docker.io/library}/quorate-registrator:0.1.0
     command: >-
-      -ip=${HOST_IP:?} -listen=${LISTEN:-127.0.0.1:8479}
-      -health -deregister-on-stop -deregister-on-exit=false -retry-attempts=-1
+      -ip=${HOST_IP:?} -listen=${LISTEN:-127.0.0.1:8479} -retry-attempts=-1
       ${OPTIONS:-} "${ETCD:-etcd://127.0.0.1:2379/registrator}"
     network_mode: host
     environment: { DOCKER_HOST: "tcp://127.0.0.1:2375" }

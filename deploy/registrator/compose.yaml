@@ -12,8 +12,7 @@ services:
   registrator:
     image: ${REGISTRY:-docker.io/library}/quorate-registrator:0.1.0
     command: >-
-      -ip=${HOST_IP:?} -listen=${LISTEN:-127.0.0.1:8479}
-      -health -deregister-on-stop -deregister-on-exit=false -retry-attempts=-1
+      -ip=${HOST_IP:?} -listen=${LISTEN:-127.0.0.1:8479} -retry-attempts=-1
       ${OPTIONS:-} "${ETCD:-etcd://127.0.0.1:2379/registrator}"
     # With the host network, the container has the host's name, which is the first part of each service ID.
     network_mode: host

@@ -12,7 +12,7 @@ apiVersion: quorate.dev/v1alpha1
 kind: EtcdCluster
 metadata:
   name: production
-  # Takes effect with deletionProtection in the operator's chart.
+  # Kubernetes refuses to delete the cluster or its namespace while it has this label.
   labels: { quorate.dev/protected: "true" }
 spec:
   # Tolerates two failed members, or one failure during a rolling update. Every write waits for three disks.
@@ -32,6 +32,14 @@ spec:
       # Replace this with the public key that `age-keygen -o key.txt` prints, and keep key.txt safe.
       recipients: [PUBLIC_KEY]
       includeCredentials: true # clients keep their certificates after a total loss
+  # If this object is created again, the cluster returns from its PVCs, or else from its backups. On the first day it starts empty.
+  bootstrap:
+    adopt: true
+    from:
+      store: { url: s3://my-bucket/etcd, secretName: backup-keys }
+      optional: true
+      # Needed only for a restore: kubectl create secret generic backup-identity --from-file=key.txt
+      identity: { secretName: backup-identity }
   storage:
     volumeClaimTemplate:
       spec:

@@ -16,7 +16,7 @@ services:
     image: ${REGISTRY:-docker.io/library}/quorate-registrator:0.1.0
     # The CoreDNS etcd plugin reads this format and prefix for the domain cluster.local.
     command: >-
-      -ip=${HOST_IP:?} -health -deregister-on-stop -deregister-on-exit=false -retry-attempts=-1
+      -ip=${HOST_IP:?} -retry-attempts=-1
       -format=skydns etcd://${ETCD:?}/skydns/local/cluster
     # With the host network, the container has the host's name, which is part of every key.
     network_mode: host

@@ -109,11 +109,8 @@ build_release() { # COMMIT
   dir=$(PROFILE=dev scripts/build/earlier-release "$1") && export "QUORATE_${1^^}=$dir/quorate"
 }
 
-needs[last_release]='test(/^long::mixed_versions::.*dc998d0/)'
-has_last_release() { build_release dc998d0; }
+needs[oldest_running_release]='test(/^long::mixed_versions::.*dc998d0/)'
+has_oldest_running_release() { build_release dc998d0; }
 
-needs[older_releases]='test(/^long::(mixed_versions|systemd)::.*(cfcb24f|08effe3)/)'
-has_older_releases() { build_release cfcb24f && build_release 08effe3; }
-
-needs[first_release]='test(/^long::upgrades::(operator_chart|registrator|running)::/)'
-has_first_release() { QUORATE_RELEASED=$(scripts/build/earlier-release) && export QUORATE_RELEASED; }
+needs[last_release]='test(/^long::((mixed_versions|systemd)::.*e2e7a12|upgrades::(operator_chart|registrator)::)/)'
+has_last_release() { build_release e2e7a12 && export QUORATE_RELEASED=${QUORATE_E2E7A12%/*}; }

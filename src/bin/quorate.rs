@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use quorate::cli::{self, Build};
+use quorate::Build;
 
 /// The commit of an image or package build, or else the source directory, which `cargo install --git` names
 /// after the commit. It is read here rather than in the library, so that a new commit only relinks the
@@ -15,5 +15,5 @@ const SOURCE: &str = match option_env!("QUORATE_COMMIT") {
 /// Runs on a single thread: a reconcile pass is a handful of small requests, and threads cost memory.
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
-    cli::main(Build::of(SOURCE)).await
+    quorate::main(Build::of(SOURCE)).await
 }

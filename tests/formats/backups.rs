@@ -27,7 +27,7 @@ const PORT_LOCK: u16 = 29_199;
 /// The build whose store is in format 1.
 const FIRST: &str = "cfcb24f";
 /// The builds whose stores also have declarations, a hold, and as their newest timeline a drill with an extra backup.
-pub const DECLARING: [&str; 4] = ["7304d5e", "2b27563", "a7114d8", "dc998d0"];
+pub const DECLARING: [&str; 5] = ["7304d5e", "2b27563", "a7114d8", "dc998d0", "e2e7a12"];
 
 /// Returns the cluster ID and the revision or time of a target.
 pub fn target(commit: &str, name: &str) -> (String, String) {
@@ -47,7 +47,7 @@ pub fn store(commit: &str) -> TempDir {
 }
 
 /// Returns the paths of all backup manifests in a store.
-fn manifests(store: &Path) -> BTreeSet<String> {
+pub fn manifests(store: &Path) -> BTreeSet<String> {
     let found = Command::new("find")
         .arg(store)
         .args(["-name", "manifest.json"])
@@ -56,7 +56,7 @@ fn manifests(store: &Path) -> BTreeSet<String> {
     succeeded(found).lines().map(str::to_owned).collect()
 }
 
-fn all_keys(up: &Up) -> Vec<Key> {
+pub fn all_keys(up: &Up) -> Vec<Key> {
     runtime().block_on(async { contents::all(&mut contents::client(&up.dir()).await).await })
 }
 

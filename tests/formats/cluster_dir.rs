@@ -1,18 +1,18 @@
 //! The cluster directory of local mode. The fixture's certificates are renewed when it is opened, until its
 //! CAs expire in December 2036. After that, the fixture must be replaced by one without TLS.
 
-use std::{collections::BTreeMap, fs};
+use std::{collections::BTreeMap, fs, path::PathBuf};
 
-use quorate_plan::version::Minor;
+use quorate_plan::{status::ClusterStatus, version::Minor};
 use quorate_test::{
     SECONDS, contents,
-    etcd::binary,
+    etcd::{binary, wait_until},
     in_process::{member_dirs, runtime},
     up::Up,
 };
 use quorate_util::files;
 
-use crate::{fixture, lock_fixture_ports, members, rejection, unpack};
+use crate::{added_fields, fixture, lock_fixture_ports, members, rejection, unpack};
 
 /// The members in the fixture use ports 29000 to 29039.
 const PORT_LOCK: u16 = 29_099;
@@ -24,6 +24,7 @@ fn directories_of_earlier_builds_open_with_every_key_and_the_same_members() {
     open("2b27563", "3.6.18");
     open("a7114d8", "3.6.18");
     open("dc998d0", "3.6.18");
+    open("e2e7a12", "3.6.18");
 }
 
 #[test]
@@ -31,12 +32,70 @@ fn an_edit_that_dc998d0_rejected_stays_rejected_until_it_is_reverted() {
     let _turn = lock_fixture_ports(PORT_LOCK);
     let etcd_dir = tempfile::tempdir().unwrap();
     let mut up = Up::prepare(&rejection::etcd_without_trials(etcd_dir.path(), "3.6.18"), 3);
-    unpack("dc998d0/folder.tar.gz", &up.dir());
+    unpack_folder("dc998d0", &up);
     fs::remove_file(up.dir().join("status.yaml")).unwrap();
 
     up.run();
     up.wait("the members serve, and the rejection stands", SECONDS(180), rejection::stands);
 
+    assert_revert_restarts_no_member(&up);
+}
+
+#[test]
+fn the_added_fields_and_the_rejection_of_e2e7a12_stay_in_effect() {
+    let _turn = lock_fixture_ports(PORT_LOCK);
+    let etcd_dir = tempfile::tempdir().unwrap();
+    let mut up = Up::prepare(&rejection::etcd_without_trials(etcd_dir.path(), "3.6.18"), 3);
+    let store = unpack_folder("e2e7a12", &up);
+    let generation = up.status().observed_generation;
+    fs::remove_file(up.dir().join("status.yaml")).unwrap();
+
+    // While the manifest is invalid, only the cluster record can supply the fields.
+    let manifest = up.dir().join("cluster.yaml");
+    let accepted = fs::read_to_string(&manifest).unwrap();
+    files::write(&manifest, &accepted.replace("size:", "sise:")).unwrap();
+    let reports_manifest = |status: &ClusterStatus| {
+        status
+            .conditions
+            .iter()
+            .any(|condition| condition.message.contains("spec.size"))
+    };
+
+    up.run();
+    up.wait("the stored spec is in effect", SECONDS(180), |status| {
+        added_fields::are_reported(status) && reports_manifest(status) && status.is("Recording")
+    });
+    runtime().block_on(async {
+        let mut client = contents::client(&up.dir()).await;
+        for _ in 0..added_fields::AFTER_REVISIONS {
+            client.put("written", "later", None).await.unwrap();
+        }
+    });
+    wait_until("an extra backup is taken", || added_fields::has_extra_backup(&store));
+
+    files::write(&manifest, &accepted).unwrap();
+    up.wait("the manifest is valid again", SECONDS(180), |status| {
+        added_fields::are_reported(status) && !reports_manifest(status)
+    });
+    assert_eq!(up.status().observed_generation, generation, "the record has every field of the manifest");
+
+    assert_revert_restarts_no_member(&up);
+}
+
+/// Unpacks a cluster directory, and returns the new location of its backup store.
+fn unpack_folder(commit: &str, up: &Up) -> PathBuf {
+    unpack(&format!("{commit}/folder.tar.gz"), &up.dir());
+
+    let store = up.dir().with_file_name("store");
+    fs::create_dir(&store).unwrap();
+    for file in ["cluster.yaml", "record.yaml"].map(|name| up.dir().join(name)) {
+        let text = fs::read_to_string(&file).unwrap();
+        fs::write(file, text.replace("/STORE", store.to_str().unwrap())).unwrap();
+    }
+    store
+}
+
+fn assert_revert_restarts_no_member(up: &Up) {
     let pids = || Vec::from_iter(member_dirs(&up.dir()).iter().map(|name| up.member_pid(name).unwrap()));
     let before = pids();
     let manifest = up.dir().join("cluster.yaml");
@@ -49,7 +108,7 @@ fn an_edit_that_dc998d0_rejected_stays_rejected_until_it_is_reverted() {
 fn open(commit: &str, written_version: &str) {
     let fixture = fixture(commit);
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
-    unpack(&format!("{commit}/folder.tar.gz"), &up.dir());
+    unpack_folder(commit, &up);
     // The etcd binary under test may be a later patch release.
     let manifest = up.dir().join("cluster.yaml");
     let version = up.binary.version.to_string();

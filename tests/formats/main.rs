@@ -11,10 +11,13 @@
     clippy::indexing_slicing,
     reason = "tests report failure by panicking"
 )]
+#![allow(unreachable_pub, reason = "a binary exports nothing")]
 #![cfg_attr(not(feature = "long"), allow(dead_code, reason = "the long tests use more of the helpers"))]
 
+mod added_fields;
 mod backups;
 mod cluster_dir;
+mod kubernetes;
 #[cfg(feature = "long")]
 mod long;
 mod registrator;
@@ -22,7 +25,7 @@ mod rejection;
 
 use std::{
     collections::BTreeMap,
-    env, fs,
+    fs,
     net::TcpListener,
     path::{Path, PathBuf},
     process::Command,
@@ -31,13 +34,6 @@ use std::{
 
 use quorate_test::tree;
 use serde::Deserialize;
-
-/// Returns the directory with the binaries of 38b947e.
-fn released() -> PathBuf {
-    env::var_os("QUORATE_RELEASED")
-        .expect("set QUORATE_RELEASED to the output of scripts/build/earlier-release")
-        .into()
-}
 
 fn fixture(name: &str) -> PathBuf {
     tree::path("tests/formats").join(name)

@@ -83,7 +83,7 @@ pub fn path(commit: &str) -> PathBuf {
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_of_earlier_builds_stay_untouched_and_are_removed_with_their_containers() {
     let mut checks = Vec::new();
-    for commit in ["38b947e", "08effe3", "7304d5e", "2b27563", "a7114d8", "dc998d0"] {
+    for commit in ["38b947e", "08effe3", "7304d5e", "2b27563", "a7114d8", "dc998d0", "e2e7a12"] {
         checks.push(assert_keys_are_taken_over(Host::new().await, commit));
     }
     futures::future::join_all(checks).await;
@@ -120,5 +120,5 @@ async fn assert_keys_are_taken_over(host: Host, commit: &str) {
     eventually("the container's keys are deleted", async || !host.keys().await.keys().any(of_plain)).await;
     assert!(host.keys().await.keys().any(|key| key.contains("shop")));
     assert!(binary.terminate().success());
-    assert_eq!(host.keys().await, BTreeMap::new());
+    eventually("the keys expire with their lease", async || host.keys().await.is_empty()).await;
 }

@@ -47,7 +47,14 @@ pub fn stands(status: &ClusterStatus) -> bool {
     is_rejected && status.ready_members == 3
 }
 
-/// Returns a manifest in block style without the edit.
+/// Returns a manifest in block style without the edit, and without the fields that only Kubernetes applies.
 pub fn revert(manifest: &str) -> String {
-    manifest.split_inclusive('\n').filter(|line| !line.contains(FLAG)).collect()
+    let is_applied = |line: &&str| !line.contains(FLAG) && !line.contains("# Kubernetes only");
+    let mut reverted: String = manifest.split_inclusive('\n').filter(is_applied).collect();
+
+    // This mode can be replaced, but not removed.
+    if manifest.contains("mode: CertManager") {
+        reverted.push_str("  tls: {peer: {mode: Managed}, client: {mode: Managed}}\n");
+    }
+    reverted
 }

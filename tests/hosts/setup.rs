@@ -15,7 +15,8 @@ fn up_creates_a_cluster_that_does_not_need_the_admin_machine() {
     let hosts = Hosts::bare(3);
     assert!(hosts.up("size: 3", 3).contains(&format!("https://{}:2379", hosts.address(1))));
     let members = hosts.wait_healthy();
-    assert!(hosts.succeed(&["explain"]).contains("--listen-peer-urls=https://0.0.0.0:2380"));
+    let flags = hosts.succeed(&["explain"]);
+    assert!(flags.contains("http://127.0.0.1:2381") && !flags.contains("0.0.0.0"), "{flags}");
     assert_eq!(hosts.succeed(&["host", "list"]).matches(" healthy").count(), 3);
     let listed: serde_json::Value =
         serde_json::from_str(&hosts.succeed(&["host", "list", "-o", "json"])).unwrap();

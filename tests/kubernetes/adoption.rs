@@ -9,7 +9,7 @@ use std::{
 use quorate_test::{
     SECONDS,
     kubectl::{TIMEOUT_FLAG, WAIT_TIMEOUT},
-    kubernetes::namespace::TestNamespace,
+    kubernetes::namespace::{TestNamespace, secret},
     load::connect,
 };
 
@@ -92,6 +92,38 @@ fn a_recreated_cluster_adopts_its_data_only_on_request() {
     assert_eq!(namespace.names(), names, "no member may be replaced");
     assert_eq!(etcdctl(&namespace, &["get", "before", "--print-value-only"]), "kept");
     assert!(has_key(&namespace, "before"));
+}
+
+#[test]
+fn the_cas_last_as_long_as_the_data() {
+    let namespace = TestNamespace::new("quorate-identity");
+    let start = |spec: &str| {
+        namespace.apply_spec("demo", &format!("size: 3\nbootstrap: {{adopt: true}}\n{spec}"));
+        namespace.wait_ready("demo", 3);
+    };
+    let secrets = || ["demo-peer-ca", "demo-client-ca", "demo-client"].map(|name| secret(&namespace, name));
+    start("");
+    let first = secrets();
+    assert!(first.iter().all(Option::is_some));
+
+    delete(&namespace);
+    start("");
+    assert!(secrets() == first, "clients must keep their credentials");
+
+    delete(&namespace);
+    namespace.kubectl.must(&["delete", "pvc", "--all", TIMEOUT_FLAG], "");
+    start("");
+    let second = secrets();
+    assert!(
+        first.iter().zip(&second).all(|(old, new)| new.is_some() && old != new),
+        "an empty cluster has new CAs"
+    );
+
+    start("deletionPolicy: Delete");
+    let owners = ["get", "secret", "demo-client-ca", "--output=jsonpath={.metadata.ownerReferences[*].kind}"];
+    until("the cluster owns its CAs", || namespace.kubectl.must(&owners, ""), |kind| kind == "EtcdCluster");
+    delete(&namespace);
+    until("the CAs were deleted", || secrets().iter().flatten().count(), |count| *count == 0);
 }
 
 /// The operator reverts manual edits of the fields that it sets, and keeps edits of other fields.

@@ -6,7 +6,6 @@ use std::{
     process::{Command, Output},
 };
 
-use quorate_kubernetes::labels;
 use quorate_plan::status::ClusterStatus;
 use quorate_test::kubernetes::namespace::TestNamespace;
 use serde_json::Value;
@@ -59,12 +58,7 @@ fn the_commands_show_a_cluster_and_refuse_bad_requests() {
 
     let rule =
         || serde_json::from_str::<Value>(&stdout(&own(&["explain", "-o", "json"]))).unwrap()["rule"].clone();
-    let annotations = || {
-        namespace
-            .kubectl
-            .must(&["get", "etcd", "demo", "--output=jsonpath={.metadata.annotations}"], "")
-    };
-    until("an idle cluster has no decision", annotations, |all| !all.contains(labels::DECISION));
+    until("an idle cluster has no decision", rule, Value::is_null);
     namespace.apply_spec("demo", "size: 3\npaused: true");
     until("explain names the rule", rule, |rule| rule["name"] == "paused");
 }

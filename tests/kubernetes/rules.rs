@@ -233,9 +233,9 @@ fn the_api_server_stores_a_status_unchanged() {
         operation: Some(Default::default()),
         ..Default::default()
     };
-    let patch = serde_json::json!({ "status": status }).to_string();
+    let patch = serde_json::json!([{ "op": "add", "path": "/status", "value": status }]).to_string();
     // Use a dry run, because the operator is about to write its own status.
-    let patch = ["patch", "etcd", "demo", "--subresource=status", "--type=merge", "--patch", &patch];
+    let patch = ["patch", "etcd", "demo", "--subresource=status", "--type=json", "--patch", &patch];
     let retained = namespace.must(&[&patch[..], &["--dry-run=server", "--output=json"]].concat(), "");
     let retained: quorate_api::EtcdCluster = serde_json::from_str(&retained).unwrap();
     assert_eq!(retained.status, Some(status));

@@ -106,3 +106,23 @@ fn one_manifest_starts_empty_and_restores_the_last_write_after_a_disaster() {
     namespace.wait_ready("demo", 3);
     assert_eq!(etcdctl(&namespace, &["get", "last", "--print-value-only"]), "kept");
 }
+
+#[test]
+fn an_unset_version_follows_the_backup() {
+    let namespace = TestNamespace::new("quorate-follow");
+    namespace.kubectl.must(&["apply", "--filename", "-"], PVC);
+    let store = "store: {claimName: backups}";
+    let spec = format!(
+        "size: 3\nbootstrap: {{adopt: true, from: {{{store}, optional: true}}}}\nbackup: {{{store}, {RARELY}}}"
+    );
+    namespace.apply_spec("demo", &format!("{spec}\nversion: 3.7.5"));
+    namespace.wait_ready("demo", 3);
+    assert_eq!(etcdctl(&namespace, &["put", "key", "kept"]), "OK");
+    namespace.quorate(&["backup", "demo"]);
+
+    lose(&namespace);
+    namespace.apply_spec("demo", &spec);
+    namespace.wait_ready("demo", 3);
+    assert_eq!(namespace.status("demo").version.as_deref(), Some("3.7.5"));
+    assert_eq!(etcdctl(&namespace, &["get", "key", "--print-value-only"]), "kept");
+}

@@ -8,7 +8,7 @@ use quorate_test::{
     users::{refused, user},
 };
 
-use crate::tls::eventually;
+use crate::tls::{DISABLED, eventually};
 
 const APPLY: [&str; 3] = ["apply", "--filename", "-"];
 const LIMIT: Duration = Duration::from_secs(900);
@@ -83,4 +83,37 @@ fn user_access_is_granted_and_revoked_across_an_upgrade() {
         .kubectl
         .run(&["exec", &home.leader(), "--container=etcd", "--", "etcdctl", "get", "a"], "");
     assert!(member.err.contains("permission denied"), "a member must not have a role: {}", member.err);
+}
+
+#[test]
+fn credentials_need_a_mode_and_each_creation_has_a_new_password() {
+    let home = TestNamespace::with_cluster("quorate-unenforced", 3);
+    let billing = user("billing", "{prefix: /billing/, may: Read}");
+    let password = || secret(&home, "billing-etcd").map(|data| data["password"].clone());
+    home.kubectl.must(&APPLY, &billing);
+    eventually("the user is refused", || reasons(&home) == "NotEnforced");
+    assert!(password().is_none());
+
+    home.apply("demo", &format!("{DISABLED}\nauth: {{mode: Enabled}}"));
+    eventually("the user is granted access", || reasons(&home) == "Granted");
+    let leaked = password().unwrap();
+
+    home.kubectl
+        .must(&["delete", "etcduser", "billing", "--cascade=foreground"], "");
+    home.kubectl.must(&APPLY, &billing);
+    eventually("the new user is granted access", || reasons(&home) == "Granted" && password().is_some());
+    let current = password().unwrap();
+
+    let logs_in = |password: &str| {
+        let login = format!("--user=billing:{password}");
+        let exec = ["exec", &home.leader(), "--container=etcd", "--", "etcdctl", &login, "get", "/billing/a"];
+        home.kubectl.run(&exec, "").ok
+    };
+    assert_eq!([logs_in(&leaked), logs_in(&current)], [false, true]);
+
+    crate::adoption::delete(&home);
+    home.apply("demo", &format!("{DISABLED}\nauth: {{mode: Enabled}}\nbootstrap: {{adopt: true}}"));
+    home.wait("demo", "the adopted cluster", |status| status.is("Ready") && status.is("AuthReady"));
+    eventually("the user is granted access again", || reasons(&home) == "Granted");
+    assert!(password() == Some(current.clone()) && logs_in(&current), "an adoption keeps the password");
 }

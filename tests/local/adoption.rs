@@ -132,7 +132,7 @@ fn down_stops_members_whether_or_not_up_runs_and_wipes_on_request() {
     // `down` also works through another path to the directory.
     let link = up.dir().with_file_name("link");
     std::os::unix::fs::symlink(up.dir(), &link).unwrap();
-    let output = command(&["down", "--wipe"], Some(&link.join("../link")));
+    let output = command(&["down", "--wipe", "--yes"], Some(&link.join("../link")));
     assert!(output.status.success(), "{output:?}");
     assert!(up.processes().is_empty(), "members without `up` are stopped too");
     assert!(!up.dir().join("members").exists() && !up.dir().join("record.yaml").exists());
@@ -157,6 +157,6 @@ fn a_copied_directory_does_not_affect_the_members(up: &Up) {
     for expected in ["this directory is a copy", &up.dir().display().to_string(), "quorate down"] {
         assert!(stderr.contains(expected), "{expected:?} is not in {stderr}");
     }
-    assert!(command(&["down", "--wipe"], Some(&copy)).status.success());
+    assert!(command(&["down", "--wipe", "--yes"], Some(&copy)).status.success());
     assert_eq!(up.processes().len(), 3, "the original's members keep running");
 }

@@ -45,7 +45,7 @@ fn forms_a_cluster_and_lets_a_member_join(minor: Minor) {
     for guard in &mut guards {
         guard.start();
         let state = guard.wait_phase(Phase::Waiting);
-        assert!(!state.started && !state.present && state.since.is_none(), "{state:?}");
+        assert!(!state.started && !state.has_data() && state.since.is_none(), "{state:?}");
     }
     for guard in &guards[..2] {
         assert_eq!(guard.request_start(&initial).0, 200);
@@ -56,7 +56,7 @@ fn forms_a_cluster_and_lets_a_member_join(minor: Minor) {
     assert_eq!(guards[2].request_start(&initial).0, 200);
     guards[2].wait_ready();
     let state = guards[2].wait_phase(Phase::Running);
-    assert!(state.started && state.present && state.since.is_some() && state.why.is_none(), "{state:?}");
+    assert!(state.started && state.has_data() && state.since.is_some() && state.why.is_none(), "{state:?}");
 
     // A joining member waits until it is in the member list and its initial cluster matches that list.
     let mut joiner = Guard::prepare(&binary, "d", dir.path());
@@ -82,7 +82,7 @@ fn forms_a_cluster_and_lets_a_member_join(minor: Minor) {
     wait_for_reason(&guards[3], "the member list differs from the initial cluster configuration");
     assert_eq!(guards[3].request_start(&joining).0, 200);
     guards[3].wait_phase(Phase::Running);
-    wait_until("the new member to have data", || guards[3].state().is_some_and(|state| state.present));
+    wait_until("the new member to have data", || guards[3].state().is_some_and(|state| state.has_data()));
 }
 
 /// A member that joins a busy cluster may receive a snapshot that already contains its client URL. etcd waits
@@ -142,10 +142,10 @@ fn etcd_restarts_only_with_its_own_data() {
     fs::rename(guards[0].data(), &aside).unwrap();
     guards[0].start();
     let state = guards[0].wait_phase(Phase::Refused);
-    let reason = state.why.unwrap();
+    let reason = state.why.as_ref().unwrap();
     let lost = "the data directory is empty, but the member has started before";
     assert!(reason.starts_with(&format!("{lost}, according to the marker on its volume")), "{reason}");
-    assert!(state.started && !state.present);
+    assert!(state.started && !state.has_data());
     let (code, body) = guards[0].request_start(&initial);
     assert!(code == 409 && body.contains(lost), "{code} {body}");
     fs::rename(&aside, guards[0].data()).unwrap();
@@ -165,7 +165,7 @@ fn etcd_restarts_only_with_its_own_data() {
     assert!(guards[0].volume.join("quorate.json").is_file(), "the volume is marked again");
 
     // The data directory disappears while etcd is running.
-    let present = || guards[1].state().is_some_and(|state| state.present);
+    let present = || guards[1].state().is_some_and(|state| state.has_data());
     assert!(present());
     fs::rename(guards[1].data(), dir.path().join("gone")).unwrap();
     wait_until("the loss to be reported", || !present());

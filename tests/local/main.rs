@@ -7,6 +7,7 @@
     clippy::indexing_slicing,
     reason = "tests report failure by panicking"
 )]
+#![allow(unreachable_pub, reason = "a binary exports nothing")]
 #![cfg_attr(not(feature = "long"), allow(dead_code, reason = "the long tests use more of the helpers"))]
 
 mod adoption;

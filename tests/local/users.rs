@@ -53,7 +53,7 @@ fn a_user_has_its_permissions_until_it_is_deleted(minor: Minor) {
     let mut up = Up::prepare(&binary(minor), 3);
     let others = user("audit", "{prefix: '', may: Read}");
     let both = user("billing", ACCESS) + &others;
-    up.apply("", &both);
+    up.apply("auth: {mode: Disabled}", &both);
     up.run();
     wait(&up, 1, "Disabled");
     let load = Load::start(&up.dir(), 50);
@@ -142,6 +142,56 @@ pub fn without_tls_users_have_passwords_and_the_cluster_is_still_managed(minor: 
     for dir in [billing, up.dir().join("login")] {
         assert!(!up.log().contains(&fs::read_to_string(dir.join("password")).unwrap()));
     }
+}
+
+#[test]
+fn a_user_gets_no_credentials_that_exceed_its_access() {
+    let mut up = Up::prepare(&binary(Minor::V3_6), 3);
+    let [billing, audit] = ["billing", "audit"].map(|name| up.dir().join("users").join(name));
+    up.apply("", &user("billing", ACCESS));
+    up.run();
+    wait(&up, 1, "NotEnforced");
+    assert!(!billing.exists());
+
+    up.apply("auth: {mode: Disabled}", &user("billing", ACCESS));
+    wait(&up, 2, "Disabled");
+    up.wait("the credentials", LIMIT, |_| billing.join("tls.crt").exists());
+
+    // A user keeps the credentials that it has.
+    up.apply("", &(user("billing", ACCESS) + &user("audit", ACCESS)));
+    wait(&up, 3, "NotEnforced");
+    assert!(etcdctl(&up, &billing, "put /billing/a 1").output().unwrap().status.success());
+    assert!(!audit.exists());
+}
+
+#[test]
+fn a_recreated_user_has_a_new_password_that_a_restore_keeps() {
+    let mut up = Up::prepare(&binary(Minor::V3_6), 3);
+    let billing = up.dir().join("users/billing");
+    let spec = "auth: {mode: Enabled}, tls: {client: {mode: Disabled}}";
+    let password = || fs::read_to_string(billing.join("password")).ok();
+    let works = |up: &Up| etcdctl(up, &billing, "put /billing/a 1").output().unwrap().status.success();
+    up.apply(spec, &user("billing", ACCESS));
+    up.run();
+    wait(&up, 1, "Enabled");
+    up.wait("the first password", LIMIT, |_| password().is_some());
+    let leaked = password();
+    let store = up.dir().join("store").display().to_string();
+    up.succeed(&["backup", "--to", &store]);
+
+    up.apply(spec, "");
+    wait(&up, 2, "Enabled");
+    up.apply(spec, &user("billing", ACCESS));
+    wait(&up, 3, "Enabled");
+    up.wait("the second password", LIMIT, |_| password().is_some());
+    let current = password();
+    assert_ne!(current, leaked);
+    assert!(works(&up));
+
+    up.succeed(&["restore", "--from", &store, "--yes"]);
+    up.wait("the restored cluster", LIMIT, |status| status.is("Ready") && status.is("AuthReady"));
+    assert_eq!(password(), current);
+    assert!(works(&up));
 }
 
 #[test]

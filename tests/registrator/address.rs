@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use quorate_registrator::{
-    compat::services,
     container::{Binding, Container, Network, Owner, Port, State},
     rules::{Host, Rules},
+    service::services,
 };
 
 use crate::cases::settings;
@@ -33,7 +33,7 @@ fn registered(container: &Container, arguments: &[&str]) -> String {
 fn registered_with(container: &Container, owner: Owner<'_>, arguments: &[&str]) -> String {
     let arguments = [arguments, &["etcd://h/p"]].concat();
     let host = Host { name: "host1".into(), ip4: Some("10.9.17.201".into()), ip6: None };
-    let found = services(container, owner, &settings(&arguments).rules, &host);
+    let found = services(container, owner, &settings(&arguments).rules, &host).unwrap();
     match (found.services.as_slice(), found.ignored.as_slice()) {
         ([one], []) => format!("{} {}", one.ip, one.port),
         ([], [reason]) => reason.what.clone(),
@@ -61,7 +61,6 @@ fn a_binding_that_clients_can_reach_is_preferred() {
         (&[("0.0.0.0", "1"), ("192.168.1.5", "2")], &["-ip=192.168.1.5"], "192.168.1.5 1"),
         // Behind NAT, no binding has the -ip address.
         (&[("::", "1"), ("10.0.0.5", "2"), ("10.0.0.6", "3")], &["-ip=192.168.1.5"], "192.168.1.5 2"),
-        (&[("127.0.0.1", "1")], &[], "127.0.0.1 1"),
         (&[("127.0.0.1", ""), ("", "2")], &[], "10.9.17.201 2"),
     ] {
         assert_eq!(registered(&container(bindings), arguments), location, "{bindings:?} {arguments:?}");
@@ -76,6 +75,7 @@ fn a_binding_is_never_registered_at_an_address_that_it_does_not_serve() {
         (&[("2001:db8::5", "1")], "-ip=192.168.1.5", "port 80: published on IPv6"),
         (&[("0.0.0.0", "1")], "-ip=2001:db8::5", "port 80: published on IPv4, but -ip selects IPv6"),
         (&[("10.0.0.5", "1")], "-ip-family=ipv6", "port 80: published on IPv4, but -ip-family selects"),
+        (&[("127.0.0.1", "1")], "-ip=", "port 80: published only on 127.0.0.1"),
         (&[("", "1")], "-ip-family=ipv6", "port 80: cannot determine the host's"),
         (&[("10.0.0.5", "1")], "-ip=10.9.17.201", "port 80: published on 10.0.0.5"),
         (&[("10.0.0.5", "1"), ("0.0.0.0", "2")], "-ip=10.9.17.201", "10.9.17.201 2"),
@@ -90,7 +90,7 @@ fn a_binding_is_never_registered_at_an_address_that_it_does_not_serve() {
         assert!(found.starts_with(start), "{bindings:?} {flag}: {found}");
     }
     let host = Host { name: "host1".into(), ip4: None, ip6: Some("2001:db8::5".into()) };
-    let found = services(&container(&[("0.0.0.0", "1")]), Owner::None, &Rules::default(), &host);
+    let found = services(&container(&[("0.0.0.0", "1")]), Owner::None, &Rules::default(), &host).unwrap();
     assert!(found.services.is_empty() && found.ignored[0].what.contains("IPv4 address"), "{found:?}");
 }
 
@@ -138,7 +138,7 @@ fn a_routed_or_unreachable_port_does_not_rename_the_other_service() {
         container
             .ports
             .insert(Port::parse("443"), vec![Binding { ip: "::".into(), port: host_port.into() }]);
-        let found = services(&container, Owner::None, &rules, &host).services;
+        let found = services(&container, Owner::None, &rules, &host).unwrap().services;
         assert_eq!(found.iter().map(|service| &service.name).collect::<Vec<_>>(), names);
     }
 }

@@ -22,7 +22,7 @@ fn parse(arguments: &[&str], environment: &[(&str, &str)]) -> Result<Invocation,
 
 fn settings(arguments: &[&str], environment: &[(&str, &str)]) -> Settings {
     match parse(arguments, environment) {
-        Ok(Invocation::Run(settings, _)) => *settings,
+        Ok(Invocation::Run(settings)) => *settings,
         other => panic!("{arguments:?}: {other:?}"),
     }
 }

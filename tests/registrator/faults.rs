@@ -297,7 +297,7 @@ async fn an_expired_token_is_renewed_and_prefix_permissions_are_enough() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hung_etcd_blocks_neither_later_syncs_nor_shutdown() {
-    let mut stage = Fixture::new().await.serving(&["web"], &[]).await;
+    let mut stage = Fixture::new().await.serving(&["web"], &["-deregister-on-exit"]).await;
     stage.etcd.members[0].freeze();
     stage.engine.run(&Run::new("late", 8081));
     tokio::time::sleep(Duration::from_secs(3)).await;
@@ -401,11 +401,12 @@ async fn tls_to_etcd_requires_trusted_certificates() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn container_environment_is_not_logged_at_any_level() {
+async fn variables_and_attributes_are_not_logged_at_any_level() {
     let mut stage = Fixture::new().await;
-    stage.engine.put(&Run::new("web", 8080).env("SERVICE_TOKEN=hidden-word"));
+    let web = Run::new("web", 8080).env("SERVICE_TOKEN=hidden-word");
+    stage.engine.put(&web.label("SERVICE_NOTE", "hidden-word"));
     let filter = ("RUST_LOG", "trace,bollard=trace");
-    stage.registrator = Some(stage.spawn(&[], &[filter]));
+    stage.registrator = Some(stage.spawn(&["-format=json"], &[filter]));
     stage.expect(&["web"]).await;
     // A response that cannot be parsed is not quoted either.
     stage.engine.put(&Run::new("odd", 8081));

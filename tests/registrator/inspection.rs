@@ -97,8 +97,8 @@ async fn a_shared_network_is_resolved_through_its_owner_at_startup() {
     let mut stage = Fixture::new().await;
     // The owner is inspected last.
     let owner = Run { id: "f".repeat(64), ..Run::new("owner", 8080) };
-    stage.engine.put(&Run { id: "0".repeat(64), ..guest("guest", &owner.id) });
     stage.engine.put(&owner);
+    stage.engine.put(&Run { id: "0".repeat(64), ..guest("guest", &owner.id) });
     for number in 0..30 {
         stage.engine.put(&Run::new(&format!("c{number}"), 8000));
     }
@@ -107,6 +107,23 @@ async fn a_shared_network_is_resolved_through_its_owner_at_startup() {
     assert_eq!(stage.registry.value(&key("guest")).await.as_deref(), Some("10.9.17.201:8080"));
     let log = stage.registrator().log();
     assert!(!log.contains("whose network it shares") && !log.contains("cannot be inspected"), "{log}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_container_has_no_key_after_the_owner_of_its_network_restarted() {
+    let mut stage = Fixture::new().await.serving(&["vpn"], &[]).await;
+    stage.engine.run(&guest("web", &id_of("vpn")));
+    stage.expect(&["vpn", "web"]).await;
+
+    stage.engine.run(&Run::new("vpn", 8080));
+    stage.expect(&["vpn"]).await;
+    stage
+        .registrator()
+        .wait_for_log("lost its network when vpn restarted; restart web too", 1)
+        .await;
+
+    stage.engine.run(&guest("web", &id_of("vpn")));
+    stage.expect(&["vpn", "web"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -172,10 +189,7 @@ async fn events_remove_the_keys_when_docker_no_longer_responds() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stop_signal_removes_the_keys_while_a_sync_hangs() {
-    let stage = Fixture::new()
-        .await
-        .serving(&["web"], &["-deregister-on-stop", "-lease-ttl=3600"])
-        .await;
+    let stage = Fixture::new().await.serving(&["web"], &["-lease-ttl=3600"]).await;
     let watcher = stage.registry.watch(PREFIX).await;
     let inspected = stage.engine.requests()["inspect"];
     // One sync finds all these containers, and their inspections take minutes to time out.
@@ -198,10 +212,7 @@ async fn a_stop_signal_removes_the_keys_while_a_sync_hangs() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stop_signal_does_not_overtake_the_start_of_a_replacement() {
-    let stage = Fixture::new()
-        .await
-        .serving(&["old"], &["-deregister-on-stop", "-lease-ttl=3600"])
-        .await;
+    let stage = Fixture::new().await.serving(&["old"], &["-lease-ttl=3600"]).await;
     eventually("the events are subscribed", async || stage.engine.streams() > 0).await;
     let (first, registrator) = (stage.registry.revision().await, stage.registrator.as_ref().unwrap());
     // The first event starts a sync, so that the other two are handled together.

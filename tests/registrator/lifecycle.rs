@@ -133,7 +133,6 @@ async fn running_containers_are_registered_at_startup_with_every_etcd_version() 
         assert_eq!(stage.registry.value(&key("a")).await.as_deref(), Some("10.9.17.201:8081"));
         let status = stage.registrator().terminate();
         assert!(status.success(), "{status}");
-        assert_eq!(stage.keys().await, Vec::<String>::new());
         assert_eq!(stage.engine.forbidden(), Vec::<String>::new());
         assert!(!stage.registrator().log().contains("hidden-word"));
     }
@@ -278,7 +277,7 @@ async fn keys_follow_pause_health_name_and_network_changes() {
     for run in [&Run::new("web", 8080), &checked, &internal] {
         stage.engine.put(run);
     }
-    stage.start(&["-health", "-pause=remove", "-internal"]).await;
+    stage.start(&["-pause=remove", "-internal"]).await;
     stage.expect(&["wired", "web"]).await;
     stage
         .registrator()
@@ -304,6 +303,7 @@ async fn keys_follow_pause_health_name_and_network_changes() {
         .engine
         .emit("health_status", &id_of("checked"), &[("health_status", "unhealthy")]);
     stage.expect(&["wired", "web"]).await;
+    stage.registrator().wait_for_log("container is not healthy", 1).await;
     stage.engine.emit("kill", &id_of("web"), &[("signal", "1")]);
     let watcher = stage.registry.watch(PREFIX).await;
     stage.engine.change(&id_of("web"), |member| member["Name"] = json!("/web2"));
@@ -325,13 +325,13 @@ async fn keys_follow_pause_health_name_and_network_changes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pause_and_health_are_ignored_by_default() {
+async fn pause_and_health_are_ignored_without_health() {
     let mut stage = Fixture::new().await;
     let mut checked = Run::new("checked", 8081);
     checked.health = Some("unhealthy".into());
     stage.engine.put(&checked);
     stage.engine.put(&Run::new("web", 8080));
-    stage.start(&[]).await;
+    stage.start(&["-health=false"]).await;
     stage.expect(&["checked", "web"]).await;
     let watcher = stage.registry.watch(PREFIX).await;
     stage
@@ -347,14 +347,14 @@ async fn pause_and_health_are_ignored_by_default() {
 
 // life cycle: docker-stop-grace
 #[tokio::test(flavor = "multi_thread")]
-async fn deregister_on_stop_removes_the_key_at_the_stop_signal() {
+async fn the_stop_signal_removes_the_key() {
     let mut stage = Fixture::new().await;
     stage.engine.put(&Run::new("web", 8080));
     stage.engine.put(&Run::new("other", 8081));
     stage
         .engine
         .change(&id_of("other"), |member| member["Config"]["StopTimeout"] = json!(1));
-    stage.start(&["-deregister-on-stop"]).await;
+    stage.start(&[]).await;
     stage.expect(&["other", "web"]).await;
     stage.engine.emit("kill", &id_of("web"), &[("signal", "1")]);
     stage.engine.emit("kill", &id_of("web"), &[("signal", "15")]);
@@ -412,18 +412,18 @@ async fn the_registrator_reconnects_after_an_engine_restart() {
 
 // life cycle: sigterm
 #[tokio::test(flavor = "multi_thread")]
-async fn sigterm_removes_the_keys_unless_deregister_on_exit_is_false() {
-    let mut stage = Fixture::new().await.serving(&["web"], &["-deregister-on-exit=false"]).await;
+async fn sigterm_keeps_the_keys_unless_deregister_on_exit_is_set() {
+    let mut stage = Fixture::new().await.serving(&["web"], &[]).await;
     let status = stage.registrator().terminate();
     assert!(status.success());
     stage.expect(&["web"]).await;
-    stage.start(&[]).await;
+    stage.start(&["-deregister-on-exit"]).await;
     stage.registrator().wait_for_log("found existing keys", 1).await;
     let status = stage.registrator().terminate();
     assert!(status.success());
     assert_eq!(stage.keys().await, Vec::<String>::new());
     // Keys without a lease are removed too.
-    stage.start(&["-ttl", "0"]).await;
+    stage.start(&["-ttl", "0", "-deregister-on-exit"]).await;
     stage.expect(&["web"]).await;
     assert_eq!(stage.registry.lease_of(&key("web")).await, 0);
     stage.registrator().terminate();
@@ -468,7 +468,7 @@ async fn two_hosts_never_touch_each_others_keys() {
     other.put(&same(9090));
     other.put(&Run::new("thief", 6666).label("SERVICE_ID", "host1:victim:80"));
     stage.engine.put(&Run::new("victim", 8081));
-    stage.start(&["-ttl=6", "-ttl-refresh=1"]).await;
+    stage.start(&["-ttl=6", "-ttl-refresh=1", "-deregister-on-exit"]).await;
     let shared = "/registrator/web/web-1";
     eventually("the first host has the key", async || stage.registry.value(shared).await.is_some()).await;
     let uri = stage.uri.clone();

@@ -1,9 +1,9 @@
 //! `SERVICE_*` variables and labels, for cases that `cases.json` does not cover.
 
 use quorate_registrator::{
-    compat::services,
     container::{Binding, Owner, Port},
     rules::{Host, Rules},
+    service::services,
 };
 
 use crate::address::container;
@@ -18,7 +18,7 @@ fn names(env: &[(&str, &str)]) -> [Option<String>; 2] {
         .into();
     container.env = env.iter().map(|(key, value)| format!("{key}={value}")).collect();
     let host = Host { name: "host1".into(), ip4: Some("10.9.17.201".into()), ip6: None };
-    let found = services(&container, Owner::None, &Rules::default(), &host).services;
+    let found = services(&container, Owner::None, &Rules::default(), &host).unwrap().services;
     let name = |protocol: &str| {
         found
             .iter()

@@ -138,7 +138,7 @@ async fn the_sidecars_of_one_host_can_share_a_prefix() {
         stage
             .engine
             .run(&Run::new(name, 8080).label("com.docker.compose.project", name));
-        stage.spawn(&["-compose-project", name], &[])
+        stage.spawn(&["-compose-project", name, "-deregister-on-exit"], &[])
     });
     stage.expect(&["blog", "shop"]).await;
     assert!(shop.terminate().success());

@@ -267,16 +267,48 @@ async fn a_binding_on_all_ipv4_addresses_includes_ipv6_only_with_podman() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_loopback_address_is_registered_with_a_warning_unless_it_was_requested() {
+async fn a_loopback_address_is_registered_if_etcd_is_on_loopback_or_ip_names_it() {
     let docker = Docker::new();
     let ports = json!({"80/tcp": [{"HostIp": "127.0.0.1", "HostPort": "8080"}]});
     docker.put(&Run::new("web", 8080), "default", json!({"Ports": ports, "Networks": {}}));
     // With -useIpFromLabel, the registrator starts even if this machine has no address.
-    for (flag, warns) in [("-useIpFromLabel=ip", true), ("-ip=127.0.0.1", false)] {
-        let preview = docker.preview(&[flag]);
-        preview.has(&["web/host1:web:80 = 127.0.0.1:8080"]);
-        assert_eq!(preview.log.contains("only clients on this host"), warns, "{}", preview.log);
+    for flag in ["-useIpFromLabel=ip", "-ip=127.0.0.1"] {
+        docker.preview(&[flag]).has(&["web/host1:web:80 = 127.0.0.1:8080"]);
     }
+
+    docker
+        .preview_in(&["ETCD_ENDPOINTS=127.0.0.1:1,etcd.example.com"], &["-useIpFromLabel=ip"])
+        .has(&[])
+        .logs("published only on 127.0.0.1, which other hosts cannot reach");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_one_off_container_is_registered_only_with_the_ports_that_it_publishes() {
+    let docker = Docker::new();
+    let one_off = Run::new("web-run", 8080).label("com.docker.compose.oneoff", "True");
+    let settings = |ports| json!({"Ports": ports, "Networks": {"bridge": endpoint("b", "172.17.0.2", "")}});
+
+    docker.put(&one_off, "default", settings(json!({"80/tcp": null})));
+    docker
+        .preview(&["-internal"])
+        .has(&[])
+        .logs("not published by `docker compose run`");
+
+    docker.put(&one_off, "default", settings(json!({"80/tcp": [{"HostIp": "0.0.0.0", "HostPort": "8080"}]})));
+    docker.preview(&["-internal"]).has(&["web/host1:web-run:80 = 172.17.0.2:80"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_labels_set_free_form_attributes() {
+    let docker = Docker::new();
+    let web = Run::new("web", 8080)
+        .env("SERVICE_KEY=hidden-word")
+        .env("SERVICE_80_TOKEN=hidden-word");
+    docker.engine.put(&web.env("SERVICE_WEIGHT=5").label("SERVICE_REGION", "eu"));
+
+    docker
+        .preview(&["-ip=10.9.17.201", "-format=json"])
+        .logs(r#""attributes":{"region":"eu","weight":"5"}"#);
 }
 
 /// gliderlabs/registrator#317.

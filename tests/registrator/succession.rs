@@ -61,7 +61,7 @@ async fn without_a_lease_a_successor_removes_stale_keys_of_any_name() {
     for (number, name) in (2..).zip(["gone", "moves", "stays", "taken"]) {
         stage.engine.put(&run(name, &format!("172.17.0.{number}")));
     }
-    let arguments = ["-ttl=0", "-internal", "-cleanup", "-output=skydns=/skydns"];
+    let arguments = ["-ttl=0", "-internal", "-cleanup", "-output=skydns=/skydns", "-deregister-on-exit"];
     stage.start(&arguments).await;
     eventually("all keys", async || stage.registry.keys("/").await.len() == 8).await;
     stage.registrator().kill();

@@ -36,11 +36,12 @@ pub struct Running {
 impl Running {
     pub async fn start(etcd: &Cluster, arguments: &[&str], refresh: Duration) -> Self {
         let uri = etcd.members[0].client_url.replace("http://", "etcd://") + "/registrator";
-        let mut settings = settings(&[arguments, &[&*uri]].concat());
+        let mut settings = settings(&[&["-deregister-on-exit"], arguments, &[&*uri]].concat());
         settings.refresh = refresh;
         let metrics = Metrics::default();
         let mut writer = Writer::new(&settings, "host1", metrics.clone());
-        writer.begin("host1 10.9.17.201 Docker".into()).await.unwrap();
+        writer.set_place("host1 10.9.17.201 Docker".into());
+        writer.prepare().await.unwrap();
         let (desired, receiver) = watch::channel(None);
         let (leave, left) = oneshot::channel();
         let task = tokio::spawn(writer.run(receiver, left));

@@ -10,7 +10,6 @@ use quorate_test::{source, tree};
 
 /// The layers of `quorate-kubernetes`, from the top down. A module may use those of any lower layer.
 const KUBERNETES: &[&[&str]] = &[
-    &["compat"],
     &["admin"],
     &["controllers"],
     &["events", "leader_election", "platform"],
@@ -23,7 +22,6 @@ const KUBERNETES: &[&[&str]] = &[
 
 /// The layers of `quorate-hosts`. Local mode and the hosts share a layer, so neither may use the other.
 const HOSTS: &[&[&str]] = &[
-    &["compat"],
     &["restorer"],
     &["hosts", "local"],
     &["backups"],

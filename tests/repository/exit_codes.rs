@@ -1,7 +1,6 @@
 //! Every command that changes a cluster or a backup store has a row in the table of exit codes.
 
-use clap::{Command, CommandFactory};
-use quorate::cli::Cli;
+use clap::Command;
 use quorate_test::scenario::exit_codes::ROWS;
 
 /// The commands that change neither, or that run until they are stopped.
@@ -21,7 +20,7 @@ fn names(parent: &Command) -> Vec<String> {
 
 #[test]
 fn every_changing_command_has_a_row() {
-    let all = names(&Cli::command());
+    let all = names(&quorate::command());
     let command_of = |line: &str| {
         all.iter()
             .filter(|name| format!("{line} ").starts_with(&format!("{name} ")))

@@ -7,6 +7,7 @@
     clippy::indexing_slicing,
     reason = "tests report failure by panicking"
 )]
+#![allow(unreachable_pub, reason = "a binary exports nothing")]
 
 mod checkout;
 mod directions;

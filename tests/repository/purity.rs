@@ -92,8 +92,8 @@ fn clippy_rejects_hidden_errors_where_members_are_observed() {
         "crates/quorate-hosts/src/supervisor/mod.rs",
         "crates/quorate-hosts/src/restorer/local.rs",
         "crates/quorate-member/src/data.rs",
-        "src/commands/cluster_dir.rs",
-        "src/commands/down.rs",
+        "src/cli/cluster_dir.rs",
+        "src/cli/down.rs",
     ] {
         assert!(tree::read(module).contains(CAREFUL), "{module}");
     }

@@ -19,4 +19,7 @@ metadata:
 spec:
   {{- set $user.spec "cluster" (include "etcd-cluster.name" $) | toYaml | nindent 2 }}
 {{- end }}
+{{- if and $keys (not (.Values.spec.auth).mode) }}
+{{- fail "`users` requires spec.auth.mode; set it to Enabled, or to Disabled if every client may access all keys" }}
+{{- end }}
 {{- end }}

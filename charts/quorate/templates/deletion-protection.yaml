@@ -55,9 +55,8 @@ matchConstraints:
 validations:
 - expression: oldObject.metadata.labels["quorate.dev/protected-with"] != params.metadata.name
   reason: Forbidden
-  messageExpression: >-
-    "the EtcdCluster " + params.metadata.name + " is protected; first remove its label quorate.dev/protected, or to delete only
-    this object, remove the object's label quorate.dev/protected-with"
+  messageExpression: '"the EtcdCluster " + params.metadata.name + " is protected; first remove its label quorate.dev/protected, or to delete only
+    this object, remove the object''s label quorate.dev/protected-with"'
 {{- end }}
 
 {{- /* A namespace that is being deleted would keep its protected EtcdCluster, but lose the Pods, PVCs and Secrets. */ -}}
@@ -71,8 +70,7 @@ matchConstraints:
 validations:
 - expression: "false"
   reason: Forbidden
-  messageExpression: >-
-    "the EtcdCluster " + params.metadata.name + " is protected; to delete the namespace, first remove its label quorate.dev/protected"
+  messageExpression: '"the EtcdCluster " + params.metadata.name + " is protected; to delete the namespace, first remove its label quorate.dev/protected"'
 {{- end }}
 
 {{- /* Kubernetes deletes the objects of a deleted CRD without admission control. */ -}}
@@ -87,11 +85,20 @@ matchConstraints:
 validations:
 - expression: "false"
   reason: Forbidden
-  message: deleting this CRD would delete all of its objects; first set deletionProtection=false in Quorate's chart
+  message: deleting this CRD would delete all of its objects; first uninstall Quorate's operator, or set deletionProtection=false in its chart
 {{- end }}
 
-{{- if .Values.deletionProtection }}
-{{- range list "clusters" "dependents" "namespaces" "crds" }}
+{{- $resources := list "clusters" "dependents" "namespaces" "crds" }}
+{{- $enabled := .Values.deletionProtection }}
+{{- if kindIs "invalid" $enabled }}
+{{- /* Whoever installs a release without other cluster-wide objects may not be allowed to create policies. */}}
+{{- $enabled = or .Values.crds.install (and .Values.rbac.create (or .Values.rbac.clusterReads (not .Values.watchNamespaces))) }}
+{{- if not .Values.crds.keep }}
+{{- $resources = without $resources "crds" }}
+{{- end }}
+{{- end }}
+{{- if $enabled }}
+{{- range $resources }}
 {{- include "quorate.denyDeletion" (dict "root" $ "resource" .) }}
 {{- end }}
 {{- end }}

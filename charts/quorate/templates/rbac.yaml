@@ -40,7 +40,7 @@ Only the permissions that the operator uses. tests/kubernetes/permissions compar
   resources: [persistentvolumeclaims]
   verbs: [get, list, watch, create, patch, delete]
 # OwnerReferencesPermissionEnforcement requires `delete` on the next four resources for adopting an object that has no owner,
-# as after a restore by Velero or `kubectl delete --cascade=orphan`. The operator deletes only the Secret of a replaced CA.
+# as after a restore by Velero or `kubectl delete --cascade=orphan`. The operator deletes only the Secrets of CAs that are no longer used.
 - apiGroups: [""]
   resources: [services]
   verbs: [get, list, watch, create, patch, delete]

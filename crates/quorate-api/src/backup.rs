@@ -6,7 +6,7 @@ use quorate_plan::status::Condition;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{backup_rules, rules, scalars, template::Template};
+use super::{ExtraBackupsSpec, backup_rules, rules, scalars, template::Template};
 
 /// Specifies the cluster to back up and the backup store. The cluster and store fields are immutable.
 #[derive(CustomResource, KubeSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,6 +80,14 @@ pub struct BackupPolicy {
     #[serde(default, deserialize_with = "scalars::flag", skip_serializing_if = "std::ops::Not::not")]
     #[schemars(extend("nullable" = true))]
     pub continuous: bool,
+    /// Backups that are taken between the scheduled ones when the change log gets long, which bounds the time
+    /// that a restore spends on replaying it. Applies only if continuous is true.
+    #[serde(
+        default,
+        deserialize_with = "scalars::null_is_default",
+        skip_serializing_if = "ExtraBackupsSpec::is_unset"
+    )]
+    pub extra_backups: ExtraBackupsSpec,
     /// Retention period in hours, days or weeks, such as 36h, 14d or 2w. The newest verified backup is always
     /// kept. If unset, backups are kept indefinitely.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -266,16 +274,10 @@ pub struct BackupSource {
     /// Private keys for an encrypted backup or change log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub identity: Option<BackupIdentity>,
-}
-
-/// A request to replace the data of an existing cluster.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct DataRequest {
-    /// When the request was made. Distinguishes repeated requests for the same data.
-    pub asked: String,
-    /// The source of the new data.
-    pub from: BackupSource,
+    /// Marks the restore as a drill, so that a later restore ignores the backups of this cluster. Otherwise, a
+    /// cluster that backs up to the store and name that it was restored from supersedes the history there.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub drill: bool,
 }
 
 /// The observed state of the backup.

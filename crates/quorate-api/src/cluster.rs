@@ -18,7 +18,7 @@ use super::{
 };
 
 /// The desired state of the cluster.
-#[derive(CustomResource, KubeSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(CustomResource, KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[kube(
     group = "quorate.dev",
     version = "v1alpha1",
@@ -166,6 +166,15 @@ pub struct EtcdClusterSpec {
     #[x_kube(validation = rules::one_of(&rules::DELETION_POLICIES))]
     pub deletion_policy: Option<String>,
 
+    /// What happens to a member when its node is drained. With Evict (the default), Kubernetes evicts the
+    /// Pod, and a member on a local volume waits for its node. With Replace, the PodDisruptionBudget holds
+    /// the eviction, and Quorate replaces the member with a new member on another node. A cordon alone starts
+    /// that replacement too. Kubernetes only.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = rules::WORD_LENGTH))]
+    #[x_kube(validation = rules::one_of(&rules::DRAIN_POLICIES))]
+    pub drain_policy: Option<String>,
+
     /// etcd configuration. An unset option keeps etcd's default, except that a new cluster gets periodic
     /// auto-compaction with a retention of 1h and the initial corruption check is enabled. Changing an option
     /// starts a rolling update.
@@ -248,34 +257,27 @@ pub struct Services {
     pub client: Option<serde_json::Value>,
 }
 
-/// Returns whether etcd's initial corruption check has to run even after a clean stop.
-pub fn requires_initial_check(spec: &EtcdClusterSpec) -> bool {
-    spec.etcd
-        .as_ref()
-        .is_some_and(|etcd| etcd.0.initial_corruption_check == Some(true))
-}
-
 impl EtcdClusterSpec {
     /// Returns a spec with the given size and all other fields unset.
     pub fn new(size: i64) -> Self {
-        Self {
-            size,
-            version: None,
-            storage: None,
-            image: None,
-            image_pull_policy: None,
-            pod_template: None,
-            services: None,
-            deletion_policy: None,
-            etcd: None,
-            tls: None,
-            auth: None,
-            maintenance: None,
-            backup: None,
-            bootstrap: None,
-            paused: false,
-            asleep: false,
-        }
+        Self { size, ..Self::default() }
+    }
+
+    /// Returns whether etcd's initial corruption check has to run even after a clean stop.
+    pub fn requires_initial_check(&self) -> bool {
+        self.etcd
+            .as_ref()
+            .is_some_and(|etcd| etcd.0.initial_corruption_check == Some(true))
+    }
+
+    /// Returns whether a member is replaced when its node is drained.
+    pub fn replaces_on_drain(&self) -> bool {
+        self.drain_policy.as_deref() == Some("Replace")
+    }
+
+    /// Returns `spec.bootstrap.from`, if set.
+    pub fn source(&self) -> Option<&BackupSource> {
+        self.bootstrap.as_ref()?.from.as_ref()
     }
 
     /// Returns `spec.bootstrap.join`, if set.
@@ -285,10 +287,9 @@ impl EtcdClusterSpec {
 
     /// Returns whether `spec.backup` writes to the store that `spec.bootstrap.from` restores.
     pub fn backs_up_to_source(&self) -> bool {
-        let source = self.bootstrap.as_ref().and_then(|bootstrap| bootstrap.from.as_ref());
         self.backup
             .as_ref()
-            .zip(source)
+            .zip(self.source())
             .is_some_and(|(policy, source)| policy.store.overlaps(&source.store))
     }
 

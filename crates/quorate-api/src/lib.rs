@@ -14,16 +14,18 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
-pub mod added;
+#![expect(unreachable_pub, reason = "`KubeSchema` copies each struct, with its `pub`, into a function")]
+
 mod backup;
 mod backup_rules;
-pub mod cluster;
-mod compat;
+mod certificates;
+mod cluster;
 pub mod crds;
+mod extra_backups;
 mod join;
 mod maintenance;
 pub mod manifest;
-pub mod member;
+mod member;
 mod option_rules;
 mod options;
 mod pinned_defaults;
@@ -37,21 +39,20 @@ mod user_rules;
 pub mod validate;
 
 pub use backup::{
-    BackupEncryption, BackupIdentity, BackupPolicy, BackupSource, BackupStore, DataRequest, EtcdBackup,
-    EtcdBackupSpec, EtcdBackupStatus,
+    BackupIdentity, BackupPolicy, BackupSource, BackupStore, EtcdBackup, EtcdBackupSpec, EtcdBackupStatus,
 };
+pub use certificates::{CaBundle, CertificateOptions};
 pub use cluster::{Bootstrap, EtcdCluster, EtcdClusterSpec, Services};
+pub use extra_backups::ExtraBackupsSpec;
 pub use join::{JoinSecret, JoinSpec, is_client_url};
-pub use maintenance::MaintenanceSpec;
-pub use member::{EtcdMember, EtcdMemberSpec, EtcdMemberStatus};
+pub(crate) use maintenance::MaintenanceSpec;
+pub use member::{EtcdMember, EtcdMemberSpec};
 pub use options::EtcdSpec;
 pub use pinned_defaults::{PinnedDefaults, defaults_among, known_good_defaults};
 pub use quantity::{Amount, Quantity};
-pub use storage::{
-    ClaimMetadata, ClaimRequests, ClaimResources, ClaimSpec, ClaimTemplate, DEFAULT_MODE,
-    DEFAULT_VOLUME_SIZE, EmptyDir, Storage,
-};
-pub use tls::{ClientTls, ExternalCertificates, IssuerRef, PeerTls, Tls};
+pub use storage::{ClaimMetadata, ClaimResources, ClaimSpec, DEFAULT_MODE, DEFAULT_VOLUME_SIZE, Storage};
+pub(crate) use tls::ClientTls;
+pub use tls::{ExternalCertificates, IssuerRef, Tls};
 pub use user::{Access, Auth, EtcdUser, EtcdUserSpec, EtcdUserStatus, UserPassword, UserSecret, permissions};
 
 use quorate_plan::options::scalars;

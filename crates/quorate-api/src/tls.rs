@@ -6,7 +6,7 @@ use kube::KubeSchema;
 use quorate_plan::{Side, certificates::Source};
 use serde::{Deserialize, Serialize};
 
-use super::{rules, scalars};
+use super::{CaBundle, CertificateOptions, certificates, rules, scalars};
 
 /// TLS configuration for peer and client connections. If a mode is unset, a new cluster uses Managed and an
 /// existing cluster keeps its current setting.
@@ -30,7 +30,12 @@ pub struct Tls {
 
 /// TLS for connections between members.
 #[derive(KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[x_kube(validation = rules::secret_name_matches_mode(), validation = rules::issuer_ref_matches_mode())]
+#[x_kube(
+    validation = rules::secret_name_matches_mode(),
+    validation = rules::issuer_ref_matches_mode(),
+    validation = certificates::options_need_cert_manager(),
+    validation = certificates::bundle_needs_external_mode()
+)]
 #[serde(rename_all = "camelCase")]
 pub struct PeerTls {
     /// Source of the peer certificates. Managed: the operator issues and renews them. Secret: you provide
@@ -53,6 +58,13 @@ pub struct PeerTls {
     /// otherwise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issuer_ref: Option<IssuerRef>,
+    /// Settings for the Certificates that the operator requests from cert-manager. Requires mode CertManager.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate: Option<CertificateOptions>,
+    /// CAs to trust in addition to ca.crt. Needed for an issuer that does not provide ca.crt. Requires mode Secret
+    /// or CertManager.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ca_bundle: Option<CaBundle>,
 }
 
 /// TLS for connections from clients to members.
@@ -61,7 +73,9 @@ pub struct PeerTls {
     validation = rules::plaintext_needs_tls(),
     validation = rules::secret_name_matches_mode(),
     validation = rules::client_secret_name_matches_mode(),
-    validation = rules::issuer_ref_matches_mode()
+    validation = rules::issuer_ref_matches_mode(),
+    validation = certificates::options_need_cert_manager(),
+    validation = certificates::bundle_needs_external_mode()
 )]
 #[serde(rename_all = "camelCase")]
 pub struct ClientTls {
@@ -92,6 +106,13 @@ pub struct ClientTls {
     /// allowed otherwise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issuer_ref: Option<IssuerRef>,
+    /// Settings for the Certificates that the operator requests from cert-manager. Requires mode CertManager.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate: Option<CertificateOptions>,
+    /// CAs to trust in addition to ca.crt. Needed for an issuer that does not provide ca.crt. Requires mode Secret
+    /// or CertManager.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ca_bundle: Option<CaBundle>,
     /// Serves clients in plaintext in addition to TLS, so that you can move clients to TLS gradually. Not
     /// allowed when mode is Disabled. Defaults to false.
     #[serde(default, deserialize_with = "scalars::flag", skip_serializing_if = "std::ops::Not::not")]
@@ -154,6 +175,8 @@ pub(super) struct SideTls<'a> {
     pub(super) secret_name: Option<&'a str>,
     pub(super) client_secret_name: Option<&'a str>,
     pub(super) issuer: Option<&'a IssuerRef>,
+    pub(super) certificate: Option<&'a CertificateOptions>,
+    pub(super) ca_bundle: Option<&'a CaBundle>,
 }
 
 impl Tls {
@@ -165,12 +188,16 @@ impl Tls {
                 secret_name: peer.secret_name.as_deref(),
                 client_secret_name: None,
                 issuer: peer.issuer_ref.as_ref(),
+                certificate: peer.certificate.as_ref(),
+                ca_bundle: peer.ca_bundle.as_ref(),
             }),
             Side::Client => spec.and_then(|tls| tls.client.as_ref()).map(|client| SideTls {
                 mode: client.mode.as_deref(),
                 secret_name: client.secret_name.as_deref(),
                 client_secret_name: client.client_secret_name.as_deref(),
                 issuer: client.issuer_ref.as_ref(),
+                certificate: client.certificate.as_ref(),
+                ca_bundle: client.ca_bundle.as_ref(),
             }),
         };
         settings.unwrap_or_default()
@@ -201,6 +228,16 @@ impl Tls {
             "CertManager" => Some(ExternalCertificates::Issuer(settings.issuer?.clone())),
             _ => None,
         }
+    }
+
+    /// Returns the settings for the Certificates of a side, if any are set.
+    pub fn certificate_options(spec: Option<&Self>, side: Side) -> Option<&CertificateOptions> {
+        Self::side(spec, side).certificate
+    }
+
+    /// Returns the reference to the additional CAs of a side, if it is set.
+    pub fn ca_bundle(spec: Option<&Self>, side: Side) -> Option<&CaBundle> {
+        Self::side(spec, side).ca_bundle
     }
 
     /// Returns `extraNames`, with IP addresses in the canonical form in which they are read from a

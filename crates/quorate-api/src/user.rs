@@ -19,7 +19,7 @@ pub struct Auth {
     /// Turns etcd authentication on or off. Enabled: a client authenticates with a certificate or a
     /// password, and has the permissions of its user. Disabled: every client has
     /// full access. If unset, a new cluster has authentication off and an existing cluster keeps its current
-    /// setting.
+    /// setting. New users get no credentials while it is unset and authentication is off.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::WORD_LENGTH))]
     #[x_kube(validation = rules::one_of(&user_rules::MODES))]
@@ -29,6 +29,13 @@ pub struct Auth {
     #[serde(default, deserialize_with = "scalars::null_is_default", skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("nullable" = true))]
     pub allowed_namespaces: Vec<String>,
+}
+
+impl Auth {
+    /// Returns whether `mode` enables authentication, or `None` if it is unset.
+    pub fn is_enabled(&self) -> Option<bool> {
+        self.mode.as_deref().map(|mode| mode == "Enabled")
+    }
 }
 
 /// The desired state of the user.

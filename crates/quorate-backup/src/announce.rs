@@ -10,7 +10,7 @@ use quorate_plan::ClusterId;
 use crate::{
     layout::{Owner, owner_directory},
     store::{Store, StoreError},
-    timeline::{Intent, Provenance, StoredTimeline, new_header},
+    timeline::{Intent, Provenance, Timeline, new_header},
 };
 
 /// Writes the header of a restored cluster's timeline, if that cluster succeeds a history in this store.
@@ -27,8 +27,7 @@ pub async fn announce(
         return Ok(());
     }
 
-    let directories = store.timelines_of(owner).await?;
-    if directories.iter().any(|(id, _)| id.cluster_id == cluster_id) {
+    if store.has_cluster(owner, cluster_id).await? {
         return Ok(());
     }
 
@@ -55,7 +54,7 @@ pub fn unannounced(reason: &str) -> String {
 }
 
 /// Loads the end of each timeline of a cluster name.
-pub(crate) async fn timeline_ends(store: &Store, owner: &Owner) -> Result<Vec<StoredTimeline>, StoreError> {
+pub(crate) async fn timeline_ends(store: &Store, owner: &Owner) -> Result<Vec<Timeline>, StoreError> {
     let mut timelines = Vec::new();
     for directory in store.timelines_of(owner).await? {
         timelines.push(store.timeline_end(directory).await?);

@@ -13,7 +13,7 @@ use crate::{
     restore::check_version,
     store::{Store, StoreError},
     temporary_etcd::EtcdBinaries,
-    timeline::StoredTimeline,
+    timeline::Timeline,
     verify::{VerifyError, compare},
 };
 
@@ -144,7 +144,7 @@ impl Audit<'_> {
     /// `on_backup` is called before each backup.
     pub async fn run(
         &self,
-        timeline: &StoredTimeline,
+        timeline: &Timeline,
         on_backup: &dyn Fn(&BackupLocation),
         on_progress: OnProgress<'_>,
     ) -> Report {
@@ -157,8 +157,7 @@ impl Audit<'_> {
         let mut next = None::<NextBackup>;
         for backup in timeline.backups.iter().rev() {
             let location = &backup.place;
-            let details = timeline.details(backup);
-            let manifest = match &backup.manifest {
+            let manifest = match backup.checked() {
                 Ok(manifest) if !manifest.bad => manifest,
                 Ok(manifest) => {
                     report.findings.push(Finding::for_backup(
@@ -168,7 +167,7 @@ impl Audit<'_> {
                     ));
                     continue;
                 }
-                Err(_) if details.archived => {
+                Err(_) if backup.archived => {
                     report.archived += 1;
                     continue;
                 }
@@ -187,9 +186,9 @@ impl Audit<'_> {
                     check.objects.push((location.snapshot(), false));
 
                     let stretch = Stretch::new(timeline, manifest.revision, next);
-                    next = Some(NextBackup { revision: manifest.revision, logged: details.facts.logged });
+                    next = Some(NextBackup { revision: manifest.revision, logged: manifest.logged });
                     // Retention deletes the change log after a kept backup.
-                    if details.hold.is_none() {
+                    if backup.hold.is_none() {
                         check.findings.extend(stretch.gap(timeline));
                     }
 
@@ -236,7 +235,7 @@ impl Audit<'_> {
             report.objects.extend(check.objects);
             report.findings.extend(check.findings);
             if let Some(is_damaged) = check.is_damaged
-                && is_damaged != details.failed_audit
+                && is_damaged != backup.failed_audit
             {
                 report.changed.push((location.clone(), is_damaged));
             }
@@ -270,7 +269,7 @@ impl Audit<'_> {
 
         let secrets = self.store.secrets(location).await?;
         check_free_space(self.scratch, secrets.plain_size)?;
-        self.store.fetch(location, manifest, &file, on_progress).await?;
+        self.store.fetch(location, manifest, Some(&file), on_progress).await?;
 
         on_progress("verifying", 0, 0);
         check_version(self.programs, &file).await?;
@@ -304,7 +303,7 @@ impl Audit<'_> {
 }
 
 /// Returns a finding if no restore reaches the latest data of a timeline.
-fn unreachable_end(timeline: &StoredTimeline) -> Option<Finding> {
+fn unreachable_end(timeline: &Timeline) -> Option<Finding> {
     let reason = match timeline.reach(None) {
         Some(choice) => choice.shortfall?,
         None => "the timeline has no usable backup".to_owned(),
@@ -329,7 +328,7 @@ struct BackupCheck {
 
 impl BackupCheck {
     /// Judges the latest data of a timeline, of which this is the backup that a restore would use.
-    fn latest_data(&self, timeline: &StoredTimeline) -> LatestData {
+    fn latest_data(&self, timeline: &Timeline) -> LatestData {
         if unreachable_end(timeline).is_some() {
             return LatestData::Lost;
         }
@@ -390,7 +389,7 @@ struct Stretch {
 }
 
 impl Stretch {
-    fn new(timeline: &StoredTimeline, base: i64, next: Option<NextBackup>) -> Self {
+    fn new(timeline: &Timeline, base: i64, next: Option<NextBackup>) -> Self {
         let limit = next.map_or(i64::MAX, |next| next.revision);
         let segments = timeline
             .log
@@ -406,7 +405,7 @@ impl Stretch {
     }
 
     /// Reports the revisions before the next backup that were recorded and are lost.
-    fn gap(&self, timeline: &StoredTimeline) -> Option<Finding> {
+    fn gap(&self, timeline: &Timeline) -> Option<Finding> {
         let NextBackup { revision, logged } = self.next?;
         let log = &timeline.log;
         let continues = log.segments.iter().any(|name| name.first == revision + 1)

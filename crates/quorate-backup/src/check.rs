@@ -13,9 +13,9 @@ use crate::{
     announce::announce,
     layout::{BackupLocation, Owner, RecoveryTarget, owner_directory},
     schedule::is_future,
-    store::{Store, StoreError, load_end},
+    store::{Store, StoreError},
     timeline::{
-        Intent, Provenance, Range, Refusal, Selection, StoredTimeline, head, is_superseded, select, unrelated,
+        Intent, Provenance, Range, Refusal, Selection, Timeline, head, is_superseded, select, unrelated,
     },
 };
 
@@ -24,7 +24,7 @@ const MAX_LISTED: usize = 10;
 const ADVICE: &str = "run `quorate backup` to take a new one";
 
 /// Returns the pause between two checks of a backup store. A large store is checked less often.
-pub fn check_interval(last_duration: Duration) -> Duration {
+pub(crate) fn check_interval(last_duration: Duration) -> Duration {
     last_duration
         .saturating_mul(50)
         .clamp(Duration::from_secs(20), Duration::from_secs(900))
@@ -104,16 +104,11 @@ pub async fn check_store(
 }
 
 /// Derives the result from the timelines of the cluster's name, of which the cluster's own is the last.
-fn evaluate(
-    store: &Store,
-    owner: &Owner,
-    request: &CheckRequest,
-    mut timelines: Vec<StoredTimeline>,
-) -> Checked {
+fn evaluate(store: &Store, owner: &Owner, request: &CheckRequest, mut timelines: Vec<Timeline>) -> Checked {
     let loss = describe_loss(store, owner, request, timelines.last());
     let damage = timelines.last().and_then(|own| describe_damage(store, own));
 
-    timelines.iter_mut().for_each(StoredTimeline::exclude_damaged);
+    timelines.iter_mut().for_each(Timeline::exclude_damaged);
     let own = timelines.last();
     let newest = own.and_then(|own| newest_verified(store, &timelines, own, damage.is_some()));
 
@@ -137,13 +132,17 @@ fn evaluate(
     let needs_backup = (curable.is_some() || is_unverified) && ambiguity.is_none();
 
     let problem = if is_reported { ambiguity.or(curable) } else { None };
-    Checked { status: StoreCheck { expected: request.expected.clone(), newest, problem }, needs_backup }
+    let access = own.and_then(|own| own.usable().next_back()?.1.access.clone());
+    Checked {
+        status: StoreCheck { expected: request.expected.clone(), newest, problem, access },
+        needs_backup,
+    }
 }
 
 fn newest_verified(
     store: &Store,
-    timelines: &[StoredTimeline],
-    own: &StoredTimeline,
+    timelines: &[Timeline],
+    own: &Timeline,
     is_damaged: bool,
 ) -> Option<VerifiedBackup> {
     let (backup, manifest) = own.usable().rfind(|(backup, _)| backup.is_verified())?;
@@ -162,7 +161,7 @@ fn newest_verified(
     })
 }
 
-fn restorable_range(timelines: &[StoredTimeline], own: &StoredTimeline) -> Option<Restorable> {
+fn restorable_range(timelines: &[Timeline], own: &Timeline) -> Option<Restorable> {
     let Range { from, until } = own.complete_ranges().pop()?;
     Some(Restorable {
         timeline: own.id.to_string(),
@@ -177,8 +176,8 @@ fn restorable_range(timelines: &[StoredTimeline], own: &StoredTimeline) -> Optio
 
 /// Selects as a restore after a total loss would. Fails without a refusal if that restore would use another history.
 fn dry_run(
-    timelines: &[StoredTimeline],
-    own: &StoredTimeline,
+    timelines: &[Timeline],
+    own: &Timeline,
     version: Option<EtcdVersion>,
 ) -> Result<(), Option<Refusal>> {
     let timeline = (own.intent() == Some(Intent::Drill)).then_some(own.id);
@@ -192,9 +191,9 @@ fn dry_run(
 }
 
 /// Describes the damage that is recorded for the newest usable backup.
-fn describe_damage(store: &Store, own: &StoredTimeline) -> Option<String> {
+fn describe_damage(store: &Store, own: &Timeline) -> Option<String> {
     let (backup, _) = own.usable().next_back()?;
-    if !own.details(backup).failed_audit {
+    if !backup.failed_audit {
         return None;
     }
 
@@ -214,7 +213,7 @@ fn describe_refusal(refusal: &Refusal) -> String {
     }
 }
 
-fn describe_choice(timelines: &[StoredTimeline], own: &StoredTimeline) -> String {
+fn describe_choice(timelines: &[Timeline], own: &Timeline) -> String {
     let problem = if is_superseded(timelines, own) {
         "a restore would not use this cluster's last backup, because another cluster has superseded it"
     } else {
@@ -233,7 +232,7 @@ fn describe_loss(
     store: &Store,
     owner: &Owner,
     request: &CheckRequest,
-    own: Option<&StoredTimeline>,
+    own: Option<&Timeline>,
 ) -> Option<String> {
     let path = request.expected.as_deref()?;
     let expected = BackupLocation::of_dir(path)?;
@@ -273,11 +272,7 @@ fn is_same_or_newer(time: Timestamp, expected: Timestamp, now: Timestamp) -> boo
 }
 
 /// Loads the ends of the other timelines, and then the newest timeline of a cluster ID. Returns nothing without that one.
-async fn load(
-    store: &Store,
-    owner: &Owner,
-    cluster_id: ClusterId,
-) -> Result<Vec<StoredTimeline>, StoreError> {
+async fn load(store: &Store, owner: &Owner, cluster_id: ClusterId) -> Result<Vec<Timeline>, StoreError> {
     let mut directories = store.timelines_of(owner).await?;
     let Some(position) = directories.iter().rposition(|(id, _)| id.cluster_id == cluster_id) else {
         return Ok(Vec::new());
@@ -288,11 +283,11 @@ async fn load(
     store.inspect(&mut own, newest..).await?;
     store.sample_log(&mut own).await?;
     if let Some(range) = own.ranges().pop() {
-        load_end(store, &mut own, range).await?;
+        store.load_end(&mut own, range).await?;
     }
 
     // A cluster without a backup of its own is restored from any point of its parent.
-    let parent = match own.header {
+    let parent = match &own.header {
         Some(header) if own.is_empty() => header.lineage.parent,
         _ => None,
     };
@@ -322,7 +317,7 @@ async fn load(
 pub async fn catalog(
     store: &Store,
     owner: Option<&Owner>,
-) -> Result<Result<BTreeMap<Owner, Vec<StoredTimeline>>, Refusal>, StoreError> {
+) -> Result<Result<BTreeMap<Owner, Vec<Timeline>>, Refusal>, StoreError> {
     let mut clusters = BTreeMap::new();
     if let Some(owner) = owner {
         clusters.insert(owner.clone(), store.timelines_of(owner).await?);

@@ -10,9 +10,11 @@ use object_store::{
     aws::{AmazonS3Builder, AmazonS3ConfigKey},
     azure::MicrosoftAzureBuilder,
     gcp::GoogleCloudStorageBuilder,
+    list::PaginatedListStore,
 };
 
-use self::transport::{Connector, causes, element, is_no_response, root_cause};
+pub(crate) use self::transport::Connector;
+use self::transport::{causes, element, is_no_response, root_cause};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest wait for a response, or for the next bytes of its body. The wait for a response includes
@@ -26,6 +28,11 @@ const MAX_BACKOFF: Duration = Duration::from_secs(10);
 /// With [`MIN_BACKOFF`], a throttled or failing request is retried for at least a minute.
 const MAX_RETRIES: usize = 120;
 const USER_AGENT: &str = concat!("quorate/", env!("CARGO_PKG_VERSION"));
+
+/// A client of an object store.
+pub(super) trait Bucket: ObjectStore + PaginatedListStore {}
+
+impl<T: ObjectStore + PaginatedListStore> Bucket for T {}
 
 /// The API of an object store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,7 +70,8 @@ impl Cloud {
         url: &str,
         bucket: &str,
         settings: &[(String, String)],
-    ) -> Result<Arc<dyn ObjectStore>, SettingsError> {
+        connector: &Connector,
+    ) -> Result<Arc<dyn Bucket>, SettingsError> {
         // reqwest panics without a process-wide provider. An error means that there already is one.
         let _ = rustls::crypto::ring::default_provider().install_default();
 
@@ -86,8 +94,9 @@ impl Cloud {
             .fold(options, ClientOptions::with_root_certificate);
 
         // Building fails on a system without CAs, where plain HTTP and the configured CAs must still work.
-        self.build(url, bucket, settings, options.clone())
-            .or_else(|_| self.build(url, bucket, settings, options.with_no_system_certificates(true)))
+        self.build(url, bucket, settings, options.clone(), connector).or_else(|_| {
+            self.build(url, bucket, settings, options.with_no_system_certificates(true), connector)
+        })
     }
 
     fn build(
@@ -96,7 +105,8 @@ impl Cloud {
         bucket: &str,
         settings: &[(String, String)],
         options: ClientOptions,
-    ) -> Result<Arc<dyn ObjectStore>, SettingsError> {
+        connector: &Connector,
+    ) -> Result<Arc<dyn Bucket>, SettingsError> {
         let backoff = BackoffConfig { init_backoff: MIN_BACKOFF, max_backoff: MAX_BACKOFF, base: 3.0 };
         let retry = RetryConfig { backoff, max_retries: MAX_RETRIES, retry_timeout: RETRY_TIMEOUT };
 
@@ -107,7 +117,7 @@ impl Cloud {
                     .with_url(url)
                     .with_client_options(options)
                     .with_retry(retry)
-                    .with_http_connector(Connector);
+                    .with_http_connector(connector.clone());
                 for (name, value) in settings.iter().filter(|(name, _)| name.starts_with($prefix)) {
                     if let Ok(key) = name.to_ascii_lowercase().parse() {
                         check(name, value)?;

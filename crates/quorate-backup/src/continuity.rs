@@ -11,7 +11,7 @@ use crate::{
     log::{Digests, SegmentName, digests},
     retry::retry_on_timeout,
     store::{Store, StoreError},
-    timeline::{Branch, Lineage, Point, StoredTimeline, Timeline, TimelineId, is_superseded},
+    timeline::{Branch, Lineage, Point, Timeline, TimelineId, is_superseded},
 };
 
 /// How many revisions are compared at once. One equal revision proves little, since clients repeat writes.
@@ -23,10 +23,10 @@ const SOURCES: usize = 8;
 #[derive(Debug)]
 pub(crate) enum Position {
     /// The cluster has the history that the store has of this timeline, whose two newest backups are loaded.
-    On(StoredTimeline),
+    On(Timeline),
     /// The end of this timeline has been compacted in the cluster, so the histories cannot be compared. No change
     /// can connect to that end any more, so it is safe to continue with a new backup.
-    After(StoredTimeline),
+    After(Timeline),
     /// The cluster's history differs from the store's or was superseded, and needs this new timeline.
     Branched(TimelineId, Lineage),
     /// The store has no timeline of this cluster ID.
@@ -96,9 +96,9 @@ pub(crate) async fn locate<E: From<Failure> + From<StoreError>>(
     Ok(Position::Branched(next, Lineage { parent: Some(parent), replaces: Some(newest) }))
 }
 
-fn baseline(timeline: &StoredTimeline) -> Option<Baseline> {
+fn baseline(timeline: &Timeline) -> Option<Baseline> {
     let (backup, _) = timeline.usable().next_back()?;
-    Some(Baseline { revision: timeline.highest_revision()?, bytes: timeline.details(backup).plain_size })
+    Some(Baseline { revision: timeline.highest_revision()?, bytes: backup.plain_size })
 }
 
 enum Source<'t> {

@@ -3,7 +3,8 @@
 //! The Pod answers in its termination message. Anyone who may read Pods can see that message, so it is encrypted for
 //! a key that exists only in the operator's memory. A message holds 4 KiB, so large CAs take several Pods.
 //!
-//! The same Pod tells the operator how far the backups reach, before a cluster adopts its former volumes.
+//! The same Pod tells the operator how far the backups reach, before a cluster adopts its former volumes, and which
+//! etcd version they need.
 
 #![expect(deprecated, reason = "the header for a post-quantum key would fill half of a message")]
 
@@ -59,6 +60,8 @@ pub enum Question {
     Credentials(Part),
     /// The newest revision that can be restored, as a decimal number. It is 0 if there is no backup.
     NewestRevision,
+    /// The etcd version of the backup. It is empty if there is no backup.
+    Version,
 }
 
 /// Identifies a part of the credentials, and the public key to encrypt it for.
@@ -77,6 +80,12 @@ impl Request {
         match &self.question {
             Question::Credentials(part) => self.credentials(part).await,
             Question::NewestRevision => Ok(self.newest_revision().await?.to_string()),
+            Question::Version => {
+                match select_in_pod(&self.source, &Selection { version: None, ..self.selection }).await? {
+                    Some(Origin::Backup(_, found, _)) => Ok(found.manifest.etcd_version),
+                    _ => Ok(String::new()),
+                }
+            }
         }
     }
 

@@ -5,6 +5,7 @@ use crate::{
     find::FoundBackup,
     log::Digests,
     origin::choose_again,
+    restore::check_quota,
     salvage::check_briefly,
     store::{Store, StoreError},
 };
@@ -15,11 +16,28 @@ const MAX_BYTES: u64 = 64 << 20;
 const MAX_SEGMENTS: usize = 100;
 
 /// Checks the data, and passes over unusable parts as a restore does. Changes nothing in the store. Returns a description
-/// of each part that was not read.
+/// of each part that was not read. `quota` is `spec.etcd.quotaBackendBytes`, or 0 for the default.
 ///
 /// # Errors
 /// Returns the error with which the restore would fail.
-pub async fn dry_run(origin: &mut Origin) -> Result<Vec<String>, RestoreError> {
+pub async fn dry_run(origin: &mut Origin, quota: Option<i64>) -> Result<Vec<String>, RestoreError> {
+    let mut unread = check_data(origin).await?;
+
+    // Free pages do not count, and only a manifest tells how many there are.
+    let (size_in_use, is_complete) = match origin {
+        Origin::Backup(_, found, _) => (found.manifest.size_in_use, found.chain.segments.is_empty()),
+        _ => (None, false),
+    };
+    if let Some(size) = size_in_use {
+        check_quota(quota, size)?;
+    }
+    if size_in_use.is_none() || !is_complete {
+        unread.push("whether all the data fits the quota".to_owned());
+    }
+    Ok(unread)
+}
+
+async fn check_data(origin: &mut Origin) -> Result<Vec<String>, RestoreError> {
     match origin {
         // The checksum was verified when the file was selected or created.
         Origin::File(_) | Origin::Survivor(..) => Ok(Vec::new()),
@@ -46,7 +64,7 @@ async fn check_backup(store: &Store, found: &FoundBackup) -> Result<Vec<String>,
     let secrets = store.secrets(location).await?;
     let mut unread = Vec::new();
     if manifest.size <= MAX_BYTES {
-        store.read_snapshot(location, manifest, None, &|_, _, _| {}).await?;
+        store.fetch(location, manifest, None, &|_, _, _| {}).await?;
     } else {
         store.check_available(&secrets.snapshot, manifest.size).await?;
         unread.push(describe_snapshot(manifest.size));

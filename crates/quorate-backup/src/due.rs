@@ -22,6 +22,8 @@ pub struct BackupFacts {
     pub failed: Option<FailedBackup>,
     /// What the checks of the store call for.
     pub repair: Repair,
+    /// The size of the newest backup, if users or CAs have changed since.
+    pub outdated_bytes: Option<i64>,
     /// See [`is_downgrading`].
     pub is_downgrading: bool,
     /// `spec.backup.extraBackups`, unless they are disabled.
@@ -55,7 +57,7 @@ pub enum DueBackup {
         /// See [`FailedBackup::failures`].
         failures: u32,
     },
-    /// A backup without which a restore would fail.
+    /// A backup without which a restore would fail, or bring back former users or CAs.
     Repair,
     /// A backup that shortens the change log.
     Extra {
@@ -79,10 +81,12 @@ impl BackupFacts {
             && let Some(since) = failed.retry_time()
             && since <= now
         {
-            return Some(DueBackup::Retry { since, failures: failed.failures });
+            // Corrected settings get retries of their own.
+            let failures = if failed.is_outdated { 0 } else { failed.failures };
+            return Some(DueBackup::Retry { since, failures });
         }
 
-        if self.needs_repair() {
+        if self.needs_repair() || self.needs_update(now) {
             return Some(DueBackup::Repair);
         }
 
@@ -93,6 +97,18 @@ impl BackupFacts {
     /// of a downgrade, because the version in the spec could not restore a backup of a newer member either.
     pub fn needs_repair(&self) -> bool {
         self.repair.is_due() && !self.is_downgrading
+    }
+
+    /// Users may change all the time, so a larger database waits longer after its last backup: ten seconds for each
+    /// megabyte, between one and five minutes.
+    fn needs_update(&self, now: Timestamp) -> bool {
+        let Some(bytes) = self.outdated_bytes else {
+            return false;
+        };
+        let interval = Duration::from_secs((bytes / 100_000).clamp(60, 300).unsigned_abs());
+        self.attempts
+            .ended
+            .is_none_or(|ended| now.duration_since(ended).unsigned_abs() >= interval)
     }
 
     fn due_extra(&self, now: Timestamp) -> Option<DueBackup> {
@@ -153,6 +169,11 @@ mod tests {
         facts
     }
 
+    fn outdated(bytes: i64, age: i64) -> BackupFacts {
+        let attempts = Attempts { ended: Some(at(NOW - age)), failures: 0 };
+        BackupFacts { outdated_bytes: Some(bytes), attempts, ..idle() }
+    }
+
     fn long_log() -> BackupFacts {
         let interval = Duration::from_secs(300);
         let base = Base { revision: 1, time: at(0), bytes: 0 };
@@ -179,8 +200,11 @@ mod tests {
             ("the first retry", failed(15, 1, false), retry(NOW, 1)),
             ("the last retry", failed(3600, 5, false), retry(NOW, 5)),
             ("the retries are used up", failed(9000, 6, false), None),
-            ("a corrected spec", failed(1, 1, true), retry(NOW - 1, 1)),
-            ("a corrected spec after the last retry", failed(1, 6, true), retry(NOW - 1, 6)),
+            ("a corrected spec", failed(1, 1, true), retry(NOW - 1, 0)),
+            ("a corrected spec after the last retry", failed(1, 6, true), retry(NOW - 1, 0)),
+            ("changed users after a small backup", outdated(1_000, 60), repair),
+            ("changed users just after a backup", outdated(1_000, 59), None),
+            ("changed users after a large backup", outdated(1 << 30, 299), None),
             ("the schedule precedes a retry", on_time(failed(15, 1, false)), scheduled),
             ("a restore would fail", damaged(idle()), repair),
             ("a retry precedes a repair", damaged(failed(15, 1, false)), retry(NOW, 1)),

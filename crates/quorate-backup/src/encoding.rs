@@ -41,7 +41,8 @@ impl Encoding {
         Ok(Self { compressed, recipients })
     }
 
-    pub(crate) fn encrypts(&self) -> bool {
+    /// Returns whether objects are encrypted.
+    pub fn encrypts(&self) -> bool {
         !self.recipients.is_empty()
     }
 

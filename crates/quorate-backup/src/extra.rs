@@ -6,7 +6,7 @@ use crate::{
     layout::{BackupLocation, RecoveryTarget},
     log::chain,
     store::{Store, StoreError},
-    timeline::{Backup, Point, StoredTimeline},
+    timeline::{Backup, Point, Timeline},
 };
 
 /// Deletes the extra backups whose own period has ended by `now`, or that are from before `oldest`, and removes them
@@ -16,7 +16,7 @@ use crate::{
 /// Returns an error if a request to the backup store fails.
 pub(crate) async fn expire(
     store: &Store,
-    timeline: &mut StoredTimeline,
+    timeline: &mut Timeline,
     now: Timestamp,
     oldest: Timestamp,
 ) -> Result<(), StoreError> {
@@ -26,7 +26,7 @@ pub(crate) async fn expire(
     for (position, (backup, taken)) in
         timeline.backups.iter().zip(timeline.taken_by()).take(newest).enumerate()
     {
-        if let Some(expires) = timeline.details(backup).facts.expires
+        if let Some(expires) = backup.expires()
             && (expires <= now || taken < oldest)
         {
             positions.push(position);
@@ -55,20 +55,19 @@ pub(crate) async fn expire(
     Ok(())
 }
 
-fn backup_point(timeline: &StoredTimeline, position: usize) -> Option<Point> {
+fn backup_point(timeline: &Timeline, position: usize) -> Option<Point> {
     let backup = timeline.backups.get(position)?;
-    Some(Point { revision: timeline.revision_of(backup)?, time: backup.place.time })
+    Some(Point { revision: backup.revision()?, time: backup.place.time })
 }
 
 /// Returns those of `expired` that nobody keeps, and whose state the change log reaches from a backup that stays.
-fn redundant(timeline: &StoredTimeline, expired: &[BackupLocation]) -> Vec<BackupLocation> {
+fn redundant(timeline: &Timeline, expired: &[BackupLocation]) -> Vec<BackupLocation> {
     let mut base = None;
     let mut redundant = Vec::new();
     for backup in &timeline.backups {
-        let details = timeline.details(backup);
-        let is_unwanted = expired.contains(&backup.place) && details.hold.is_none();
+        let is_unwanted = expired.contains(&backup.place) && backup.hold.is_none();
 
-        if details.failed_audit {
+        if backup.failed_audit {
             // The damage may be in the change log after this backup, and the backup is the only record of that.
             base = None;
         } else if is_unwanted && is_covered(timeline, backup, base) {
@@ -84,9 +83,9 @@ fn redundant(timeline: &StoredTimeline, expired: &[BackupLocation]) -> Vec<Backu
 }
 
 /// Returns whether a backup offers no state beyond those that the change log reaches from the revision `base`.
-fn is_covered(timeline: &StoredTimeline, backup: &Backup, base: Option<i64>) -> bool {
+fn is_covered(timeline: &Timeline, backup: &Backup, base: Option<i64>) -> bool {
     let Some(manifest) = backup.usable() else {
-        return !timeline.details(backup).archived;
+        return !backup.archived;
     };
     let Some(base) = base else {
         return false;

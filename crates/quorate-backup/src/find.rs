@@ -10,7 +10,7 @@ use super::{
     log::Chain,
     restore::first_revision,
     store::{Store, StoreError},
-    timeline::{Branch, Refusal, Selection, StoredTimeline, TimelineId, head, route, select},
+    timeline::{Branch, Refusal, Selection, Timeline, TimelineId, head, route, select},
 };
 
 /// Specifies the backup that a cluster is restored from.
@@ -66,6 +66,11 @@ pub struct FoundBackup {
 }
 
 impl FoundBackup {
+    /// Returns whether the cluster that is being restored took this backup. Only then may the restore write to its store.
+    pub(crate) fn is_own(&self) -> bool {
+        self.request.1.replaces == Some(self.location.cluster_id)
+    }
+
     /// Chooses again, without the snapshot or segment with this key. The request is judged as before, so the result is
     /// the same state by another way, or the nearest point if the request permits that.
     pub(crate) async fn without(
@@ -85,7 +90,7 @@ impl FoundBackup {
 ///
 /// # Errors
 /// Returns an error if the backup store cannot be read.
-pub async fn find(
+pub(crate) async fn find(
     store: &Store,
     source: &Source,
     selection: &Selection,
@@ -129,7 +134,7 @@ async fn load(
     source: &Source,
     selection: &Selection,
     damaged: &BTreeSet<String>,
-) -> Result<Vec<StoredTimeline>, LookupError> {
+) -> Result<Vec<Timeline>, LookupError> {
     let named = BackupLocation::of_dir(store.prefix());
     let directories = directories(store, source, selection).await?;
     let has_choice = directories.len() > 1;
@@ -169,7 +174,7 @@ async fn load(
 /// any later entry can show that a clock has jumped.
 async fn load_moment(
     store: &Store,
-    timeline: &mut StoredTimeline,
+    timeline: &mut Timeline,
     time: Timestamp,
     damaged: &mut BTreeSet<String>,
 ) -> Result<(), StoreError> {
@@ -204,7 +209,7 @@ async fn load_moment(
 /// Loads the part of the change log that a restore to `target` depends on.
 async fn load_log_for(
     store: &Store,
-    timeline: &mut StoredTimeline,
+    timeline: &mut Timeline,
     target: Option<RecoveryTarget>,
     damaged: &mut BTreeSet<String>,
 ) -> Result<(), StoreError> {
@@ -272,7 +277,7 @@ async fn load_and_select(
 }
 
 /// Returns the highest revision that clients may have seen. A restored cluster without a backup has also served some.
-fn highest_seen(timelines: &[StoredTimeline]) -> Option<i64> {
+fn highest_seen(timelines: &[Timeline]) -> Option<i64> {
     // The timelines are oldest first, so each restore is counted once.
     let mut seen = None;
     for timeline in timelines {
@@ -290,14 +295,24 @@ async fn directories(
 ) -> Result<Vec<(TimelineId, String)>, LookupError> {
     let own_name = Owner::named(&source.own);
     let named = source.cluster.as_deref().map(Owner::named);
-    let direct = store.timelines_of(named.as_ref().unwrap_or(&own_name)).await?;
+    let owner = named.as_ref().unwrap_or(&own_name);
+    let mut direct = store.timelines_of(owner).await?;
+    if direct.is_empty() {
+        // Empty directories may be the beginning of a copy.
+        direct = store.timeline_directories(owner).await?;
+    }
     if !direct.is_empty() {
         return Ok(direct);
     }
 
     // The URL may point above or inside the layout, or the store may hold a single other cluster.
     let mut locations = store.discover().await?;
-    let owner = if selection.optional {
+    let prefix = format!("{}/", store.prefix());
+    let names_one_cluster = locations.iter().any(|location| {
+        let cluster_dir = location.timeline_dir().rsplit_once('/').map_or("", |(parent, _)| parent);
+        prefix.starts_with(&format!("{cluster_dir}/"))
+    });
+    let owner = if selection.optional && !names_one_cluster {
         // On the first day, another cluster in a shared store must not be taken for this one.
         named.unwrap_or(own_name)
     } else {

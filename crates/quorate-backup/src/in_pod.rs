@@ -23,12 +23,11 @@ use super::{
     OnProgress, Outcome, Periods, Protection, ToolError, announce_and_check,
     layout::Owner,
     pod::{self, CERTIFICATES, RECORDER_TIMEOUT, WORK},
-    record::{Recorder, with_scratch},
+    record::Recorder,
     recorder_state::{RecorderCheck, RecorderState},
-    run_job,
     store::{Store, StoreError},
     supervise::{Health, supervise_with},
-    timeline::{Lineage, Provenance},
+    timeline::Provenance,
 };
 
 /// The file from which Kubernetes reads a container's termination message.
@@ -50,8 +49,10 @@ pub struct PodWork {
     pub etcd: PathBuf,
     /// The ID of the cluster. Members of another cluster, such as a restored successor, are not used.
     pub cluster_id: Option<ClusterId>,
-    /// Where the cluster's data came from.
-    pub lineage: Lineage,
+    /// The cluster's last restore.
+    pub provenance: Provenance,
+    /// See [`Periods::when_full`].
+    pub keep_when_full: Option<String>,
     /// How backups and the change log are written.
     pub protection: Protection,
     /// Whether backups include the mounted CAs and admin password.
@@ -89,39 +90,27 @@ pub enum PodError {
     Recording(String),
 }
 
-/// A [`PodWork`] with the settings that it lacks.
-#[derive(Debug, Clone, Copy)]
-pub struct PodTask<'t> {
-    /// The cluster and its store.
-    pub work: &'t PodWork,
-    /// The cluster's last restore.
-    pub provenance: Provenance,
-    /// See [`Periods::when_full`].
-    pub when_full: Option<&'t str>,
-}
-
-impl PodTask<'_> {
+impl PodWork {
     /// Takes a backup. `extra` is the retention period of an extra backup.
     ///
     /// # Errors
     /// Returns an error if no backup was stored. The [`Outcome`] reports a failed verification.
     pub async fn back_up(
-        self,
+        &self,
         extra: Option<Duration>,
         verify: bool,
         keep: Option<&str>,
         on_progress: OnProgress<'_>,
     ) -> Result<Outcome, PodError> {
-        let Self { work, provenance, when_full } = self;
-        let binaries = verify.then(|| EtcdBinaries::locate(&work.etcd)).transpose()?;
-        let credentials = work.include_credentials.then(cluster_credentials).transpose()?;
-        let protection = Protection { credentials, ..work.protection.clone() };
-        let store = &Store::open(&work.store, &pod::settings()?)?.protected(protection);
-        let owner = Owner::named(&work.cluster);
+        let binaries = verify.then(|| EtcdBinaries::locate(&self.etcd)).transpose()?;
+        let credentials = self.include_credentials.then(cluster_credentials).transpose()?;
+        let protection = Protection { credentials, ..self.protection.clone() };
+        let store = &Store::open(&self.store, &pod::settings()?)?.protected(protection);
+        let owner = Owner::named(&self.cluster);
 
         let deadline = Instant::now() + MEMBER_TIMEOUT;
         let (member, others) = loop {
-            match work.voters().await {
+            match self.voters().await {
                 Err(PodError::NoMember { .. }) if Instant::now() < deadline => sleep(POLL_INTERVAL).await,
                 voters => break voters?,
             }
@@ -129,9 +118,16 @@ impl PodTask<'_> {
 
         // Without verification, the Pod has requested no disk space, and could be evicted for using any.
         let scratch = if verify { WORK } else { "" };
-        let job = Job { store, owner, programs: binaries, scratch: scratch.as_ref(), keep };
-        let cluster = LiveCluster { member: &member, others: &others, provenance };
-        Ok(run_job(job, Periods { extra, when_full }, cluster, on_progress).await?)
+        let job = Job {
+            store,
+            owner,
+            programs: binaries,
+            scratch: scratch.as_ref(),
+            keep,
+            periods: Periods { extra, when_full: self.keep_when_full.as_deref() },
+        };
+        let cluster = LiveCluster { member: &member, others: &others, provenance: self.provenance };
+        Ok(job.run(cluster, on_progress).await?)
     }
 
     /// Records changes until `stop` resolves, and then flushes the change log. Follows changes to the store's
@@ -142,12 +138,11 @@ impl PodTask<'_> {
     /// [`RECORDER_TIMEOUT`]. A slow store or a refused write is no such failure, because a new process would have to read
     /// the same changes again.
     pub async fn record(
-        self,
+        &self,
         RecorderState { recording: state, meter }: &RecorderState,
         stop: impl Future<Output = ()>,
         on_progress: OnProgress<'_>,
     ) -> Result<(), PodError> {
-        let work = self.work;
         let flusher = Flusher::default();
         let health = Health::new(state);
         let mut stop = pin!(stop);
@@ -160,11 +155,11 @@ impl PodTask<'_> {
 
         loop {
             let settings = pod::settings()?;
-            let store = Store::open(&work.store, &settings)?.protected(work.protection.clone());
-            let recorder = Recorder::new(&store, Owner::named(&work.cluster))
+            let store = Store::open(&self.store, &settings)?.protected(self.protection.clone());
+            let recorder = Recorder::new(&store, Owner::named(&self.cluster))
                 .flushed_by(&flusher)
                 .measured_by(meter);
-            let recorder = with_scratch(recorder, WORK.into());
+            let recorder = recorder.with_scratch(WORK.into());
 
             let interrupted = async {
                 tokio::select! {
@@ -173,7 +168,7 @@ impl PodTask<'_> {
                 }
             };
             tokio::select! {
-                never = supervise_with(&recorder, async || work.member().await, &back_up, &health) => match never {},
+                never = supervise_with(&recorder, async || Ok(self.voters().await?.0), &back_up, &health) => match never {},
                 reason = persistent_failure(&health) => {
                     write_termination_message(&reason)?;
                     return Err(PodError::Recording(reason));
@@ -190,28 +185,20 @@ impl PodTask<'_> {
     }
 
     /// Checks the store on the operator's request. Returns `None` if the request is about another cluster or store.
-    pub async fn check(self, RecorderCheck { store, request }: RecorderCheck) -> Option<Checked> {
-        let Self { work, provenance, .. } = self;
-        if store != work.store || Some(request.cluster_id) != work.cluster_id {
+    pub async fn check(&self, RecorderCheck { store, request }: RecorderCheck) -> Option<Checked> {
+        if store != self.store || Some(request.cluster_id) != self.cluster_id {
             return None;
         }
 
         // Anyone can send a request, so it must not decide what is written to the store.
-        let request = CheckRequest { provenance, ..request };
+        let request = CheckRequest { provenance: self.provenance, ..request };
 
         let settings = pod::settings().ok()?;
         let store = Store::open_async(&store, settings).await.ok()?;
-        Some(announce_and_check(&store, &Owner::named(&work.cluster), &request).await)
-    }
-}
-
-impl PodWork {
-    async fn member(&self) -> Result<MemberClient, PodError> {
-        let (member, _) = self.serving(&self.members).await?;
-        Ok(member)
+        Some(announce_and_check(&store, &Owner::named(&self.cluster), &request).await)
     }
 
-    /// Returns the member to take a backup from, and the members that can confirm it.
+    /// Returns the member to read from, and the members that can confirm it.
     async fn voters(&self) -> Result<(MemberClient, Vec<MemberClient>), PodError> {
         let (member, others) = self.serving(&self.members).await?;
         if self.members.len() > 1 {

@@ -11,9 +11,8 @@ use super::{
     layout::{Manifest, Owner},
     retention,
     store::Store,
-    take::{BackupError, LiveCluster, take},
+    take::{BackupError, Lifetime, LiveCluster, take},
     temporary_etcd::EtcdBinaries,
-    timeline::BackupFacts,
     verify::verify,
 };
 
@@ -30,6 +29,8 @@ pub struct Job<'j> {
     pub scratch: &'j Path,
     /// The retention period, such as `14d`. If `None`, backups are kept forever.
     pub keep: Option<&'j str>,
+    /// The other retention periods.
+    pub periods: Periods<'j>,
 }
 
 /// The result of a backup that was stored. A backup Pod writes it as its termination message.
@@ -70,60 +71,59 @@ pub struct Periods<'p> {
     pub when_full: Option<&'p str>,
 }
 
-/// Takes the backup, and records the cluster's provenance if the store does not have it yet. If the store is full, the
-/// expired backups are deleted first.
-///
-/// # Errors
-/// Returns an error if no backup was stored. A failed verification is reported in the [`Outcome`] instead.
-pub async fn run_job(
-    job: Job<'_>,
-    Periods { extra, when_full }: Periods<'_>,
-    cluster: LiveCluster<'_>,
-    on_progress: OnProgress<'_>,
-) -> Result<Outcome, BackupError> {
-    let Job { store, owner, programs: binaries, scratch, keep } = job;
-    let store = &if binaries.is_some() {
-        store.with_temporary_key()
-    } else {
-        store.clone()
-    };
-    let facts = BackupFacts {
-        retention: keep.map(str::to_owned),
-        expires: extra.and_then(|lifetime| Timestamp::now().checked_add(lifetime).ok()),
-        ..BackupFacts::default()
-    };
+impl Job<'_> {
+    /// Takes the backup, and records the cluster's provenance if the store does not have it yet. If the store is full, the
+    /// expired backups are deleted first.
+    ///
+    /// # Errors
+    /// Returns an error if no backup was stored. A failed verification is reported in the [`Outcome`] instead.
+    pub async fn run(
+        self,
+        cluster: LiveCluster<'_>,
+        on_progress: OnProgress<'_>,
+    ) -> Result<Outcome, BackupError> {
+        let Job { store, owner, programs: binaries, scratch, keep, periods } = self;
+        let store = &if binaries.is_some() {
+            store.with_temporary_key()
+        } else {
+            store.clone()
+        };
+        let expires = periods.extra.and_then(|period| Timestamp::now().checked_add(period).ok());
+        let lifetime = Lifetime { retention: keep, expires };
 
-    let attempt =
-        || take(cluster, store, (owner.clone(), facts.clone()), binaries.is_some(), scratch, on_progress);
-    let (location, manifest) = match attempt().await {
-        Err(BackupError::Store(error)) if error.is_full() => {
-            let (cluster_id, _) = cluster.member.revision().await?;
-            match retention::make_room(store, &owner, cluster_id, keep.or(when_full)).await {
-                Ok(deleted) => warn!(deleted, "the backup store is full, deleted the expired backups"),
-                Err(error) => {
-                    warn!(%error, "the backup store is full, and its expired backups cannot be deleted");
+        let attempt =
+            || take(cluster, store, owner.clone(), lifetime, binaries.is_some(), scratch, on_progress);
+        let (location, manifest) = match attempt().await {
+            Err(BackupError::Store(error)) if error.is_full() => {
+                let (cluster_id, _) = cluster.member.revision().await?;
+                match retention::make_room(store, &owner, cluster_id, keep.or(periods.when_full)).await {
+                    Ok(deleted) => warn!(deleted, "the backup store is full, deleted the expired backups"),
+                    Err(error) => {
+                        warn!(%error, "the backup store is full, and its expired backups cannot be deleted");
+                    }
                 }
+                attempt().await?
             }
-            attempt().await?
-        }
-        result => result?,
-    };
-    let outcome = Outcome { place: store.address(&location), manifest, unproven: None, older: None };
+            result => result?,
+        };
+        let outcome = Outcome { place: store.address(&location), manifest, unproven: None, older: None };
 
-    let Some(binaries) = binaries else {
-        return Ok(outcome);
-    };
-    let manifest = match verify(store, &location, &outcome.manifest, &binaries, scratch, on_progress).await {
-        Ok(verified) => verified,
-        Err(error) => {
-            let reason = format!("backup {} was stored but NOT VERIFIED: {error}", outcome.place);
-            return Ok(Outcome { unproven: Some(reason), ..outcome });
-        }
-    };
+        let Some(binaries) = binaries else {
+            return Ok(outcome);
+        };
+        let manifest =
+            match verify(store, &location, &outcome.manifest, &binaries, scratch, on_progress).await {
+                Ok(verified) => verified,
+                Err(error) => {
+                    let reason = format!("backup {} was stored but NOT VERIFIED: {error}", outcome.place);
+                    return Ok(Outcome { unproven: Some(reason), ..outcome });
+                }
+            };
 
-    let older = match retention::after_backup(store, &location, keep).await {
-        Ok(count) => keep.map(|keep| format!("{count} older than {keep} deleted")),
-        Err(error) => Some(format!("not deleted: {error}")),
-    };
-    Ok(Outcome { manifest, older, ..outcome })
+        let older = match retention::after_backup(store, &location, keep).await {
+            Ok(count) => keep.map(|keep| format!("{count} older than {keep} deleted")),
+            Err(error) => Some(format!("not deleted: {error}")),
+        };
+        Ok(Outcome { manifest, older, ..outcome })
+    }
 }

@@ -13,7 +13,6 @@ const PRIVATE: &str = "AGE-SECRET-KEY-";
 
 /// The reason why a key is unusable. No message contains a key.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum KeyError {
     /// The recipient with this index is invalid.
     #[error(
@@ -49,7 +48,7 @@ pub(crate) enum Recipient {
 
 impl Recipient {
     /// Parses at least one recipient, all of the same kind.
-    pub fn parse_all(texts: &[String]) -> Result<Vec<Self>, KeyError> {
+    pub(crate) fn parse_all(texts: &[String]) -> Result<Vec<Self>, KeyError> {
         let recipients = texts
             .iter()
             .enumerate()
@@ -75,7 +74,7 @@ impl Recipient {
     }
 
     /// Generates a key pair of the same kind.
-    pub fn generate_alike(&self) -> (Self, Identities) {
+    pub(crate) fn generate_alike(&self) -> (Self, Identities) {
         match self {
             Self::Classic(_) => {
                 let key = x25519::Identity::generate();
@@ -88,7 +87,7 @@ impl Recipient {
         }
     }
 
-    pub fn as_dyn(&self) -> &dyn age::Recipient {
+    pub(crate) fn as_dyn(&self) -> &dyn age::Recipient {
         match self {
             Self::Classic(key) => key,
             Self::PostQuantum(key) => &**key,

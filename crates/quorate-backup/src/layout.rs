@@ -28,6 +28,7 @@ use std::{collections::BTreeSet, fmt, str::FromStr};
 use jiff::Timestamp;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use quorate_plan::ClusterId;
+use quorate_plan::backups::AccessState;
 use serde::{Deserialize, Serialize};
 
 use crate::{encoding::ZSTD, timeline_id::TimelineId};
@@ -89,7 +90,7 @@ impl BackupLocation {
     }
 
     /// Returns the location of a backup under `prefix`.
-    pub fn on_timeline(prefix: &str, owner: Owner, timeline: TimelineId, time: Timestamp) -> Self {
+    pub(crate) fn on_timeline(prefix: &str, owner: Owner, timeline: TimelineId, time: Timestamp) -> Self {
         let dir = format!("{}/{timeline}/{}", owner_directory(prefix, &owner), format_time(time));
         Self { folder: dir, owner, cluster_id: timeline.cluster_id, time }
     }
@@ -225,7 +226,7 @@ impl RecoveryTarget {
     }
 
     /// Returns whether the target is earlier than a change with this revision and recording time.
-    pub fn is_before(self, revision: i64, time: Timestamp) -> bool {
+    pub(crate) fn is_before(self, revision: i64, time: Timestamp) -> bool {
         match self {
             Self::Time(until) => until < time,
             Self::Revision(until) => until < revision,
@@ -307,6 +308,28 @@ pub struct Manifest {
     /// Whether verification found different data or a damaged file. Such a backup is never restored.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub bad: bool,
+    /// Whether a second member had the same hash as the member that sent the snapshot.
+    #[serde(default)]
+    pub confirmed: bool,
+    /// The number of keys just before the snapshot.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keys: Option<i64>,
+    /// The size of the database without its free pages.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub size_in_use: Option<i64>,
+    /// The state of what the change log does not record, just before the snapshot.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub access: Option<Box<AccessState>>,
+    /// The retention period that this backup applied to the older ones.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retention: Option<String>,
+    /// When an extra backup expires. Other backups have no such time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires: Option<Timestamp>,
+    /// The end of the change log, if the cluster still had the history from there. The log then has no gap before
+    /// this backup, unless a segment is lost.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub logged: Option<i64>,
 }
 
 /// etcd's hash of all keys at a revision.

@@ -19,7 +19,6 @@ pub mod bolt;
 mod check;
 mod choice;
 mod cloud;
-pub mod compat;
 mod confirm;
 mod continuity;
 pub mod credentials_pod;
@@ -59,15 +58,14 @@ mod verify;
 
 pub use self::{
     announce::{announce, unannounced},
-    check::{CheckPace, CheckRequest, Checked, announce_and_check, catalog, check_interval, check_store},
+    check::{CheckPace, CheckRequest, Checked, announce_and_check, catalog, check_store},
     choice::{ChooseError, choose_timeline, newest_timeline},
-    compat::{inventory, restore},
     confirm::sources,
     dry_run::dry_run,
     encoding::Encoding,
-    find::{FindError, Source, meant_timeline},
+    find::{Source, meant_timeline},
     flusher::Flusher,
-    job::{Job, Outcome, Periods, run_job},
+    job::{Job, Outcome, Periods},
     keys::{Identities, KeyError},
     origin::{Fetched, Origin, RestoreError, SelectError},
     past_state::PastState,
@@ -77,9 +75,9 @@ pub use self::{
         database::{
             cluster_version, database_revision, database_size, is_truncated, raft_index, stored_members,
         },
-        restore_for,
+        restore,
     },
-    retention::{Retained, retained},
+    retention::retained,
     salvage::{SalvageError, Salvaged, salvage},
     supervise::supervise,
     take::{BackupError, LiveCluster, source},

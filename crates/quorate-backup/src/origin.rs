@@ -20,8 +20,8 @@ use super::{
     log::{Digests, SegmentName},
     protection::ClusterCredentials,
     replay::{ReplayError, replay},
-    restore::{ClientAccess, Restored, Seed, SourceError, check, database, index_at, restore_for},
-    salvage::{SalvageError, data_in, salvage_with_note},
+    restore::{ClientAccess, Restored, Seed, SourceError, check, database, index_at, restore},
+    salvage::{SalvageError, data_in, salvage},
     store::{Store, StoreError},
     temporary_etcd::{EtcdBinaries, ToolError},
     timeline::{Branch, Lineage, Refusal, Selection},
@@ -99,6 +99,10 @@ pub struct Fetched {
     pub notes: Vec<(String, String)>,
     /// The highest revision that the backup store has of the cluster.
     pub newest: Option<i64>,
+    /// The timeline and the revision of the data, if it is from a backup store.
+    pub parent: Option<Branch>,
+    /// A raft index that the store shows the cluster to have reached, or 0.
+    pub raft_index: u64,
 }
 
 impl Origin {
@@ -145,11 +149,16 @@ impl Origin {
                     Err(refusal) => return refused(refusal),
                 }
 
-                match store.object_size().await {
+                match store.object_size().await.map_err(RestoreError::from)? {
                     Some(size) => Self::Object(store, size),
                     // A directory that does not exist may be a volume that is not mounted.
                     None if store.is_missing() => return refused(Refusal::NoDirectory),
-                    None if selection.optional && selection.timeline.is_none() => return Ok(None),
+                    None if selection.optional && selection.timeline.is_none() => {
+                        return match store.loose_snapshot().await.map_err(RestoreError::from)? {
+                            Some(url) => refused(Refusal::Snapshot(url)),
+                            None => Ok(None),
+                        };
+                    }
                     None => return refused(Refusal::NoBackup(ChoiceError::Empty)),
                 }
             }
@@ -226,12 +235,12 @@ impl Origin {
     }
 
     /// Creates the data directory of the seed member, with revisions above `seen`. The directory is unusable
-    /// unless this call succeeds. Also returns the parent, as [`Self::fetch_with_parent`] does.
+    /// unless this call succeeds. Also returns [`Fetched::parent`].
     /// `clients` is awaited after the data was fetched, because the former cluster keeps serving meanwhile.
     ///
     /// # Errors
     /// Returns an error if the data cannot be fetched, or etcd rejects it.
-    pub async fn restore_with_parent(
+    pub async fn restore(
         &self,
         binaries: &EtcdBinaries,
         seed: &Seed<'_>,
@@ -241,12 +250,12 @@ impl Origin {
     ) -> Result<(Restored, Option<Branch>), RestoreError> {
         let work = seed.folder.join("fetched");
         files::create_empty_dir(&work)?;
-        let (Fetched { file, notes, newest }, parent, raft_index) =
-            self.fetch_with_parent(binaries, &work, on_progress).await?;
+        let Fetched { file, notes, newest, parent, raft_index } =
+            self.fetch(binaries, &work, on_progress).await?;
 
         on_progress("restoring", 0, 0);
         let clients = clients.await.with_index(raft_index);
-        let mut restored = restore_for(clients, binaries, &file, seed, seen.max(newest)).await?;
+        let mut restored = restore(clients, binaries, &file, seed, seen.max(newest)).await?;
         files::remove_dir(&work)?;
 
         restored.notes.splice(..0, notes);
@@ -264,43 +273,26 @@ impl Origin {
         work: &Path,
         on_progress: OnProgress<'_>,
     ) -> Result<Fetched, RestoreError> {
-        let (fetched, ..) = self.fetch_with_parent(binaries, work, on_progress).await?;
-        Ok(fetched)
-    }
-
-    /// Like [`Self::fetch`], but also returns the timeline and the revision of the data if it is from a backup store.
-    /// The last value is a raft index that the store shows the cluster to have reached, or 0.
-    ///
-    /// # Errors
-    /// See [`Self::fetch`].
-    pub async fn fetch_with_parent(
-        &self,
-        binaries: &EtcdBinaries,
-        work: &Path,
-        on_progress: OnProgress<'_>,
-    ) -> Result<(Fetched, Option<Branch>, u64), RestoreError> {
         let mut file = work.join("snapshot.db");
         let mut notes = vec![("restored".into(), self.to_string())];
 
         match self {
             Self::File(path) | Self::Survivor(_, path) => file.clone_from(path),
             Self::Folder(data) => {
-                let (salvaged, loss) = Box::pin(salvage_with_note(binaries, data, work, on_progress)).await?;
+                let salvaged = Box::pin(salvage(binaries, data, work, on_progress)).await?;
                 file = salvaged.file;
-                notes.extend(loss);
+                notes.extend(salvaged.loss.map(|loss| ("lost".to_owned(), loss)));
             }
             Self::Object(store, size) => {
                 check_free_space(work, *size)?;
                 store.download(store.prefix(), *size, Some(&file), on_progress).await?;
             }
             Self::Backup(store, found, _) => {
-                let (fetched, parent, raft_index) =
-                    fetch_backup(store, found, binaries, work, on_progress).await?;
-                return Ok((fetched, Some(parent), raft_index));
+                return fetch_backup(store, found, binaries, work, on_progress).await;
             }
         }
 
-        Ok((Fetched { file, notes, newest: None }, None, 0))
+        Ok(Fetched { file, notes, newest: None, parent: None, raft_index: 0 })
     }
 }
 
@@ -330,7 +322,7 @@ async fn fetch_backup(
     binaries: &EtcdBinaries,
     work: &Path,
     on_progress: OnProgress<'_>,
-) -> Result<(Fetched, Branch, u64), RestoreError> {
+) -> Result<Fetched, RestoreError> {
     let mut found = found.clone();
     loop {
         match fetch_and_replay(store, &found, binaries, work, on_progress).await {
@@ -349,11 +341,11 @@ async fn fetch_and_replay(
     binaries: &EtcdBinaries,
     work: &Path,
     on_progress: OnProgress<'_>,
-) -> Result<(Fetched, Branch, u64), RestoreError> {
+) -> Result<Fetched, RestoreError> {
     let file = work.join("snapshot.db");
     let secrets = store.secrets(&found.location).await?;
     check_free_space(work, secrets.plain_size)?;
-    store.fetch(&found.location, &found.manifest, &file, on_progress).await?;
+    store.fetch(&found.location, &found.manifest, Some(&file), on_progress).await?;
 
     // The replay resets the index in the file.
     let raft_index = index_at(database::raft_index(&file).await, found.manifest.revision, found.newest);
@@ -367,7 +359,7 @@ async fn fetch_and_replay(
     }
 
     notes.extend(Lineage { parent: Some(found.branch), replaces: None }.notes());
-    Ok((Fetched { file, notes, newest: found.newest }, found.branch, raft_index))
+    Ok(Fetched { file, notes, newest: found.newest, parent: Some(found.branch), raft_index })
 }
 
 /// Chooses again if `error` shows that a part of `found` is damaged, archived or has just expired. No other error, such
@@ -377,7 +369,11 @@ async fn substitute(
     found: &FoundBackup,
     error: StoreError,
 ) -> Result<FoundBackup, StoreError> {
-    if error.is_unusable_object() && !error.is_archived() && !store.is_deleted(&found.location).await {
+    if found.is_own()
+        && error.is_unusable_object()
+        && !error.is_archived()
+        && !store.is_deleted(&found.location).await
+    {
         // A restore must also work with read-only access.
         let _ = store.record_damage(&unusable_key(store, found, &error), true).await;
         let _ = store.record_audit(&found.location, true).await;

@@ -33,6 +33,8 @@ pub const FROM_BACKUP: &str = "from-backup";
 pub const WORK: &str = "/work";
 /// The environment variable that passes a [`Selection`](crate::timeline::Selection) to a member's guard, as JSON.
 pub const SELECTION: &str = "QUORATE_RESTORE_SELECTION";
+/// The environment variable with the cluster's [`Protection::key`](crate::Protection::key).
+pub const DIGEST_KEY: &str = "QUORATE_DIGEST_KEY";
 /// The environment variable that is set if the restored data must have authentication enabled.
 pub const REQUIRES_AUTH: &str = "QUORATE_RESTORE_REQUIRES_AUTH";
 /// The environment variable with the ID of the cluster whose backups a Pod verifies or keeps.

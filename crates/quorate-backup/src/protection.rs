@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fmt, path::Path};
 
 use quorate_pki::{Authorities, Password};
-use quorate_plan::{Side, Sides};
+use quorate_plan::{Side, Sides, backups::IncludedCas};
 use quorate_util::files::{self, FileError};
 use ring::hmac;
 use serde::{Deserialize, Serialize};
@@ -15,9 +15,12 @@ use crate::{encoding::Encoding, log::Digests};
 pub struct Protection {
     /// The encoding of new objects.
     pub encoding: Encoding,
-    /// A random text that the cluster knows for its whole life, and that is not in the store. It is needed even
+    /// A text that the cluster knows for its whole life, and that is not in the store. It is needed even
     /// after encryption was turned off, to continue a change log that ends with encrypted objects.
     pub secret: String,
+    /// A random key that is added to `secret` where that is only the cluster's UID, which others can learn. Objects
+    /// record whether they were masked with it, because those of earlier releases were not.
+    pub key: Option<String>,
     /// The credentials to include in a backup. They are written only if the backup is encrypted.
     pub credentials: Option<ClusterCredentials>,
 }
@@ -29,8 +32,9 @@ impl Protection {
     /// The recorder has no private key, but must compare these digests with the cluster's history. Unmasked, they
     /// would let anybody test guesses of keys and values. Another secret yields digests that match nothing, so
     /// its cluster starts a new timeline.
-    pub(crate) fn mask(&self, nonce: &str, digests: Digests) -> Digests {
-        let key = hmac::Key::new(hmac::HMAC_SHA256, self.secret.as_bytes());
+    pub(crate) fn mask(&self, nonce: &str, is_keyed: bool, digests: Digests) -> Digests {
+        let key = self.key.as_deref().filter(|_| is_keyed).unwrap_or_default();
+        let key = hmac::Key::new(hmac::HMAC_SHA256, [&self.secret, key].concat().as_bytes());
         let mask = |revision: i64| {
             let tag = hmac::sign(&key, &[nonce.as_bytes(), &revision.to_be_bytes()].concat());
             tag.as_ref().first_chunk().copied().map_or(0, u32::from_be_bytes)
@@ -84,6 +88,13 @@ impl ClusterCredentials {
             .filter(|(_, entries)| !entries.is_empty())
     }
 
+    pub(crate) fn included_cas(&self) -> Sides<IncludedCas> {
+        Sides::each(|side| {
+            let certificates = Authorities::of(self.authorities.get(side)).observed();
+            IncludedCas { trusted: certificates.trusted(), issuer: certificates.issuer }
+        })
+    }
+
     fn valid_entries(&self, side: Side) -> BTreeMap<String, String> {
         let mut entries = self.authorities.get(side).clone();
         entries.retain(|name, _| Authorities::keeps(name) && !name.contains('/'));
@@ -116,9 +127,15 @@ impl fmt::Debug for ClusterCredentials {
 fn only_the_same_secret_and_object_unmask_digests() {
     let of = |secret: &str| Protection { secret: secret.into(), ..Protection::default() };
     let digests = Digests::from([(4, 7), (5, 7)]);
-    let masked = of("a").mask("one", digests.clone());
+    let masked = of("a").mask("one", false, digests.clone());
     assert!(masked[&4] != 7 && masked[&4] != masked[&5]);
-    assert_eq!(of("a").mask("one", masked.clone()), digests);
-    assert_ne!(of("b").mask("one", masked.clone()), digests);
-    assert_ne!(of("a").mask("two", masked), digests);
+    assert_eq!(of("a").mask("one", false, masked.clone()), digests);
+    assert_ne!(of("b").mask("one", false, masked.clone()), digests);
+    assert_ne!(of("a").mask("two", false, masked.clone()), digests);
+
+    let keyed = Protection { key: Some("key".into()), ..of("a") };
+    assert_eq!(keyed.mask("one", false, masked), digests, "an object from before the key");
+    let masked = keyed.mask("one", true, digests.clone());
+    assert_eq!(keyed.mask("one", true, masked.clone()), digests);
+    assert_ne!(of("a").mask("one", true, masked), digests, "the UID alone unmasks nothing");
 }

@@ -1,11 +1,15 @@
-//! The change log recorder: watches a member and continuously writes its changes to the backup store.
+//! The change log recorder: watches a member and continuously writes the changes that a second member confirms to
+//! the backup store.
 
 mod session;
+mod witness;
 
 use std::{convert::Infallible, path::PathBuf, time::Duration};
 
 use quorate_etcd::{Failure, HistoryError, MemberClient};
 use tokio::time::Instant;
+use tokio::time::sleep;
+use tracing::warn;
 
 use self::session::Session;
 use super::{
@@ -22,6 +26,9 @@ use super::{
 /// How long changes are buffered. This is the window of data loss if the recorder is lost with the cluster.
 pub(crate) const INTERVAL: Duration = Duration::from_secs(10);
 
+/// The pause before changes are read again, which limits the load while no two members agree.
+const DISPUTE_INTERVAL: Duration = Duration::from_millis(500);
+
 /// The reason why recording stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum RecordError {
@@ -37,23 +44,19 @@ pub enum RecordError {
     /// A request to the backup store failed.
     #[error(transparent)]
     Store(#[from] StoreError),
+    /// This second member has other changes, or lags.
+    #[error("{} has not confirmed the changes", .0.endpoint().client_url)]
+    Unconfirmed(MemberClient),
+    /// No other member has confirmed the changes, so they are to be read from this one.
+    #[error("no other member has confirmed the changes, so they are read from {}", .0.endpoint().client_url)]
+    Outvoted(MemberClient),
     /// The watch skipped revisions.
     #[error("the watch skipped from revision {0} to {1}; the changes will be read again")]
     LeftOut(i64, i64),
 }
 
-/// A progress report from the recorder.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum RecorderProgress {
-    /// The changes after this revision were compacted before they were recorded. Recording resumes from a
-    /// newer backup.
-    Missing(i64),
-    /// All changes up to this revision are in the backup store.
-    Recorded(i64),
-}
-
 /// Learns of a recorder's progress, and decides whether a failed write is repeated.
-pub(crate) trait Supervisor {
+pub trait Supervisor {
     /// The changes after `revision` were compacted before they were recorded.
     fn on_gap(&self, revision: i64);
 
@@ -61,24 +64,7 @@ pub(crate) trait Supervisor {
     fn on_stored(&self, revision: i64, complete_at: Option<Instant>);
 
     /// Returns once a failed write is to be repeated. An error ends the recording.
-    async fn before_retry(&self, error: StoreError) -> Result<(), StoreError>;
-}
-
-/// Passes on the progress, and repeats no write.
-struct Reporter<'f>(&'f (dyn Fn(RecorderProgress) + Sync));
-
-impl Supervisor for Reporter<'_> {
-    fn on_gap(&self, revision: i64) {
-        self.0(RecorderProgress::Missing(revision));
-    }
-
-    fn on_stored(&self, revision: i64, _: Option<Instant>) {
-        self.0(RecorderProgress::Recorded(revision));
-    }
-
-    async fn before_retry(&self, error: StoreError) -> Result<(), StoreError> {
-        Err(error)
-    }
+    fn before_retry(&self, error: StoreError) -> impl Future<Output = Result<(), StoreError>>;
 }
 
 /// Records the change log of a cluster. Its position is in the store, so it can resume on any member.
@@ -88,11 +74,6 @@ pub struct Recorder<'r> {
     pub(crate) flusher: Flusher,
     meter: BacklogMeter,
     scratch: PathBuf,
-}
-
-/// Lets a recorder that is far behind catch up from a snapshot in the directory `scratch`, which spares the member's memory.
-pub fn with_scratch(recorder: Recorder<'_>, scratch: PathBuf) -> Recorder<'_> {
-    Recorder { scratch, ..recorder }
 }
 
 impl<'r> Recorder<'r> {
@@ -134,34 +115,42 @@ impl<'r> Recorder<'r> {
     }
 
     /// Records changes from a member until an error occurs. If the member stops, the buffered changes are written
-    /// first. If the future is dropped, the next call reads them again.
+    /// first. If the future is dropped, the next call reads them again. They are kept for as long as `supervisor` has a
+    /// failed write repeated.
     ///
     /// # Errors
     /// Returns an error if the member or the store fails, or if the store has no backup that the member's history
     /// continues.
     pub async fn record(
-        &mut self,
-        member: &MemberClient,
-        report: &(dyn Fn(RecorderProgress) + Sync),
-    ) -> Result<Infallible, RecordError> {
-        self.record_for(member, &Reporter(report)).await
-    }
-
-    /// Like [`Self::record`], but keeps what it has read for as long as `supervisor` has a failed write repeated.
-    pub(crate) async fn record_for(
         &self,
         member: &MemberClient,
         supervisor: &impl Supervisor,
     ) -> Result<Infallible, RecordError> {
-        let mut reader = HistoryReader::new(member, &self.scratch);
-        let result = Box::pin(self.record_from(&mut reader, supervisor)).await;
-        reader.release().await;
-        result
+        let mut member = member.clone();
+        let mut disputed = Vec::new();
+        loop {
+            let mut reader = HistoryReader::new(&member, &self.scratch);
+            let result = Box::pin(self.record_from(&mut reader, &disputed, supervisor)).await;
+            reader.release().await;
+
+            let Err(error) = result;
+            match &error {
+                RecordError::Unconfirmed(witness) => disputed.push(witness.clone()),
+                RecordError::Outvoted(other) => {
+                    member = other.clone();
+                    disputed.clear();
+                }
+                _ => return Err(error),
+            }
+            warn!(%error, "reading the latest changes again");
+            sleep(DISPUTE_INTERVAL).await;
+        }
     }
 
     async fn record_from(
         &self,
         reader: &mut HistoryReader<'_>,
+        disputed: &[MemberClient],
         supervisor: &impl Supervisor,
     ) -> Result<Infallible, RecordError> {
         loop {
@@ -174,7 +163,7 @@ impl<'r> Recorder<'r> {
             let mut start = starts.pop().ok_or(RecordError::NoBackup)?;
             loop {
                 let session = Session::new(self, supervisor, &timeline, reader.member, start);
-                match session.run(reader).await {
+                match session.run(reader, disputed).await {
                     Ok(()) => break,
                     Err(RecordError::History(HistoryError::Compacted(_))) => {
                         let done = session.last_stored();
@@ -185,6 +174,11 @@ impl<'r> Recorder<'r> {
                 }
             }
         }
+    }
+
+    /// Lets a recorder that is far behind catch up from a snapshot in the directory `scratch`, which spares the member's memory.
+    pub fn with_scratch(self, scratch: PathBuf) -> Self {
+        Self { scratch, ..self }
     }
 }
 

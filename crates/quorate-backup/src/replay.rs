@@ -94,7 +94,7 @@ impl From<PipelineError> for ReplayError {
 
 /// The point that a replay reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Replayed {
+pub(crate) struct Replayed {
     /// The last restored revision.
     pub revision: i64,
     /// The time at which that revision was recorded, or `None` if it came from the backup.
@@ -116,7 +116,7 @@ impl fmt::Display for Replayed {
 ///
 /// # Errors
 /// Returns an error if the change log cannot be read, or etcd does not reproduce the recorded revisions.
-pub fn replay<'a>(
+pub(crate) fn replay<'a>(
     log: (&'a Store, &'a [SegmentName], Digests),
     until: i64,
     binaries: &'a EtcdBinaries,

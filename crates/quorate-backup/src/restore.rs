@@ -10,7 +10,7 @@ use std::{
 
 use futures::FutureExt;
 use quorate_etcd::snapshot::{Checksum, HASH, check_free_space};
-use quorate_plan::{ClusterId, MemberId, MemberName, Report, version::Minor};
+use quorate_plan::{ClusterId, EtcdOptions, MemberId, MemberName, Report, version::Minor};
 use serde::{Deserialize, Serialize};
 use tokio::{fs::File, io::AsyncReadExt};
 
@@ -135,7 +135,7 @@ pub(super) fn index_at(index: u64, snapshot: i64, seen: Option<i64>) -> u64 {
 ///
 /// # Errors
 /// Returns an error if a newer minor version of etcd wrote the data, or if `etcdutl` or etcd rejects it.
-pub async fn restore_for(
+pub async fn restore(
     clients: ClientAccess,
     binaries: &EtcdBinaries,
     file: &Path,
@@ -165,6 +165,7 @@ pub async fn restore_for(
     if is_fragmented && check_free_space(seed.folder, db_size_in_use.unsigned_abs()).is_ok() {
         etcd.client().defragment().await?;
     }
+    check_quota(clients.quota, etcd.report().await?.db_size)?;
 
     let mut notes =
         vec![("revision", format!("{revision}; watchers get a compaction error and must list again"))];
@@ -183,6 +184,15 @@ pub async fn restore_for(
 
     let notes = notes.into_iter().map(|(label, text)| (label.to_owned(), text)).collect();
     Ok(Restored { cluster_id, member_id: id, revision, notes })
+}
+
+/// Refuses a database of this size that would be close to the quota, like an edit of the quota.
+pub(crate) fn check_quota(quota: Option<i64>, size: i64) -> Result<(), ToolError> {
+    let options = EtcdOptions { quota_backend_bytes: quota, ..EtcdOptions::default() };
+    match quorate_plan::quota::refusal(&options, size) {
+        Some(reason) if quota.is_some() => Err(ToolError::OverQuota(reason)),
+        _ => Ok(()),
+    }
 }
 
 /// Refuses a snapshot or database from a newer minor version of etcd. etcd 3.5 would accept it, and the next

@@ -13,7 +13,7 @@ use super::{
     log::{Mark, SegmentName},
     schedule::{self, is_future},
     store::{Store, StoreError},
-    timeline::{Backup, Hold, StoredTimeline, is_superseded},
+    timeline::{Backup, Hold, Timeline, is_superseded},
 };
 
 /// The age after which a snapshot without a manifest counts as an abandoned upload.
@@ -57,10 +57,9 @@ impl fmt::Display for Retained {
 }
 
 /// Returns why retention has not deleted a backup of `timeline`, which is one of a cluster's `timelines`.
-pub fn retained(timelines: &[StoredTimeline], timeline: &StoredTimeline, backup: &Backup) -> Retained {
-    let details = timeline.details(backup);
-    if let Some(hold) = details.hold {
-        return Retained::Kept(hold);
+pub fn retained(timelines: &[Timeline], timeline: &Timeline, backup: &Backup) -> Retained {
+    if let Some(hold) = &backup.hold {
+        return Retained::Kept(hold.clone());
     }
     if is_superseded(timelines, timeline) {
         return Retained::EarlierTimeline;
@@ -73,10 +72,10 @@ pub fn retained(timelines: &[StoredTimeline], timeline: &StoredTimeline, backup:
         .unwrap_or_default();
     let mut later = timeline.backups.iter().zip(timeline.taken_by()).skip(position);
     let taken = later.next().map_or(Timestamp::MAX, |(_, taken)| taken);
-    let Some((_, next_taken)) = later.find(|(other, _)| is_intact(timeline, other)) else {
+    let Some((_, next_taken)) = later.find(|(other, _)| is_intact(other)) else {
         return Retained::Newest;
     };
-    if let Some(expires) = details.facts.expires {
+    if let Some(expires) = backup.expires() {
         return Retained::Extra(expires);
     }
 
@@ -93,20 +92,20 @@ pub fn retained(timelines: &[StoredTimeline], timeline: &StoredTimeline, backup:
 }
 
 /// Returns the time before which backups had expired when retention last ran, and the period of that run.
-fn last_run(timeline: &StoredTimeline) -> Option<(Timestamp, String)> {
+fn last_run(timeline: &Timeline) -> Option<(Timestamp, String)> {
     timeline
         .backups
         .iter()
         .rev()
         .filter(|backup| backup.is_verified())
         .find_map(|backup| {
-            let period = timeline.details(backup).facts.retention?;
+            let period = backup.manifest.as_ref().ok()?.retention.clone()?;
             Some((schedule::oldest(&period, backup.place.time)?, period))
         })
 }
 
-fn is_intact(timeline: &StoredTimeline, backup: &Backup) -> bool {
-    backup.is_verified() && !timeline.details(backup).failed_audit
+fn is_intact(backup: &Backup) -> bool {
+    backup.is_verified() && !backup.failed_audit
 }
 
 /// Runs retention after a backup was verified. Returns the number of deleted backups, without the extra ones.
@@ -152,7 +151,7 @@ pub(super) async fn make_room(
 
 /// Returns the time that a second backup confirms to have passed. A clock that jumps ahead makes a backup due, so the
 /// time of that backup alone would let everything expire.
-fn confirmed_present(timeline: &StoredTimeline, verified: &BackupLocation, now: Timestamp) -> Timestamp {
+fn confirmed_present(timeline: &Timeline, verified: &BackupLocation, now: Timestamp) -> Timestamp {
     let newest_other = timeline
         .usable()
         .map(|(backup, _)| backup.place.time)
@@ -162,12 +161,8 @@ fn confirmed_present(timeline: &StoredTimeline, verified: &BackupLocation, now: 
 }
 
 /// Returns how many backups at the start of a timeline are from before `oldest` and precede a verified one.
-fn count_expired(timeline: &StoredTimeline, oldest: Timestamp) -> usize {
-    let newest = timeline
-        .backups
-        .iter()
-        .rposition(|backup| is_intact(timeline, backup))
-        .unwrap_or_default();
+fn count_expired(timeline: &Timeline, oldest: Timestamp) -> usize {
+    let newest = timeline.backups.iter().rposition(is_intact).unwrap_or_default();
 
     timeline
         .taken_by()
@@ -180,7 +175,7 @@ fn count_expired(timeline: &StoredTimeline, oldest: Timestamp) -> usize {
 /// Deletes the expired backups without a [`Hold`], the segments that only they needed, and abandoned uploads.
 async fn apply(
     store: &Store,
-    mut timeline: StoredTimeline,
+    mut timeline: Timeline,
     keep: Option<&str>,
     now: Timestamp,
     confirmed: Timestamp,
@@ -196,7 +191,7 @@ async fn apply(
     for position in (0..timeline.backups.len()).rev() {
         store.inspect(&mut timeline, position..=position).await?;
         if let Some(backup) = timeline.backups.get(position)
-            && is_intact(&timeline, backup)
+            && is_intact(backup)
         {
             break;
         }
@@ -218,7 +213,7 @@ async fn apply(
 /// Deletes what it can of the first `count` backups, and the change log before those that stay.
 async fn delete_expired(
     store: &Store,
-    timeline: &StoredTimeline,
+    timeline: &Timeline,
     count: usize,
     oldest: Timestamp,
 ) -> Result<usize, StoreError> {
@@ -228,11 +223,9 @@ async fn delete_expired(
     }
 
     // With a change log, the last intact backup before `oldest` is the base for a recovery target just after `oldest`.
-    let base_index = expired
-        .iter()
-        .rposition(|backup| is_intact(timeline, backup) || timeline.details(backup).archived);
+    let base_index = expired.iter().rposition(|backup| is_intact(backup) || backup.archived);
     let base = base_index.and_then(|index| expired.get(index).copied());
-    let is_needed = |name: &SegmentName| is_segment_needed(timeline, name, base);
+    let is_needed = |name: &SegmentName| is_segment_needed(name, base);
 
     let mut log = store.start_of_log(&timeline.directory, is_needed).await?;
     let has_segments = log.iter().any(|key| SegmentName::of(key).is_some());
@@ -243,7 +236,7 @@ async fn delete_expired(
         }
     }
 
-    expired.retain(|backup| timeline.details(backup).hold.is_none());
+    expired.retain(|backup| backup.hold.is_none());
     let locations: Vec<_> = expired.iter().map(|backup| backup.place.clone()).collect();
     store.delete_backups(&locations).await?;
 
@@ -257,12 +250,12 @@ async fn delete_expired(
 }
 
 /// Returns whether a segment may hold changes that the base backup lacks. Without a base, the whole log is needed.
-fn is_segment_needed(timeline: &StoredTimeline, segment: &SegmentName, base: Option<&Backup>) -> bool {
+fn is_segment_needed(segment: &SegmentName, base: Option<&Backup>) -> bool {
     let Some(base) = base else {
         return true;
     };
 
-    match timeline.revision_of(base) {
+    match base.revision() {
         Some(revision) => segment.last > revision,
         // The manifest is archived, so the log is kept from well before its time.
         None => segment.time >= before_uploads(base.place.time),

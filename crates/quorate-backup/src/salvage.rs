@@ -63,11 +63,13 @@ pub struct Salvaged {
     pub file: PathBuf,
     /// The revision of the snapshot.
     pub revision: i64,
+    /// A note for the user, if writes may be lost with the WAL.
+    pub loss: Option<String>,
 }
 
 /// Returns the etcd data directories among `dir` and its immediate subdirectories. Beside such a directory, one that
 /// cannot be inspected counts too, because it may hold a newer copy.
-pub fn data_in(dir: &Path) -> Vec<PathBuf> {
+pub(crate) fn data_in(dir: &Path) -> Vec<PathBuf> {
     let inside = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     let candidates = [dir.to_owned()]
         .into_iter()
@@ -94,20 +96,6 @@ fn is_data_directory(path: &Path) -> Result<bool, FileError> {
     Ok(files::is_dir(path)? && files::is_dir(&path.join("member/snap"))? && files::is_file(&database(path))?)
 }
 
-/// Creates a snapshot of a data directory in `work`, which needs twice the size of the data in free space.
-///
-/// # Errors
-/// Returns an error if etcd is still running on the directory, or the data cannot be read.
-pub async fn salvage(
-    binaries: &EtcdBinaries,
-    data: &Path,
-    work: &Path,
-    on_progress: OnProgress<'_>,
-) -> Result<Salvaged, SalvageError> {
-    let (salvaged, _) = Box::pin(salvage_with_note(binaries, data, work, on_progress)).await?;
-    Ok(salvaged)
-}
-
 /// Locks the database of a data directory. A running etcd holds that lock, and no etcd starts while the caller does.
 fn lock(data: &Path) -> Result<File, SalvageError> {
     let path = database(data);
@@ -129,13 +117,16 @@ pub(crate) fn check_briefly(data: &Path) -> Result<(), SalvageError> {
     Ok(())
 }
 
-/// Like [`salvage`]. Also returns a note for the user if writes may be lost with the WAL.
-pub(crate) async fn salvage_with_note(
+/// Creates a snapshot of a data directory in `work`, which needs twice the size of the data in free space.
+///
+/// # Errors
+/// Returns an error if etcd is still running on the directory, or the data cannot be read.
+pub async fn salvage(
     binaries: &EtcdBinaries,
     data: &Path,
     work: &Path,
     on_progress: OnProgress<'_>,
-) -> Result<(Salvaged, Option<(String, String)>), SalvageError> {
+) -> Result<Salvaged, SalvageError> {
     let path = database(data);
     let locked = lock(data)?;
     check_version(binaries, &path).await?;
@@ -171,7 +162,7 @@ pub(crate) async fn salvage_with_note(
     let revision = report.revision;
     let loss =
         format!("any write after revision {revision}, because the write-ahead log is missing or damaged");
-    Ok((Salvaged { file, revision }, is_wal_lost.then(|| ("lost".to_owned(), loss))))
+    Ok(Salvaged { file, revision, loss: is_wal_lost.then_some(loss) })
 }
 
 /// Starts etcd as the only member on the data in `copy`. Returns `None` if there is no WAL, or etcd rejects the data.

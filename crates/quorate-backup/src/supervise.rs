@@ -21,7 +21,7 @@ pub(crate) use self::health::Health;
 use super::{
     Outcome,
     record::{RecordError, Recorder, Supervisor},
-    store::{StoreError, try_access},
+    store::StoreError,
 };
 
 /// The delay before retrying after a member or the backup store has failed.
@@ -105,11 +105,11 @@ impl<E: Display, B: AsyncFn() -> Result<Outcome, E>> Supervision<'_, B> {
         while !flusher.is_closed() {
             let attempt = async {
                 let member = member().await.map_err(|error| error.to_string())?;
-                Ok(self.recorder.record_for(&member, self).await)
+                Ok(self.recorder.record(&member, self).await)
             };
             let attempt: Attempt = tokio::select! {
                 attempt = attempt => attempt,
-                never = self.health.watch_lag() => match never {},
+                never = self.health.watch_lag(|| self.recorder.store.connector.retried_failure()) => match never {},
             };
             if flusher.is_closed() {
                 return;
@@ -182,7 +182,7 @@ impl<E: Display, B: AsyncFn() -> Result<Outcome, E>> Supervision<'_, B> {
         // Each backup costs the members two hashes and a snapshot, so none is tried while the store refuses an empty file.
         let Recorder { store, owner, .. } = self.recorder;
         let mut next = Next::Retry { reason, delay: BACKUP_INTERVAL };
-        while let Err(error) = try_access(store, owner).await {
+        while let Err(error) = store.try_access(owner).await {
             self.health.refused(error.to_string());
             self.pause(WRITE_INTERVAL).await;
             next = Next::Resume;

@@ -5,6 +5,7 @@ use std::path::Path;
 use jiff::Timestamp;
 use quorate_etcd::{Failure, MemberClient, snapshot::SnapshotError};
 use quorate_plan::Report;
+use quorate_plan::backups::AccessState;
 use tracing::warn;
 
 use super::{
@@ -16,9 +17,7 @@ use super::{
     layout::{BackupLocation, FORMAT, Manifest, Owner},
     retry::retry_on_timeout,
     store::{Store, StoreError},
-    timeline::{
-        BackupFacts, Intent, Lineage, Provenance, StoredHeader, StoredTimeline, TimelineId, new_header,
-    },
+    timeline::{Header, Intent, Lineage, Provenance, Timeline, TimelineId, new_header},
 };
 
 /// The number of revisions whose digests a manifest holds.
@@ -55,9 +54,18 @@ pub struct LiveCluster<'c> {
     pub provenance: Provenance,
 }
 
+/// What the manifest of a new backup says about retention.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Lifetime<'l> {
+    /// See [`Manifest::retention`].
+    pub retention: Option<&'l str>,
+    /// See [`Manifest::expires`].
+    pub expires: Option<Timestamp>,
+}
+
 /// Takes an unverified backup from a member. The backup is complete once its manifest is written.
 ///
-/// Only a `hashed` backup is confirmed, and can be verified later. `facts` has what the caller knows of the backup.
+/// Only a `hashed` backup is confirmed, and can be verified later.
 ///
 /// # Errors
 /// Returns an error if the member or the store fails. Any data left in the store has no manifest, so it does
@@ -65,7 +73,8 @@ pub struct LiveCluster<'c> {
 pub(super) async fn take(
     cluster: LiveCluster<'_>,
     store: &Store,
-    (owner, mut facts): (Owner, BackupFacts),
+    owner: Owner,
+    Lifetime { retention, expires }: Lifetime<'_>,
     hashed: bool,
     scratch: &Path,
     on_progress: OnProgress<'_>,
@@ -89,9 +98,9 @@ pub(super) async fn take(
     let recent = history.digests(before - RECENT + 1, before).await?;
     history.release().await;
 
-    facts.confirmed = confirmed;
-    facts.keys = member.key_count().await.ok();
+    let keys = member.key_count().await.ok();
 
+    let auth_status = retry_on_timeout(|| member.auth_status()).await.ok();
     let snapshot = member.snapshot().await?;
     let time = Timestamp::from_millisecond(Timestamp::now().as_millisecond() + 1).unwrap_or(Timestamp::MAX);
     let report = retry_on_timeout(|| member.report()).await?;
@@ -100,18 +109,18 @@ pub(super) async fn take(
     }
 
     let location = BackupLocation::on_timeline(store.prefix(), owner, timeline, time);
-    match placement {
+    let (header, logged) = match placement {
         Placement::Continues { header, logged } => {
-            facts.timeline = header;
             let has_history_since_log =
                 matches!((hash_kv, logged), (Some(hash), Some(end)) if hash.compacted <= end);
-            facts.logged = if has_history_since_log { logged } else { None };
+            (header, if has_history_since_log { logged } else { None })
         }
         Placement::Begins { existing, provenance } => {
-            let header = facts.timeline.insert(new_header(&existing, timeline, provenance, time));
-            store.begin_timeline(location.timeline_dir(), header).await?;
+            let header = new_header(&existing, timeline, provenance, time);
+            store.begin_timeline(location.timeline_dir(), &header).await?;
+            (Some(header), None)
         }
-    }
+    };
 
     let plain_size = snapshot.size();
     let (size, sha256) = store.upload::<BackupError>(snapshot, &location, on_progress).await?;
@@ -129,8 +138,17 @@ pub(super) async fn take(
         authentication: None,
         verified: None,
         bad: false,
+        confirmed,
+        keys,
+        size_in_use: Some(report.db_size_in_use),
+        access: auth_status.map(|(is_auth_enabled, auth_revision)| {
+            Box::new(AccessState { is_auth_enabled, auth_revision, authorities: store.included_cas() })
+        }),
+        retention: retention.map(str::to_owned),
+        expires,
+        logged,
     };
-    let manifest = store.complete(&location, manifest, facts, recent, plain_size).await?;
+    let manifest = store.complete(&location, manifest, header, recent, plain_size).await?;
     Ok((location, manifest))
 }
 
@@ -138,11 +156,11 @@ pub(super) async fn take(
 enum Placement {
     /// The timeline exists, and its change log ends at the revision `logged`.
     Continues {
-        header: Option<StoredHeader>,
+        header: Option<Header>,
         logged: Option<i64>,
     },
     Begins {
-        existing: Vec<StoredTimeline>,
+        existing: Vec<Timeline>,
         provenance: Provenance,
     },
 }
@@ -166,7 +184,7 @@ async fn place(
 
     let (id, provenance) = match position {
         Position::On(timeline) | Position::After(timeline) => {
-            let header = timeline.stored_header();
+            let header = timeline.effective_header();
             let logged = timeline.log.last_revision();
             return Ok((timeline.id, Placement::Continues { header, logged }));
         }

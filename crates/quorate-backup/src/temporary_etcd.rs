@@ -56,6 +56,9 @@ pub enum ToolError {
     /// etcd exited or timed out before it became ready.
     #[error("cannot start a temporary etcd on the data: {0}")]
     Silent(String),
+    /// The data is too large for the cluster's quota.
+    #[error("the restored data is not used, because {0}")]
+    OverQuota(String),
     /// A request to the temporary etcd failed.
     #[error(transparent)]
     Etcd(#[from] Failure),
@@ -244,11 +247,9 @@ impl TemporaryEtcd {
         retry_on_timeout(|| self.client.report()).await
     }
 
-    /// Returns whether authentication is known to be enabled.
-    pub async fn has_authentication(&self) -> bool {
-        retry_on_timeout(|| self.client.auth_status())
-            .await
-            .is_ok_and(|(is_enabled, _)| is_enabled)
+    /// Returns whether authentication is enabled.
+    pub(crate) async fn has_authentication(&self) -> Result<bool, Failure> {
+        Ok(retry_on_timeout(|| self.client.auth_status()).await?.0)
     }
 
     /// Disarms all alarms and returns their names. Alarms of former members would otherwise block writes.
@@ -322,7 +323,8 @@ fn etcd_flags(name: &MemberName, dir: &Path, endpoint: &Endpoint) -> Vec<String>
         ("quota-backend-bytes", "-1".to_owned()),
         ("logger", "zap".to_owned()),
         ("log-level", "warn".to_owned()),
-        ("log-outputs", file("etcd.log")),
+        // etcd reads this flag as a list of URLs, so the path is relative to its working directory.
+        ("log-outputs", format!("{PRIVATE_DIR}/etcd.log")),
     ];
     if let Some(url) = &endpoint.metrics_url {
         flags.push(("listen-client-http-urls", url.clone()));

@@ -19,7 +19,7 @@ use super::{
 
 /// The reason why a backup was not verified.
 #[derive(Debug, thiserror::Error)]
-pub enum VerifyError {
+pub(crate) enum VerifyError {
     /// The backup cannot be downloaded, or is damaged in the store.
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -83,7 +83,7 @@ pub(super) async fn verify(
         let secrets = store.secrets(location).await?;
         let expected = secrets.hash_kv.ok_or(VerifyError::Unknown)?;
         check_free_space(&dir, secrets.plain_size)?;
-        store.fetch(location, manifest, &file, on_progress).await?;
+        store.fetch(location, manifest, Some(&file), on_progress).await?;
 
         on_progress("verifying", 0, 0);
         compare(manifest, Some(expected), binaries, &file, &dir).await
@@ -137,13 +137,13 @@ pub(crate) async fn compare(
         }
     }
 
-    let authentication = etcd.has_authentication().await;
+    let authentication = etcd.has_authentication().await.ok();
     etcd.stop().await?;
 
     Ok(Manifest {
         revision,
         highest_revision: revision,
-        authentication: Some(authentication),
+        authentication,
         verified: Some(Timestamp::now()),
         ..manifest.clone()
     })

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use quorate_etcd::{Class, Failure, IdleStream, MemberClient};
 use quorate_plan::{
-    Listed, MemberId, MemberName, Membership, Step, World, configuration, maintenance::NOSPACE,
+    Listed, MemberId, MemberName, Membership, Step, World, auth::AuthChange, configuration,
+    maintenance::NOSPACE,
 };
 
 use super::{
@@ -136,14 +137,18 @@ pub(super) async fn run_step<P: Platform>(
             return accept_done(disarm(client, |_, alarm| alarm == NOSPACE).await);
         }
         Step::Auth(change) => {
-            let admin = clients.password();
-            let password =
-                password_for(&auth.user_passwords, world, admin.as_ref(), change).map_err(|user| {
-                    StepError::Platform(format!("the password of user {user} has just changed").into())
-                })?;
+            let mut password = None;
+            if let AuthChange::UserAddWithPassword(user) = change
+                && let Some(admin) = clients.password()
+            {
+                let has_changed =
+                    || StepError::Platform(format!("the password of user {user} has just changed").into());
+                password =
+                    Some(password_for(&auth.user_passwords, world, &admin, user).ok_or_else(has_changed)?);
+            }
 
             let client = client_for(clients, world, None)?;
-            return accept_done(auth.change(client, change, admin, password).await);
+            return accept_done(auth.change(client, change, password).await);
         }
         // Send the request to another member: the removed member could exit before it responds.
         Step::Remove { id, .. } | Step::Retire { id, .. } => {

@@ -8,7 +8,8 @@ use quorate_etcd::{Failure, MemberClient};
 use quorate_pki::Password;
 use quorate_plan::{
     self as plan, ClusterId, Membership, World,
-    auth::{ADMIN, AuthChange, AuthStore, Permission, ROLE_PREFIX, UserState},
+    auth::{ADMIN, AuthChange, AuthStore, MARKER_PREFIX, Permission, UserState},
+    creations,
 };
 use tokio::time::Instant;
 use tracing::debug;
@@ -26,7 +27,7 @@ const MAX_AGE: Duration = Duration::from_secs(10);
 /// Returns the prefix of the role that marks users with the current password. A fingerprint of the admin
 /// password completes the name.
 pub(super) fn password_role_prefix() -> String {
-    format!("{ROLE_PREFIX}:password:")
+    format!("{MARKER_PREFIX}password:")
 }
 
 #[derive(Default)]
@@ -60,7 +61,7 @@ impl CachedStore {
 impl AuthCache {
     /// Adds the auth store to the observed state. If a change is pending, the cached store is first
     /// revalidated against etcd.
-    pub async fn observe(&mut self, world: &mut World, clients: &Clients) {
+    pub(crate) async fn observe(&mut self, world: &mut World, clients: &Clients) {
         if !self.can_read(world) {
             return;
         }
@@ -114,7 +115,7 @@ impl AuthCache {
     }
 
     /// Adds the managed users that cannot log in with their published password to the observed state.
-    pub async fn check_logins(&mut self, world: &mut World, clients: &Clients) {
+    pub(crate) async fn check_logins(&mut self, world: &mut World, clients: &Clients) {
         let Some(store) = world.auth.as_deref().filter(|store| store.enabled) else {
             return;
         };
@@ -126,28 +127,19 @@ impl AuthCache {
         };
 
         let users = users_with_login(world, store);
-        world.rejected_logins = self
-            .logins
-            .run(client, users, |user| published_password(&self.user_passwords, world, &admin, user))
-            .await;
+        let password_of = |user: &str| password_for(&self.user_passwords, world, &admin, user);
+        world.rejected_logins = self.logins.run(client, users, password_of).await;
     }
 
     /// Applies a change to etcd and to the cache. A failure clears the cache. `password` is the password of a user that
-    /// the change adds, if the user has `spec.password`.
-    pub async fn change(
+    /// the change adds.
+    pub(crate) async fn change(
         &mut self,
         client: &MemberClient,
         change: &AuthChange,
-        admin: Option<Password>,
         password: Option<Password>,
     ) -> Result<(), Failure> {
-        let result = match (change, password) {
-            (AuthChange::UserAddWithPassword(user), Some(password)) => {
-                Box::pin(client.add_user(user.clone(), password)).await
-            }
-            _ => Box::pin(client.change_auth(change.clone(), admin)).await,
-        };
-
+        let result = Box::pin(client.change_auth(change.clone(), password)).await;
         if result.is_err() {
             self.cached = None;
             self.failed_at = Some(Instant::now());
@@ -187,42 +179,27 @@ fn users_with_login<'w>(world: &'w World, store: &AuthStore) -> Vec<&'w str> {
     users
 }
 
-/// Returns the user's `spec.password` or else its derived password, and `None` if the password has just changed.
-fn published_password(
+/// Returns a user's own password, or else its generated one. Returns `None` if the password differs from the one that
+/// the planner has seen.
+pub(super) fn password_for(
     user_passwords: &BTreeMap<String, Password>,
     world: &World,
     admin: &Password,
     user: &str,
 ) -> Option<Password> {
-    let change = AuthChange::UserAddWithPassword(user.into());
-    let spec_password = password_for(user_passwords, world, Some(admin), &change).ok()?;
-    Some(spec_password.unwrap_or_else(|| admin.of_user(user)))
-}
-
-/// Returns the password for a user that `change` adds, if the user has `spec.password`.
-///
-/// # Errors
-/// Returns the user if the password differs from the one that the change was planned for.
-pub(super) fn password_for(
-    user_passwords: &BTreeMap<String, Password>,
-    world: &World,
-    admin: Option<&Password>,
-    change: &AuthChange,
-) -> Result<Option<Password>, String> {
-    let AuthChange::UserAddWithPassword(user) = change else {
-        return Ok(None);
-    };
     let mut desired = world.desired.users.iter().filter_map(|users| users.get(user)).flatten();
-    let Some(mark) = desired.find(|permission| permission.is_password_mark()) else {
-        return Ok(None);
-    };
-
-    if let Some(password) = user_passwords.get(user)
-        && admin.is_some_and(|admin| admin.mark(user, password) == *mark)
-    {
-        return Ok(Some(password.clone()));
+    if let Some(mark) = desired.find(|permission| permission.is_password_mark()) {
+        let own = user_passwords.get(user);
+        if admin.mark(user, own) != *mark {
+            return None;
+        }
+        if own.is_some() {
+            return own.cloned();
+        }
     }
-    Err(user.clone())
+
+    let generation = creations::generation(world.auth.as_deref()?, user);
+    Some(admin.of_user(user, generation))
 }
 
 async fn read(

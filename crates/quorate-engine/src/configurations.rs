@@ -23,7 +23,7 @@ struct Unconfirmed {
 
 impl Configurations {
     /// Replaces the observed record if the reconciler has a newer one.
-    pub fn complete(&mut self, observed: &mut ConfigurationRecord) {
+    pub(crate) fn complete(&mut self, observed: &mut ConfigurationRecord) {
         self.0.take_if(|unconfirmed| unconfirmed.record == *observed);
         if let Some(unconfirmed) = &self.0 {
             observed.clone_from(&unconfirmed.record);
@@ -31,7 +31,7 @@ impl Configurations {
     }
 
     /// Takes the record that a review has produced from `previous`.
-    pub fn update(&mut self, previous: &ConfigurationRecord, record: &ConfigurationRecord) {
+    pub(crate) fn update(&mut self, previous: &ConfigurationRecord, record: &ConfigurationRecord) {
         if record == previous {
             return;
         }
@@ -41,7 +41,7 @@ impl Configurations {
     }
 
     /// Stores the record, if it has changed.
-    pub async fn store(&mut self, platform: &impl Platform) {
+    pub(crate) async fn store(&mut self, platform: &impl Platform) {
         let Some(unconfirmed) = &mut self.0 else {
             return;
         };

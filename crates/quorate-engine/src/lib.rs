@@ -35,7 +35,6 @@ mod act;
 mod auth;
 mod bootstrap;
 mod compare;
-pub mod compat;
 mod configurations;
 mod connection_limit;
 mod decide;
@@ -66,17 +65,13 @@ pub use self::{
     connection_limit::ConnectionLimit,
     observe::{Clients, observe_world},
     platform::{Observed, Platform},
-    run::{Driver, PassError, Retries, Turn},
+    run::{Driver, PassError, Turn},
 };
 use quorate_plan::{
-    self as plan, Attempts, Decision, Desired, MemberName, Policy, Step, World,
-    divergence::Divergence,
-    status::{AddedStatus, ClusterStatus, Status},
+    self as plan, Attempts, Decision, Desired, MemberName, Policy, Step, World, divergence::Divergence,
+    status::ClusterStatus,
 };
-use quorate_telemetry::{
-    last_error::LastError,
-    metrics::{Metrics, RecordPass},
-};
+use quorate_telemetry::{last_error::LastError, metrics::Metrics};
 
 use self::{
     auth::AuthCache, configurations::Configurations, connection_limit::Connections, decide::Observation,
@@ -102,7 +97,7 @@ pub struct Engine<P> {
     configurations: Configurations,
     links: Links,
     attempts: Option<Attempts>,
-    published: Option<Status>,
+    published: Option<ClusterStatus>,
     settled: bool,
     /// Whether authentication was last known to be required but not enabled.
     awaits_authentication: bool,
@@ -129,7 +124,7 @@ pub struct Outcome {
 #[derive(Debug)]
 pub struct Pass {
     /// The computed status. [`Engine::publish`] may delay publishing a minor change.
-    pub status: Status,
+    pub status: ClusterStatus,
     /// The planner's decision.
     pub decision: Decision,
     /// The attempted steps, in order. Only the last one can have failed.
@@ -154,7 +149,7 @@ fn desired_in_effect(world: &World) -> Desired {
 impl<P: Platform> Engine<P> {
     /// Creates a reconciler. `published` is the last published status, if known. It preserves the transition
     /// times of conditions and never affects a decision.
-    pub fn new(platform: P, policy: Policy, metrics: Arc<Metrics>, published: Option<Status>) -> Self {
+    pub fn new(platform: P, policy: Policy, metrics: Arc<Metrics>, published: Option<ClusterStatus>) -> Self {
         Self {
             platform,
             policy,
@@ -194,9 +189,9 @@ impl<P: Platform> Engine<P> {
         &self.platform
     }
 
-    /// Returns the released fields of the last published status.
+    /// Returns the last published status.
     pub fn status(&self) -> Option<&ClusterStatus> {
-        self.published.as_deref()
+        self.published.as_ref()
     }
 
     /// Runs one reconcile pass: observes the cluster, decides, runs the steps and publishes the status.
@@ -265,19 +260,21 @@ impl<P: Platform> Engine<P> {
 
         let shown = decision_for_status(&ruling.decision, &outcomes, idle_time);
         let previous = self.status();
-        let mut released = plan::status::describe(&world, &shown, generation, previous, now);
-        plan::status::add_failures(&mut released, &optional_failures, previous, now);
-        let mut status = Status { released, added: AddedStatus::new(&world, &ruling, now) };
+        let mut status = plan::status::describe(&world, &shown, generation, previous, now);
+        plan::status::add_failures(&mut status, &optional_failures, previous, now);
+        status.add_ruling(&world, &ruling, now);
 
         self.route(&world, &status).await?;
-        if let Some(store) = &world.auth {
+        if let Some(store) = &world.auth
+            && !plan::creations::has_outdated_password(&world)
+        {
             self.platform.distribute_credentials(store, &world);
         }
 
         self.metrics.record(started.elapsed(), &desired_in_effect(&world), &status);
         self.metrics.record_backlog(backlog);
 
-        self.platform.complete_status(&world, &mut status.added).await;
+        self.platform.complete_status(&world, &mut status).await;
         let visible = match &self.published {
             Some(published) if self.until_publishable(&status) != Some(Duration::ZERO) => published.clone(),
             _ => status.clone(),
@@ -381,14 +378,12 @@ impl<P: Platform> Engine<P> {
 
     /// Counts a failed reconcile pass and returns a status that reports the failure. The previous status
     /// could wrongly show a healthy cluster.
-    pub fn pass_failed(&self, reason: &str) -> Status {
+    pub(crate) fn pass_failed(&self, reason: &str) -> ClusterStatus {
         let now = Timestamp::now();
-        let released = match self.platform.invalid_generation() {
+        let status = match self.platform.invalid_generation() {
             Some(generation) => plan::status::invalid_spec(self.status(), reason, generation, now),
             None => plan::status::unobserved(self.status(), reason, now),
         };
-        let added = self.published.as_ref().map(|status| status.added.clone()).unwrap_or_default();
-        let status = Status { released, added: added.unobserved() };
 
         self.metrics.failed_pass();
         self.metrics.unobserved(&status);
@@ -399,7 +394,7 @@ impl<P: Platform> Engine<P> {
     ///
     /// # Errors
     /// Returns the platform's error.
-    pub async fn publish(&mut self, status: Status) -> Result<(), P::Error> {
+    pub async fn publish(&mut self, status: ClusterStatus) -> Result<(), P::Error> {
         if self.until_publishable(&status) != Some(Duration::ZERO) {
             return Ok(());
         }
@@ -411,7 +406,7 @@ impl<P: Platform> Engine<P> {
     }
 
     /// Returns how long `status` must wait before it is published, or `None` if it is already published.
-    fn until_publishable(&self, status: &Status) -> Option<Duration> {
+    fn until_publishable(&self, status: &ClusterStatus) -> Option<Duration> {
         let Some(published) = &self.published else {
             return Some(Duration::ZERO);
         };

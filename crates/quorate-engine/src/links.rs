@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use jiff::Timestamp;
-use quorate_etcd::{Class, Failure, active_peers};
+use quorate_etcd::{Class, Failure};
 use quorate_plan::{Deferral, MemberId, Step, World, links};
 use tokio::time::Instant;
 
@@ -55,7 +55,7 @@ impl Links {
                 return;
             };
 
-            let peers = active_peers(client).await.inspect_err(|error| {
+            let peers = client.active_peers().await.inspect_err(|error| {
                 tracing::debug!(member = %member.name, %error, "failed to read the member's connections");
             });
             // An error proves no connection. The other end can still prove one.
@@ -71,7 +71,7 @@ impl Links {
         }
 
         let (_, client) = clients.responding(world).find(|(report, _)| report.id == by)?;
-        Some(Deferral { by, active_peers: active_peers(client).await.ok()? })
+        Some(Deferral { by, active_peers: client.active_peers().await.ok()? })
     }
 }
 

@@ -19,12 +19,12 @@ pub(super) struct LoginChecks {
 
 impl LoginChecks {
     /// Makes all logins due again. A rejection stands until its login succeeds.
-    pub fn expire(&mut self) {
+    pub(crate) fn expire(&mut self) {
         self.checked.clear();
     }
 
     /// Takes note of a change that etcd has accepted.
-    pub fn record(&mut self, change: &AuthChange) {
+    pub(crate) fn record(&mut self, change: &AuthChange) {
         if let AuthChange::UserAddWithPassword(user) = change {
             self.checked.insert(user.clone());
             self.rejected.remove(user);
@@ -32,7 +32,7 @@ impl LoginChecks {
     }
 
     /// Tries the next logins that are due among `users`, and returns all rejected users.
-    pub async fn run(
+    pub(crate) async fn run(
         &mut self,
         client: &MemberClient,
         mut users: Vec<&str>,

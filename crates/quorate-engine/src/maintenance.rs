@@ -38,7 +38,7 @@ pub(super) struct Maintenance {
 impl Maintenance {
     /// Collects the results of finished tasks. Call this before querying the members, so that their reports
     /// are newer than the results.
-    pub async fn collect(&mut self) {
+    pub(crate) async fn collect(&mut self) {
         if let Some(result) = take_finished(&mut self.defragmenting).await
             && let Some(name) = self.findings.defragmenting.take()
         {
@@ -57,7 +57,7 @@ impl Maintenance {
     }
 
     /// Updates the findings and adds them to the observed state.
-    pub async fn observe(&mut self, world: &mut World, clients: &Clients) {
+    pub(crate) async fn observe(&mut self, world: &mut World, clients: &Clients) {
         if self.cluster != world.record.cluster_id {
             *self = Self { cluster: world.record.cluster_id, ..Self::default() };
         }
@@ -154,7 +154,7 @@ impl Maintenance {
     }
 
     /// Starts a scan for the largest key prefixes if the database is still full after maintenance.
-    pub fn scan_if_full(&mut self, world: &World, clients: &Clients) {
+    pub(crate) fn scan_if_full(&mut self, world: &World, clients: &Clients) {
         let is_scan_due = world.is_full()
             && self.scanning.is_none()
             && self.scanned_at.is_none_or(|at| at.elapsed() >= SCAN_INTERVAL);
@@ -169,7 +169,7 @@ impl Maintenance {
     }
 
     /// Starts defragmenting a member in the background.
-    pub fn defragment(&mut self, name: &MemberName, client: MemberClient) {
+    pub(crate) fn defragment(&mut self, name: &MemberName, client: MemberClient) {
         self.findings.defragmenting = Some(name.clone());
         self.defragmenting = Some(tokio::spawn(async move { client.defragment().await }));
     }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use futures::future::join_all;
-use quorate_etcd::{Class, Credentials, Endpoint, Failure, MemberClient, Observer, http::Http, patient};
+use quorate_etcd::{Class, Credentials, Endpoint, Failure, MemberClient, Observer, http::Http};
 use quorate_pki::Password;
 use quorate_plan::{
     ClusterId, EtcdVersion, Listed, Member, MemberId, MemberName, Membership, MissingRole, Policy,
@@ -60,7 +60,7 @@ impl Clients {
         let was_serving = self.serving.as_ref().is_none_or(|serving| serving.contains(&member.name));
         let is_host_healthy = hosts.iter().all(|host| host.name != member.node || host.trouble.is_none());
         let should_respond = self.cluster_id.is_some() && was_serving && is_host_healthy;
-        Some(if should_respond { patient(client) } else { client })
+        Some(if should_respond { client.patient() } else { client })
     }
 
     /// Returns whether the clients belong to a cluster that has been replaced by the cluster `cluster_id`.
@@ -404,7 +404,7 @@ async fn membership(
             continue;
         };
         let client = if is_ready(member, expected) {
-            patient(client)
+            client.patient()
         } else {
             client
         };

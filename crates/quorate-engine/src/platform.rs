@@ -19,7 +19,7 @@ use quorate_plan::{
     hosts::Host,
     join::Join,
     restore::Withdrawal,
-    status::{AddedStatus, OptionalPart, Status},
+    status::{ClusterStatus, OptionalPart},
     transport::AuthorityId,
     version::Minor,
 };
@@ -75,7 +75,7 @@ pub struct Observed {
     pub hosts: Vec<Host>,
     /// The credentials for connecting to the members.
     pub credentials: Credentials,
-    /// The known passwords of the users that have `spec.password`.
+    /// The passwords that users bring themselves, as far as they can be read.
     pub user_passwords: BTreeMap<String, Password>,
     /// The URLs of each member.
     pub endpoints: BTreeMap<MemberName, Endpoint>,
@@ -105,13 +105,11 @@ pub trait Platform {
     fn observe(&self) -> impl Future<Output = Result<Observed, Self::Error>>;
     /// Records the first start of members. From then on, an empty volume means that data was lost.
     fn record_starts(&self, members: &[MemberName]) -> impl Future<Output = Result<(), Self::Error>>;
-    /// Stores the record where it survives the reconciler and the quorum. By default, only the reconciler remembers it.
+    /// Stores the record where it survives the reconciler and the quorum.
     fn record_configurations(
         &self,
-        _record: &ConfigurationRecord,
-    ) -> impl Future<Output = Result<(), Self::Error>> {
-        async { Ok(()) }
-    }
+        record: &ConfigurationRecord,
+    ) -> impl Future<Output = Result<(), Self::Error>>;
     /// Persists `serial`, then allocates the resources of a new member.
     fn reserve(
         &self,
@@ -151,9 +149,7 @@ pub trait Platform {
     /// Puts in place what `change` needs, and tries the change as far as possible without disturbing the running
     /// `member`. After an error, the member keeps serving and the status quotes the error. The change may never
     /// happen, so the member must stay able to restart as it is.
-    fn prepare(&self, _member: &Member, _change: &Change) -> impl Future<Output = Result<(), TrialError>> {
-        async { Ok(()) }
-    }
+    fn prepare(&self, member: &Member, change: &Change) -> impl Future<Output = Result<(), TrialError>>;
     /// Stops a member's process and keeps its data.
     fn stop(&self, name: &MemberName) -> impl Future<Output = Result<(), Self::Error>>;
     /// Recreates a member from another configuration and keeps its data. A running process is stopped.
@@ -230,16 +226,16 @@ pub trait Platform {
     /// reconciliation of members.
     fn distribute_credentials(&self, store: &Arc<AuthStore>, world: &World);
     /// Adds to the status what only the platform knows.
-    fn complete_status(&self, _world: &World, _status: &mut AddedStatus) -> impl Future<Output = ()> {
+    fn complete_status(&self, _world: &World, _status: &mut ClusterStatus) -> impl Future<Output = ()> {
         async {}
     }
     /// Receives the result of each pass after its last step. `status` is published already, or is published next.
     /// A failure must not block the reconciliation of members.
-    fn end_pass(&self, _world: &World, _status: &Status) -> impl Future<Output = ()> {
+    fn end_pass(&self, _world: &World, _status: &ClusterStatus) -> impl Future<Output = ()> {
         async {}
     }
     /// Publishes the status of the cluster.
-    fn publish(&self, status: &Status) -> impl Future<Output = Result<(), Self::Error>>;
+    fn publish(&self, status: &ClusterStatus) -> impl Future<Output = Result<(), Self::Error>>;
     /// Resolves when something has changed since the last observation. Spurious wakeups are allowed.
     fn changed(&self) -> impl Future<Output = ()>;
 }

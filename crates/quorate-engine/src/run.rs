@@ -63,7 +63,7 @@ pub enum PassError<E> {
 
 /// The consecutive failed passes of a reconcile loop.
 #[derive(Default)]
-pub struct Retries {
+pub(crate) struct Retries {
     failures: u32,
     last_error: LastError,
 }
@@ -85,7 +85,7 @@ impl<P: Platform> Engine<P> {
     }
 
     /// Runs one iteration of [`Self::run`], which started at `start`: the pass, and the wait after it.
-    pub async fn iterate<D: Driver<P>>(
+    pub(crate) async fn iterate<D: Driver<P>>(
         &mut self,
         driver: &mut D,
         turn: Turn<D::Guard>,
@@ -110,7 +110,7 @@ impl<P: Platform> Engine<P> {
             return result;
         }
 
-        quorate_telemetry::metrics::expire(&metrics);
+        metrics.expire();
         pass.await
     }
 
@@ -163,7 +163,7 @@ impl<P: Platform> Engine<P> {
             let _ = self.publish(status.clone()).await;
         }
 
-        driver.end(&self.platform, Err(&status.released))?;
+        driver.end(&self.platform, Err(&status))?;
         ControlFlow::Continue(delay)
     }
 }

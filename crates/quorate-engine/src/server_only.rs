@@ -15,7 +15,12 @@ pub(super) struct ServerOnlyGate {
 impl ServerOnlyGate {
     /// Removes `serverOnly` from the desired state unless the etcd version is safe, authentication is enabled and the
     /// admin password works. Otherwise the first updated member would admit everyone, or lock out the operator.
-    pub async fn apply(&mut self, world: &mut World, clients: &Clients, replaced_exposed_members: bool) {
+    pub(crate) async fn apply(
+        &mut self,
+        world: &mut World,
+        clients: &Clients,
+        replaced_exposed_members: bool,
+    ) {
         if !world.desired.server_only {
             self.exposed = None;
             return;

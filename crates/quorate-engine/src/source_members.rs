@@ -27,7 +27,7 @@ pub(super) async fn query_all(
 impl Responses {
     /// Returns the client URLs of listed source members that did not respond through `clients`. These members
     /// were added or changed their address after the migration began. `cluster_name` names the Quorate cluster.
-    pub async fn undiscovered_urls(
+    pub(crate) async fn undiscovered_urls(
         &self,
         clients: &[MemberClient],
         cluster_name: &str,

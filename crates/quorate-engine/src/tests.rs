@@ -44,6 +44,14 @@ impl Platform for EmptyPlatform {
 
     fn distribute_credentials(&self, _: &Arc<plan::auth::AuthStore>, _: &World) {}
 
+    async fn record_configurations(&self, _: &plan::ConfigurationRecord) -> Result<(), PlatformError> {
+        Ok(())
+    }
+
+    async fn prepare(&self, _: &plan::Member, _: &plan::Change) -> Result<(), plan::TrialError> {
+        Ok(())
+    }
+
     async fn reuse_reads(&self, is_allowed: bool) -> bool {
         self.1.store(is_allowed, Ordering::Relaxed);
         is_allowed
@@ -106,7 +114,7 @@ impl Platform for EmptyPlatform {
         record_join(&quorate_plan::join::Join);
         confirm(&Step);
         serve(&[MemberName], &[MemberName]);
-        publish(&Status);
+        publish(&ClusterStatus);
     }
 
     async fn changed(&self) {
@@ -134,7 +142,7 @@ async fn a_delayed_status_is_published_when_it_is_due() {
     let first = engine.pass().await.unwrap().status;
     assert_eq!(engine.until_publishable(&first), None);
     let mut grown = first.clone();
-    grown.released.db = "20.00 KiB".into();
+    grown.db = "20.00 KiB".into();
     let elapsed = Duration::from_secs(44);
     tokio::time::advance(elapsed).await;
     engine.publish(grown.clone()).await.unwrap();
@@ -151,7 +159,7 @@ async fn a_lost_leader_ends_the_wait_early() {
     let mut engine = Engine::new(EmptyPlatform::default(), Policy::kubernetes(), Arc::default(), None);
     let pass = engine.pass().await.unwrap();
     let name = MemberName("demo-x".into());
-    engine.published = Some(ClusterStatus { leader: Some(name.0.clone()), ..pass.status.released }.into());
+    engine.published = Some(ClusterStatus { leader: Some(name.0.clone()), ..pass.status });
     let minute = Duration::from_secs(60);
     let waited = async |engine: &Engine<EmptyPlatform>| {
         let start = Instant::now();
@@ -176,12 +184,12 @@ async fn a_new_decision_is_rate_limited_but_new_losses_are_not() {
     let policy = Policy::kubernetes();
     let mut engine = Engine::new(EmptyPlatform::default(), policy, Arc::default(), None);
     let Pass { mut status, decision, .. } = engine.pass().await.unwrap();
-    assert_eq!(status.added.decision.take().unwrap().steps[0].step, decision.steps()[0].kind());
+    assert_eq!(status.decision.take().unwrap().steps[0].step, decision.steps()[0].kind());
     assert_eq!(engine.until_publishable(&status), Some(policy.words));
-    status.added.losses = Some(Default::default());
+    status.losses = Some(Default::default());
     engine.publish(status.clone()).await.unwrap();
     assert_eq!(engine.published, Some(status));
-    assert_eq!(engine.pass_failed("no response").added.losses, None);
+    assert_eq!(engine.pass_failed("no response").losses, None);
 }
 
 #[tokio::test(start_paused = true)]

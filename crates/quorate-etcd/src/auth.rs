@@ -5,7 +5,9 @@ use etcd_client::{PermissionType, RoleRevokePermissionOptions, UserAddOptions};
 use futures::{StreamExt, TryStreamExt, stream};
 use hyper::http::uri::PathAndQuery;
 use quorate_pki::Password;
-use quorate_plan::auth::{ADMIN, AccessLevel, AuthChange, AuthStore, Permission, ROLE_PREFIX, ROOT};
+use quorate_plan::auth::{
+    ADMIN, AccessLevel, AuthChange, AuthStore, MARKER_PREFIX, Permission, ROLE_PREFIX, ROOT,
+};
 
 use super::{Call, MemberClient, client::Result, login::is_wrong_password};
 
@@ -104,6 +106,10 @@ impl MemberClient {
     }
 
     async fn role(&self, name: String) -> Result<(String, Vec<Permission>)> {
+        if name.starts_with(MARKER_PREFIX) {
+            return Ok((name, Vec::new()));
+        }
+
         let requested = name.clone();
         let response = self
             .grpc(Call::ReadAuth, async move |mut etcd| etcd.auth.role_get(requested).await)
@@ -171,26 +177,16 @@ impl MemberClient {
         if self.has_user(ADMIN).await? {
             self.change_auth(AuthChange::UserDelete(ADMIN.into()), None).await?;
         }
-        self.add_user(ADMIN.into(), password.clone()).await?;
+        self.change_auth(AuthChange::UserAddWithPassword(ADMIN.into()), Some(password.clone()))
+            .await?;
         self.change_auth(AuthChange::UserGrant(ADMIN.into(), ROOT.into()), None).await
     }
 
-    /// Creates a user with this password.
-    ///
-    /// # Errors
-    /// Fails if the call fails, or if the user exists.
-    pub async fn add_user(&self, user: String, password: Password) -> Result<()> {
-        self.grpc(Call::ChangeAuth, async move |mut etcd| {
-            etcd.auth.user_add(user, password.reveal(), None).await.map(drop)
-        })
-        .await
-    }
-
-    /// Applies one change to the auth store. User passwords are derived from the `admin` password.
+    /// Applies one change to the auth store. `password` is that of a user whom the change adds with one.
     ///
     /// # Errors
     /// Fails if the call fails. etcd may also reject a change that was already applied.
-    pub async fn change_auth(&self, change: AuthChange, admin: Option<Password>) -> Result<()> {
+    pub async fn change_auth(&self, change: AuthChange, password: Option<Password>) -> Result<()> {
         self.grpc(Call::ChangeAuth, async move |etcd| {
             let mut auth = etcd.auth;
             match change {
@@ -210,12 +206,10 @@ impl MemberClient {
                     auth.user_add(user, "", Some(options)).await.map(drop)
                 }
                 AuthChange::UserAddWithPassword(user) => {
-                    let admin = admin.ok_or_else(|| {
+                    let password = password.ok_or_else(|| {
                         etcd_client::Error::InvalidArgs("the admin password is not available".into())
                     })?;
-                    auth.user_add(user.as_str(), admin.of_user(&user).reveal(), None)
-                        .await
-                        .map(drop)
+                    auth.user_add(user, password.reveal(), None).await.map(drop)
                 }
                 AuthChange::UserGrant(user, role) => auth.user_grant_role(user, role).await.map(drop),
                 AuthChange::UserDelete(user) => auth.user_delete(user).await.map(drop),

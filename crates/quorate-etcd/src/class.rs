@@ -345,7 +345,7 @@ pub fn classify(call: Call, error: RawError<'_>) -> &'static Row {
 
 /// Strips the component prefix from an etcd message. etcd 3.5 prefixes the same error with either
 /// `etcdserver: ` or `auth: `.
-pub fn strip_component(message: &str) -> &str {
+pub(crate) fn strip_component(message: &str) -> &str {
     let stripped = message.strip_prefix("etcdserver: ").or_else(|| message.strip_prefix("auth: "));
     stripped.unwrap_or(message).trim()
 }

@@ -44,12 +44,6 @@ pub struct MemberClient {
     patience: Duration,
 }
 
-/// Returns a client on the same connection that waits at least [`PATIENCE`] for each response. It is for commands, and for
-/// members that have responded so far.
-pub fn patient(client: MemberClient) -> MemberClient {
-    MemberClient { patience: PATIENCE, ..client }
-}
-
 pub(super) struct Inner {
     pub(super) endpoint: Endpoint,
     pub(super) http: Http,
@@ -74,6 +68,12 @@ impl MemberClient {
 
     pub(super) fn deadline(&self, call: Call) -> Duration {
         call.deadline().max(self.patience)
+    }
+
+    /// Creates a client of another member, with the same credentials.
+    #[must_use]
+    pub fn of_other(&self, client_url: &str) -> Self {
+        Self::new(Endpoint::at(client_url), self.inner.http.clone(), None)
     }
 
     /// Returns the URLs of the member.
@@ -403,6 +403,12 @@ impl MemberClient {
             &self.inner.endpoint.client_url,
             "the response is incomplete".into(),
         )
+    }
+
+    /// Returns a client on the same connection that waits at least [`PATIENCE`] for each response. It is for commands, and for
+    /// members that have responded so far.
+    pub fn patient(self) -> Self {
+        Self { patience: PATIENCE, ..self }
     }
 }
 

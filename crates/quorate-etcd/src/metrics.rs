@@ -28,14 +28,14 @@ impl MemberClient {
         })
         .await
     }
-}
 
-/// Returns the peers with which a member has a working raft connection.
-///
-/// # Errors
-/// Fails if the metrics are unavailable.
-pub async fn active_peers(client: &MemberClient) -> Result<BTreeSet<MemberId>, Failure> {
-    client.read_metrics(|metrics| metrics.active_peers()).await
+    /// Returns the peers with which a member has a working raft connection.
+    ///
+    /// # Errors
+    /// Fails if the metrics are unavailable.
+    pub async fn active_peers(&self) -> Result<BTreeSet<MemberId>, Failure> {
+        self.read_metrics(|metrics| metrics.active_peers()).await
+    }
 }
 
 /// Returns the report in the response of a member's `/metrics`. It lacks the cluster ID, the alarms and the readiness.

@@ -8,22 +8,13 @@ use quorate_plan::{CLOCKS_DIFFER, Member, World};
 
 use crate::{
     error::HostsError,
-    supervisor::{
-        backups::BackupsFile,
-        state::{RecordFile, StoredRecord},
-        work_dir,
-    },
+    supervisor::{backups::BackupsFile, state::RecordFile, work_dir},
 };
 
 /// Access to a cluster whose members are reachable from this machine.
 pub trait ClusterAccess {
     /// Returns the cluster record, which includes the accepted spec.
     fn read_record(&self) -> impl Future<Output = Result<RecordFile, HostsError>>;
-
-    /// Like [`Self::read_record`], with the fields that [`RecordFile`] lacks.
-    fn read_stored_record(&self) -> impl Future<Output = Result<StoredRecord, HostsError>> {
-        async { Ok(self.read_record().await?.into()) }
-    }
 
     /// Observes the cluster without changing it.
     fn observed(&self) -> impl Future<Output = Result<Observed, HostsError>>;

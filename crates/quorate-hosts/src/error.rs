@@ -46,7 +46,7 @@ impl From<TrialError> for HostsError {
 }
 
 impl HostsError {
-    /// Returns what this response to a trial proves. An older agent reports every error as `Failed`.
+    /// Returns what this response to a trial proves.
     pub(crate) fn to_trial_error(&self, host: &str) -> TrialError {
         let cause = format!("{host}: {self}");
         if matches!(self, Self::Refused(_)) {

@@ -16,7 +16,6 @@
 
 pub mod access;
 pub mod backups;
-pub mod compat;
 mod error;
 pub mod hosts;
 pub mod local;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures::future::join_all;
-use quorate_etcd::{Credentials, Endpoint, MemberClient, http::Http, patient};
+use quorate_etcd::{Credentials, Endpoint, MemberClient, http::Http};
 use quorate_plan::{
     ClusterId, EtcdVersion, Listed, MemberId, Report, Scheme, Side, Sides,
     auth::AuthStore,
@@ -116,7 +116,7 @@ fn is_loopback_url(url: &str) -> bool {
 }
 
 async fn query_status(url: &str, http: &Http) -> Result<(MemberClient, Report), JoinError> {
-    let client = patient(MemberClient::new(Endpoint::at(url), http.clone(), None));
+    let client = MemberClient::new(Endpoint::at(url), http.clone(), None).patient();
     match client.report_of_ready().await {
         Ok(report) => Ok((client, report)),
         Err(failure) => Err(JoinError(format!("cannot reach etcd at {url}: {}", failure.message))),
@@ -271,7 +271,7 @@ async fn check_connectivity(
         Scheme::of(&endpoint.peer_url) == Scheme::Http || http.credentials().peer.is_some();
     let checks_client_port = http.credentials().client.is_some();
 
-    let client = patient(MemberClient::new(endpoint, http.clone(), None));
+    let client = MemberClient::new(endpoint, http.clone(), None).patient();
     let (as_peer, as_client) = tokio::join!(client.unconfirmed_members(), client.cluster_version());
     let failure = match (as_peer, as_client) {
         (Err(failure), _) if checks_peer_port => failure,

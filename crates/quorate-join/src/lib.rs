@@ -13,11 +13,10 @@
 
 mod access;
 mod begin;
-mod compat;
 mod inspect;
 
 pub use access::{Access, authority_files};
-pub use begin::{Joiner, MigrationStart};
+pub use begin::Joiner;
 pub use inspect::{Inspected, Inspection};
 
 /// The reason why a source cluster cannot be inspected or migrated.

@@ -65,7 +65,7 @@ impl Tally {
     }
 
     /// Counts a put or a delete. Keys outside the prefix are ignored.
-    pub fn add_write(&mut self, key: &[u8]) {
+    pub(crate) fn add_write(&mut self, key: &[u8]) {
         self.add(key, Usage { writes: 1, ..Usage::default() });
     }
 

@@ -110,7 +110,7 @@ pub(crate) struct QuotaUsage {
 
 impl ExceededQuota {
     /// Parses the API server's `exceeded quota: NAME, requested: pods=1, used: pods=3, limited: pods=3`.
-    pub fn parse(message: &str) -> Option<Self> {
+    pub(crate) fn parse(message: &str) -> Option<Self> {
         let (_, rest) = message.split_once("exceeded quota: ")?;
         let (_, rest) = rest.split_once(", requested: ")?;
         let (requested, rest) = rest.split_once(", used: ")?;
@@ -161,12 +161,12 @@ impl CallError {
     }
 
     /// Returns whether the object does not exist.
-    pub fn not_found(&self) -> bool {
+    pub(crate) fn not_found(&self) -> bool {
         self.status().is_some_and(Status::is_not_found)
     }
 
     /// Returns whether an object with the same name already exists.
-    pub fn already_exists(&self) -> bool {
+    pub(crate) fn already_exists(&self) -> bool {
         self.status().is_some_and(Status::is_already_exists)
     }
 
@@ -368,11 +368,12 @@ pub enum GuardError {
         /// The body of the guard's response.
         why: String,
     },
-    /// The guard was installed by an earlier operator release and does not support the request.
+    /// The guard has too old a protocol, or does not know the request.
     #[error(
-        "the guard of member {0} is too old for this request; recreate the Pod with `quorate restart {0}`"
+        "the guard of member {0} is too old for this version of Quorate; recreate its Pod with `quorate restart {0}`, or \
+         delete the Pod if the member is down"
     )]
-    Older(String),
+    TooOld(String),
     /// The member has no Pod, or the Pod has no IP address.
     #[error("member {0} has no Pod with an IP address yet")]
     NoAddress(String),

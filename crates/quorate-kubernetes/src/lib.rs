@@ -12,18 +12,17 @@
 
 pub mod admin;
 pub mod api_server;
-pub mod cache;
-pub mod certificates;
-pub mod compat;
+mod cache;
+mod certificates;
 pub mod controllers;
 pub mod error;
 pub mod events;
 pub mod labels;
 pub mod leader_election;
-pub mod platform;
+mod platform;
 pub mod render;
 mod resources;
 #[cfg(test)]
 mod tests;
 
-pub use controllers::run::{Context, RunError, run};
+pub use controllers::run::{Context, run};

@@ -1,8 +1,8 @@
 //! Tests of races and failures that need the operator and a mock API server together.
 
-mod added_fields;
 mod fleet;
 mod passes;
+mod spec;
 
 use std::{
     collections::BTreeMap,
@@ -25,15 +25,10 @@ use super::{
     cache::{
         cached::{ClusterView, MemberEntry, PodView},
         store::{Identity, Key},
-        users::UserStore,
         watch::Stores,
     },
-    certificates::Secrets,
     controllers::{backup, member::apply::MemberController, queue::WorkQueue, user},
-    platform::{
-        cluster::{KubernetesPlatform, OperatorState, Shared},
-        guards::Guards,
-    },
+    platform::cluster::{KubernetesPlatform, Shared},
 };
 
 /// A mock API server: the readable objects, keyed by path suffix, and a log of the writes.
@@ -116,17 +111,8 @@ async fn operator(objects: BTreeMap<&'static str, Value>, pod: Identity) -> (Arc
         .learn(PodView { identity: pod, owner: Some("m".into()), ..PodView::default() });
     assert!(server.client.set(client.clone()).is_ok());
     let writer = ApiWriter::new(client, stores);
-    let shared = Shared {
-        secrets: Secrets::new(writer.clone()),
-        writer,
-        guards: Guards::default(),
-        image: "quorate".into(),
-        cluster_domain: "cluster.local".into(),
-        members_due: mpsc::unbounded_channel().0,
-        setbacks: Mutex::default(),
-        users: UserStore::new(&[]),
-        backups: Mutex::default(),
-    };
+    let members_due = mpsc::unbounded_channel().0;
+    let shared = Shared::new(writer, "quorate".into(), "cluster.local".into(), &[], members_due, None);
     (server, shared)
 }
 
@@ -161,7 +147,7 @@ fn recreated() -> PodView {
 }
 
 fn controller(shared: Shared) -> MemberController {
-    MemberController::new(OperatorState::new(Arc::new(shared)))
+    MemberController::new(Arc::new(shared))
 }
 
 fn key(name: &str) -> Key {
@@ -192,7 +178,7 @@ async fn a_failing_pod_webhook_is_reported_and_does_not_stop_the_pass() {
 
 #[tokio::test(start_paused = true)]
 async fn a_pass_that_times_out_is_counted_and_reported_as_failed() {
-    use crate::compat::{ClusterController, run_clusters};
+    use crate::controllers::cluster::{self, ClusterController};
 
     // This API server responds only to status updates.
     let (published, mut statuses) = mpsc::unbounded_channel();
@@ -221,7 +207,7 @@ async fn a_pass_that_times_out_is_counted_and_reported_as_failed() {
         health: Arc::default(),
     };
     let patch = tokio::select! {
-        () = run_clusters(controller, clusters, 1) => panic!("the controller stopped"),
+        () = cluster::run(controller, clusters, 1) => panic!("the controller stopped"),
         () = tokio::time::sleep(std::time::Duration::from_secs(600)) => panic!("no status was published"),
         patch = statuses.recv() => patch.unwrap(),
     };
@@ -299,7 +285,7 @@ async fn listed_backups_and_users_get_a_status_even_if_one_backup_cannot_be_pars
     ];
     let (server, shared) = operator(objects.into(), Identity::default()).await;
     let queue = Arc::new(WorkQueue::new(mpsc::unbounded_channel().0, shared.members_due.clone()));
-    let (shared, client) = (OperatorState::new(Arc::new(shared)), server.client.get().unwrap());
+    let (shared, client) = (Arc::new(shared), server.client.get().unwrap());
     tokio::spawn(backup::run::run(
         Arc::clone(&shared),
         Arc::clone(&queue),

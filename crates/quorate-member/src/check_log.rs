@@ -4,7 +4,7 @@
 //! member from starting after it, and the remaining voters could not outvote it.
 
 /// Returns whether a line of etcd's log comes from its corruption checks.
-pub fn is_from_check(line: &str) -> bool {
+pub(crate) fn is_from_check(line: &str) -> bool {
     line.contains("etcdserver/corrupt.go")
 }
 

@@ -38,7 +38,7 @@ fn inspect(data: &Path) -> Result<Contents, FileError> {
 ///
 /// # Errors
 /// Fails if the directory cannot be read.
-pub fn log_exists(data: &Path) -> Result<bool, FileError> {
+pub(crate) fn log_exists(data: &Path) -> Result<bool, FileError> {
     let log = data.join("member/wal");
     Ok(files::is_dir(&log)? && files::names(&log)?.iter().any(|name| name.ends_with(".wal")))
 }
@@ -76,7 +76,7 @@ pub fn data_present(data: &Path) -> bool {
 }
 
 /// Returns `false` only if the data directory is proven to have no write-ahead log.
-pub fn has_log(data: &Path) -> bool {
+pub(crate) fn has_log(data: &Path) -> bool {
     !matches!(log_exists(data), Ok(false))
 }
 

@@ -14,7 +14,6 @@
 pub mod binary;
 pub mod check_log;
 pub mod clean_stop;
-mod compat;
 pub mod damage;
 pub mod data;
 mod flags;
@@ -28,7 +27,8 @@ pub mod trial;
 pub mod v2;
 mod versioned_flags;
 
-pub use data::{Closing, data_minor, data_present, has_log, newest_member_list};
+pub(crate) use data::has_log;
+pub use data::{Closing, data_minor, data_present, newest_member_list};
 pub use flags::{Addresses, CertificateFiles, Launch, render};
 pub use joining::is_unresponsive;
 pub use readyz::EtcdReadiness;

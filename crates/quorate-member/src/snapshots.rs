@@ -36,6 +36,16 @@ impl Snapshots {
         self.dir.join(format!("before-{to}.db"))
     }
 
+    /// Returns whether a file name is that of a snapshot, complete or not.
+    pub fn is_own_file(name: &str) -> bool {
+        let Some((version, "db" | "part")) =
+            name.strip_prefix("before-").and_then(|rest| rest.rsplit_once('.'))
+        else {
+            return false;
+        };
+        Minor::ALL.iter().any(|minor| minor.to_string() == version)
+    }
+
     /// Starts saving a snapshot of the member at `client_url` in the background. Does nothing if a snapshot
     /// for the version `to` is already running.
     pub fn begin(self: &Arc<Self>, client_url: String, credentials: Credentials, to: Minor) {

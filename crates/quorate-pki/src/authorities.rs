@@ -98,11 +98,6 @@ impl Authorities {
         Self { problem, ..self }
     }
 
-    /// Records `problem` unless a problem is already recorded.
-    pub fn or_problem(self, problem: String) -> Self {
-        Self { problem: self.problem.or(Some(problem)), ..self }
-    }
-
     /// Prefixes the recorded problem, if any, with the storage location, such as the name of a Secret.
     pub fn kept_in(self, location: &str) -> Self {
         Self { problem: self.problem.map(|problem| format!("{location}: {problem}")), ..self }

@@ -37,7 +37,7 @@ pub use read::{Certificate, blocks, bundle};
 pub use seal::{seal, unseal};
 pub use secret::SecretKey;
 pub use stored_certificate::{first_expiring_ca, in_use, stored_certificate};
-pub use user::{USER_FILES, UserCredentials};
+pub use user::UserCredentials;
 pub use verify::{Rejection, Usage, may_certify, verify, verify_strictly};
 
 /// The reason why a certificate cannot be created or used. No message contains key material.
@@ -70,9 +70,9 @@ pub(crate) mod samples {
 
     use jiff::Timestamp;
 
-    pub const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
+    pub(crate) const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
 
-    pub fn now() -> Timestamp {
+    pub(crate) fn now() -> Timestamp {
         "2026-01-01T00:00:00Z".parse().unwrap()
     }
 }

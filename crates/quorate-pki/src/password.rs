@@ -49,12 +49,12 @@ impl Password {
         self.0.len() > MAX_PASSWORD_BYTES
     }
 
-    /// Derives the password of `user` from this admin password.
-    pub fn of_user(&self, user: &str) -> Self {
-        if user == ADMIN {
-            self.clone()
-        } else {
-            Self(self.derive(user, 16))
+    /// Derives the password of a [generation](quorate_plan::creations) of `user` from this admin password.
+    pub fn of_user(&self, user: &str, generation: u32) -> Self {
+        match generation {
+            _ if user == ADMIN => self.clone(),
+            0 => Self(self.derive(user, 16)),
+            _ => Self(self.derive(&format!(":generation:{generation}:{user}"), 16)),
         }
     }
 
@@ -64,9 +64,11 @@ impl Password {
         self.derive(":fingerprint", 6)
     }
 
-    /// Returns the mark for a user's password. It is keyed with this admin password, so it does not help to guess a
-    /// weak password. A password that etcd would refuse gets a mark that keeps the planner from setting it.
-    pub fn mark(&self, user: &str, password: &Self) -> Permission {
+    /// Returns the mark for a user's `own` password, or else for a generated password of any generation. It is keyed with
+    /// this admin password, so it does not help to guess a weak password. A password that etcd would refuse gets a mark
+    /// that keeps the planner from setting it.
+    pub fn mark(&self, user: &str, own: Option<&Self>) -> Permission {
+        let password = own.cloned().unwrap_or_else(|| self.of_user(user, 0));
         if password.is_too_long() {
             return Permission::overlong_password();
         }

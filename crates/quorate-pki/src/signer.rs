@@ -17,7 +17,7 @@ pub(super) struct Signer {
 }
 
 impl Signer {
-    pub fn from_key(key: &SecretKey) -> Option<Self> {
+    pub(crate) fn from_key(key: &SecretKey) -> Option<Self> {
         let der = PrivateKeyDer::from_pem_slice(key.reveal().as_bytes()).ok()?;
         let key = any_supported_type(&der).ok()?;
 

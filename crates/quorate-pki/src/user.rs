@@ -7,7 +7,8 @@ use jiff::Timestamp;
 use super::{Authorities, Certificate, Password, PkiError, Request, SecretKey, stored_certificate};
 
 /// The names of a user's connection files.
-pub const USER_FILES: [&str; 6] = ["ca.crt", "tls.crt", "tls.key", "endpoints", "username", "password"];
+pub(crate) const USER_FILES: [&str; 6] =
+    ["ca.crt", "tls.crt", "tls.key", "endpoints", "username", "password"];
 
 /// What a user's connection files are made from, apart from the CAs.
 #[derive(Debug, Clone)]
@@ -33,30 +34,6 @@ impl UserCredentials<'_> {
 }
 
 impl Authorities {
-    /// Returns the connection files of `user` under their default names. Includes a password if the `admin` password
-    /// is provided. See [`Self::files_of`].
-    ///
-    /// # Errors
-    /// Returns an error if issuing the certificate fails, or if no CA can sign and `admin` is `None`.
-    pub fn user_files(
-        &self,
-        user: &str,
-        endpoints: &str,
-        admin: Option<&Password>,
-        data: &BTreeMap<String, String>,
-        now: Timestamp,
-        lifetime: Duration,
-    ) -> Result<BTreeMap<String, String>, PkiError> {
-        let credentials = UserCredentials {
-            name: user,
-            endpoints,
-            password: admin.map(|admin| admin.of_user(user)),
-            logs_in: false,
-            renamed: &BTreeMap::new(),
-        };
-        self.files_of(&credentials, data, now, lifetime)
-    }
-
     /// Returns a user's connection files. The certificate in the existing files, `data`, is reused until it is due
     /// for renewal. Files that a change of TLS made unnecessary are kept, because clients may still refer to them.
     ///

@@ -27,7 +27,7 @@ enum Remedy<'a> {
 
 /// Adds the remedy to the reason of a wait. Whatever a rule is waiting for, a silent machine or a member that stays
 /// out of service holds it up.
-pub fn add(world: &World, view: Option<&View<'_>>, decision: &mut Decision) {
+pub(crate) fn add(world: &World, view: Option<&View<'_>>, decision: &mut Decision) {
     let Decision::Wait { on, reason, .. } = decision else {
         return;
     };

@@ -23,7 +23,6 @@ pub enum Threat {
 
 /// A fault that a later release of etcd fixes.
 #[derive(Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Advisory {
     /// The CVE or GHSA identifiers. A fault without one has etcd's issue number or a short name.
     pub ids: &'static str,

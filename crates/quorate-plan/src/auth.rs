@@ -24,6 +24,11 @@ pub const ADMIN: &str = "quorate-admin";
 pub const MAX_PASSWORD_BYTES: usize = 72;
 /// The name prefix of all roles that Quorate creates.
 pub const ROLE_PREFIX: &str = "quorate:";
+/// The name prefix of the roles that only record a fact in their name, and have no permissions.
+pub const MARKER_PREFIX: &str = "quorate::";
+/// Why a user is not ready while [`AuthStore::may_issue_credentials`] is false, and how to end that.
+pub const NOT_ENFORCED: &str = "authentication is off, so credentials give access to all keys and new users get none; \
+                                set the cluster's spec.auth.mode to Enabled, or to Disabled to accept that";
 /// The name prefix of the empty role that records when access was revoked.
 pub(super) const REVOKED: &str = "quorate::revoked:";
 /// The prefix of the key in a password mark.
@@ -197,6 +202,12 @@ impl AuthStore {
         } else {
             UserState::Pending
         }
+    }
+
+    /// Returns whether a user may get its first credentials. Without authentication, they would grant access to all
+    /// keys, which only an explicit `spec.auth.mode` accepts.
+    pub fn may_issue_credentials(&self, mode: Option<bool>) -> bool {
+        self.enabled || mode == Some(false)
     }
 
     /// Returns the times at which access was revoked, each with the role that records it. A record is kept

@@ -1,9 +1,13 @@
 //! The state of a cluster's backups. It is only reported in the status, and no decision depends on it.
 
+use std::collections::BTreeSet;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::name::ClusterId;
+use crate::{
+    Side, Sides, auth::AuthStore, certificates::Certificates, name::ClusterId, transport::AuthorityId,
+};
 
 /// The state of a cluster's backups.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -14,6 +18,50 @@ pub struct Backups {
     pub failure: Option<String>,
     /// The state of the change log recorder. `None` unless the spec enables it.
     pub recording: Option<Recording>,
+    /// What the newest backup has of the state that the change log does not record, if a check has read that.
+    pub access: Option<Box<AccessState>>,
+}
+
+/// Identifies who has access to a cluster. The change log records none of this, so only a backup brings it back.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct AccessState {
+    /// Whether authentication is enabled.
+    pub is_auth_enabled: bool,
+    /// The revision that counts the changes of users, roles and passwords.
+    pub auth_revision: u64,
+    /// The CAs, if the backup includes credentials.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub authorities: Option<Sides<IncludedCas>>,
+}
+
+/// The peer or client CAs in a backup.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct IncludedCas {
+    /// The CAs that a restored cluster would trust.
+    pub trusted: BTreeSet<AuthorityId>,
+    /// The CA that would issue its certificates.
+    pub issuer: Option<AuthorityId>,
+}
+
+impl AccessState {
+    /// Returns whether a restore would bring back a CA that was replaced.
+    pub(crate) fn has_replaced_ca(&self, current: &Sides<Certificates>) -> bool {
+        Side::ALL.into_iter().any(|side| {
+            let current = current.get(side);
+            let included = self.authorities.as_ref().map(|sides| sides.get(side));
+            included
+                .filter(|cas| cas.issuer.is_some() && current.issuer.is_some())
+                .is_some_and(|cas| cas.issuer != current.issuer || !cas.trusted.is_subset(&current.trusted()))
+        })
+    }
+
+    /// Returns whether users, roles or passwords have changed since. An older observation shows no change.
+    pub(crate) fn precedes(&self, current: &AuthStore) -> bool {
+        current.revision > self.auth_revision
+            || (current.revision == self.auth_revision && current.enabled && !self.is_auth_enabled)
+    }
 }
 
 /// A backup that passed verification: a test restore produced the same data as the cluster had.
@@ -66,12 +114,15 @@ pub struct StoreCheck {
     pub newest: Option<VerifiedBackup>,
     /// Why the store cannot be read, or lacks what it should have.
     pub problem: Option<String>,
+    /// What the newest usable backup has of the state that the change log does not record.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub access: Option<Box<AccessState>>,
 }
 
 impl StoreCheck {
     /// Returns the result of a check that could not read the store.
     pub fn failed(expected: Option<String>, error: &impl std::fmt::Display) -> Self {
-        Self { expected, newest: None, problem: Some(format!("cannot check the backup store: {error}")) }
+        Self { expected, problem: Some(format!("cannot check the backup store: {error}")), ..Self::default() }
     }
 }
 
@@ -100,11 +151,14 @@ impl Backups {
             check.problem.clone()
         };
 
+        // Until a later backup is checked, it is not known to have more.
+        let access = check.access.clone().filter(|_| found.is_some());
         let newest = newest(known.into_iter().chain(found));
         Self {
             newest: newest.map(|backup| VerifiedBackup { restorable, ..backup }),
             failure: self.failure.or(problem),
             recording: self.recording,
+            access,
         }
     }
 }

@@ -1,10 +1,6 @@
 //! Finds evidence about a member's data in the result of an inspection and in the last lines of its log.
 
-mod compat;
-
 use serde::{Deserialize, Serialize};
-
-pub use self::compat::of_corruption;
 
 /// What an inspection of a member's files found after etcd had crashed. Guards and agents send these names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,15 +26,14 @@ pub const V2_DATA: &str = "etcd 3.6 cannot start on v2 data; to discard it, run 
                            spec.etcd.extraArgs: {v2-deprecation: write-only-skip-check}, then upgrade";
 
 /// Describes the proven damage to the data of a crash-looping member. etcd crashes in the same ways on damage and on an I/O
-/// error or a full disk, so the proof comes from the files. `integrity` is `None` if the observer is too old to inspect them.
+/// error or a full disk, so the proof comes from the files.
 pub(crate) fn describe_damage(is_truncated: bool, integrity: Option<Integrity>, log: &str) -> Option<String> {
     match damage_in_files(is_truncated, integrity) {
         Some(damage) => {
             let last_line = shorten(exit_cause(log).unwrap_or("none"));
             Some(format!("{damage} (last log line: {last_line})"))
         }
-        None if integrity.is_some() => describe_lost_entries(log),
-        None => of_corruption(log),
+        None => describe_lost_entries(log),
     }
 }
 
@@ -68,12 +63,12 @@ fn describe_lost_entries(log: &str) -> Option<String> {
 
 /// Returns whether etcd's initial corruption check found a peer with different data. The check cannot tell
 /// which member is correct.
-pub fn reports_divergence(log: &str) -> bool {
+pub(crate) fn reports_divergence(log: &str) -> bool {
     log.contains("found data inconsistency with peers")
 }
 
 /// Returns whether the log reports a full disk.
-pub fn reports_full_disk(log: &str) -> bool {
+pub(crate) fn reports_full_disk(log: &str) -> bool {
     log.contains("no space left on device")
 }
 
@@ -167,7 +162,7 @@ fn jwt_error(log: &str) -> Option<&str> {
 }
 
 /// Returns up to two log lines before the [`exit_cause`], as context.
-pub fn lines_before(log: &str) -> Vec<&str> {
+pub(crate) fn lines_before(log: &str) -> Vec<&str> {
     let Some(cause) = last_relevant_line(log) else {
         return Vec::new();
     };
@@ -212,7 +207,7 @@ mod tests {
     #[test]
     fn an_emptied_data_directory_is_evidence() {
         let log = "info\npanic: tocommit(41) is out of range [lastIndex(0)]. Was the raft log corrupted, truncated, or lost?\n";
-        let evidence = of_corruption(log).unwrap();
+        let evidence = describe_damage(false, None, log).unwrap();
         assert!(
             evidence.starts_with("its raft log lost entries") && evidence.contains("tocommit(41)"),
             "{evidence}"
@@ -241,7 +236,7 @@ mod tests {
             "checkInitialHashKV failed: 8e9e found data inconsistency with peers",
             "",
         ] {
-            assert_eq!(of_corruption(log), None, "{log}");
+            assert_eq!(describe_damage(false, None, log), None, "{log}");
         }
     }
 
@@ -263,9 +258,6 @@ mod tests {
         };
         let denied = log(&format!(r#"open \"{}\": permission denied"#, "/long".repeat(50)));
         assert!(shorten(exit_cause(&denied).unwrap()).ends_with(r#"…: permission denied"}"#));
-        assert_eq!(of_corruption(&denied), None);
-        let stale = log("failed to find database snapshot file (snap: snapshot file doesn't exist)");
-        assert!(of_corruption(&stale).unwrap().contains("failed to recover v3 backend"));
     }
 
     #[test]
@@ -295,7 +287,7 @@ mod tests {
             (Some(Integrity::CorruptLog), "", true),
             (Some(Integrity::Intact), "panic: invalid database", false),
             (Some(Integrity::Unknown), "panic: invalid database", false),
-            (None, "panic: invalid database", true),
+            (None, "panic: invalid database", false),
             (Some(Integrity::Intact), lost, true),
             (Some(Integrity::Intact), r#"{"level":"warn","key":"is out of range [lastIndex("}"#, false),
         ] {
@@ -317,7 +309,6 @@ mod tests {
             "go.etcd.io/etcd/server/v3/etcdserver.v2ToV3Request(_, _)\n\tschedule/schedule.go:101 +0x16f",
         ] {
             assert_eq!(exit_cause(log).map(shorten).as_deref(), Some(V2_DATA), "{log}");
-            assert_eq!(of_corruption(log), None);
             assert_eq!(exit_cause(&format!("{log}\npanic: a later run")), Some("panic: a later run"));
         }
     }

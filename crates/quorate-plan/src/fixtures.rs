@@ -135,6 +135,7 @@ pub fn none(size: i64) -> World {
             maintenance: Default::default(),
             auth: None,
             users: None,
+            user_uids: Default::default(),
             restores: false,
             joins: false,
             join_request: None,

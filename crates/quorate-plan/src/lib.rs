@@ -26,8 +26,8 @@ pub mod backups;
 pub mod certificates;
 mod changes;
 pub mod comparison;
-pub mod compat;
 pub mod configuration;
+pub mod creations;
 mod decision;
 pub mod defragmentation;
 pub mod divergence;
@@ -60,6 +60,7 @@ pub mod server_only;
 mod space;
 pub mod status;
 mod step;
+mod stored_options;
 mod timing;
 mod tls_migration;
 pub mod transport;
@@ -82,9 +83,8 @@ pub use gate::may_take_down;
 pub use name::{CLUSTER_NAME_LIMIT, ClusterId, MemberId, MemberName};
 pub use options::EtcdOptions;
 pub use policy::Policy;
-pub use presence::Presence;
 pub use probe_errors::{MissingRole, OPERATOR, ProbeError};
-pub use quorum::{ClusterSize, SizeError, quorum};
+pub use quorum::{ClusterSize, quorum};
 pub use review::{Review, review};
 pub use rules::{
     Phase, RULES, Rule, Ruling, adopt::outdated_revision, apply_rules, auth::changes as auth_changes,
@@ -96,11 +96,11 @@ pub use transport::{PeerDomain, Scheme, Side, Sides, Transport};
 pub use version::EtcdVersion;
 pub use world::{
     Admission, Attempts, BackupReach, Blocker, CLOCKS_DIFFER, Change, ClusterState, Configuration,
-    ConfigurationRecord, Contents, Data, Deferral, Desired, Draining, Drift, DriftCause, Eviction,
-    FailedMember, Failure, FormerCluster, InPlace, InPlaceChange, Listed, Member, MemberConfig,
-    MemberTemplate, Membership, OldMember, Peer, PlatformKind, PodSettings, ProblemKind, Process, Record,
-    Report, Resources, SecurityRecord, Shortage, Snapshot, SnapshotState, Space, SpecProblem, Stall,
-    Successor, Trial, TrialError, Trials, World, elapsed,
+    ConfigurationRecord, Contents, Data, Deferral, Desired, Draining, Drift, DriftCause, Eviction, Failure,
+    FormerCluster, InPlace, InPlaceChange, Listed, Member, MemberConfig, MemberTemplate, Membership,
+    OldMember, Peer, PlatformKind, PodSettings, ProblemKind, Process, Record, Report, Resources,
+    SecurityRecord, Shortage, Snapshot, SnapshotState, Space, SpecProblem, Stall, Successor, Trial,
+    TrialError, Trials, World, elapsed,
 };
 
 /// Returns the next action for a cluster. At most one step of the decision takes a voter down, and only if

@@ -67,7 +67,7 @@ pub const RECONNECT: &str = "reconnect";
 
 /// Returns the step that reconnects a serving follower, if the member that deferred a membership change has marked one as
 /// inactive. The leader is never reconnected, because that would interrupt the replication.
-pub fn reconnection(world: &World, now: Timestamp) -> Option<Step> {
+pub(crate) fn reconnection(world: &World, now: Timestamp) -> Option<Step> {
     let Deferral { by, active_peers } = world.deferral.as_ref()?;
     let view = confirmed_view(world, now)?;
 

@@ -37,7 +37,7 @@ pub const DEFAULT_HEARTBEAT: i64 = 100;
 /// etcd's default of `--election-timeout`, in milliseconds (`embed.NewConfig`).
 pub const DEFAULT_ELECTION: i64 = 1000;
 /// etcd refuses an election timeout above this, in milliseconds (`embed.maxElectionMs`).
-pub const ELECTION_TIMEOUT_LIMIT: i64 = 50_000;
+pub(crate) const ELECTION_TIMEOUT_LIMIT: i64 = 50_000;
 /// etcd raises any shorter interval to this value (`v3rpc.minWatchProgressInterval`).
 const MIN_PROGRESS_INTERVAL: &str = "100ms";
 /// The values of `--log-level`, tested on 3.5, 3.6 and 3.7. etcd also accepts the undocumented `dpanic`.

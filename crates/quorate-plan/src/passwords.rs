@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Returns whether a member accepts TLS clients without a certificate.
-pub fn has_server_only_member(world: &World) -> bool {
+pub(crate) fn has_server_only_member(world: &World) -> bool {
     world
         .members
         .iter()

@@ -7,7 +7,7 @@ use crate::{
 
 /// Whether a member's process is running, as far as this pass could tell.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Presence {
+pub(crate) enum Presence {
     /// The member or its supervisor has confirmed that the process is running.
     Running,
     /// The platform has confirmed that the process is not running.
@@ -18,7 +18,7 @@ pub enum Presence {
 
 impl World {
     /// Returns what is known about a member's process.
-    pub fn presence(&self, member: &Member) -> Presence {
+    pub(crate) fn presence(&self, member: &Member) -> Presence {
         let may_be_stale = self.silence(member).is_some() || (member.supervised && member.running());
         let is_confirmed = member.report.is_some() || member.supervisor_responded;
 

@@ -4,7 +4,6 @@ use crate::{decision::OperationKind, named::named_enum};
 
 named_enum! {
     /// The reason of a cluster condition.
-    #[non_exhaustive]
     #[allow(missing_docs, reason = "the manual describes each reason with its condition")]
     pub enum Reason {
         // Several conditions
@@ -23,9 +22,9 @@ named_enum! {
         // Paused
         NotPaused, SpecPaused,
         // BackedUp, Recording and Restored
-        BackupFailed, NotRecorded, Recorded, Restored, Starting, Verified,
+        BackupFailed, NotRecorded, Outdated, Recorded, Restored, Starting, Verified,
         // AuthReady
-        Changing, Enabled, EndingWatches, NameTaken, NoPassword, NotRead, UnsafeGateway,
+        Changing, Enabled, EndingWatches, NameTaken, NoPassword, NotEnforced, NotRead, UnsafeGateway,
         // AtRisk
         AuthorityEnds, DefragmentFailed, FillingUp, MembersShareNode, MembersShareZone, SlowDisk,
         VulnerableVersion,

@@ -174,7 +174,7 @@ fn voter_count(world: &World, observed: usize, unconfirmed_members: &[Listed]) -
 }
 
 /// Returns the revision that a recovery gets from a member's database alone, if nothing shows that file to be unusable.
-pub fn usable_database(world: &World, member: &Member) -> Option<i64> {
+pub(crate) fn usable_database(world: &World, member: &Member) -> Option<i64> {
     let is_usable = match member.data.contents {
         Contents::Inspected(integrity) => integrity != Integrity::CorruptDatabase,
         Contents::Present | Contents::Absent => true,

@@ -13,7 +13,7 @@ use crate::{
         has_failed, is_open, is_retry_on_new_volume, is_too_old, known_good, last_failure,
         recorded_candidate,
     },
-    security,
+    creations, security,
     step::Step,
     view::confirmed_view,
     world::{
@@ -59,8 +59,12 @@ pub fn review(world: &World, now: Timestamp) -> Review {
     } else {
         recorded_candidate(world).cloned().map(Box::new)
     };
-    let record =
-        ConfigurationRecord { known_good, candidate: pending, security: security::next_record(world) };
+    let record = ConfigurationRecord {
+        known_good,
+        candidate: pending,
+        security: security::next_record(world),
+        password_generations: creations::next_record(world),
+    };
     if record != world.configurations {
         return Review::Record(record);
     }

@@ -10,7 +10,7 @@ use crate::{
 pub const VOLUME_OVERHEAD: u64 = 400 << 20;
 
 /// Returns whether etcd has exited because its volume is full.
-pub fn is_full(member: &Member) -> bool {
+pub(crate) fn is_full(member: &Member) -> bool {
     matches!(&member.process, Process::Exited { last_words: log, .. } if evidence::reports_full_disk(log))
 }
 
@@ -25,7 +25,7 @@ fn is_nearly_full(member: &Member) -> bool {
 }
 
 /// Returns the warning for the `AtRisk` condition. It has no measurements, which would cause status updates.
-pub fn warning(world: &World) -> Option<String> {
+pub(crate) fn warning(world: &World) -> Option<String> {
     let affected: Vec<_> = world
         .members
         .iter()
@@ -38,7 +38,7 @@ pub fn warning(world: &World) -> Option<String> {
 }
 
 /// Returns how to give a member more space.
-pub fn remedy(world: &World, member: &Member) -> &'static str {
+pub(crate) fn remedy(world: &World, member: &Member) -> &'static str {
     match world.platform {
         PlatformKind::Kubernetes if member.ephemeral => "give the emptyDir more space",
         PlatformKind::Kubernetes => "expand the volumes by raising the storage request in spec.storage",

@@ -36,7 +36,7 @@ impl Timing {
 
 /// Returns how long the members may need to elect a leader. An election takes up to two timeouts, and is
 /// repeated after a split vote.
-pub fn elections<'a>(members: impl Iterator<Item = &'a EtcdOptions>) -> Duration {
+pub(crate) fn elections<'a>(members: impl Iterator<Item = &'a EtcdOptions>) -> Duration {
     let longest = members
         .map(|member| Timing::from_options(member).election)
         .max()
@@ -46,7 +46,7 @@ pub fn elections<'a>(members: impl Iterator<Item = &'a EtcdOptions>) -> Duration
 
 /// Returns the next options for a member that has the options `current`: the desired options, with timing that is
 /// compatible with all other members.
-pub fn next<'a>(
+pub(crate) fn next<'a>(
     current: &EtcdOptions,
     mut others: impl Iterator<Item = &'a EtcdOptions>,
     desired: &EtcdOptions,

@@ -39,19 +39,19 @@ fn desired_listen(world: &World, side: Side) -> Listen {
 }
 
 /// Returns the final scheme of the peer URLs, or `None` while a certificate problem blocks changes to them.
-pub fn peer_scheme(world: &World) -> Option<Scheme> {
+pub(crate) fn peer_scheme(world: &World) -> Option<Scheme> {
     Some(scheme(goal(world, Side::Peer)?.listen))
 }
 
 /// Returns the transport of a new cluster's initial members, or `None` while the certificates are not
 /// available. It follows the spec directly, because there are no existing members to stay compatible with.
-pub fn initial_transport(world: &World) -> Option<Transport> {
+pub(crate) fn initial_transport(world: &World) -> Option<Transport> {
     Some(Transport { peer: goal(world, Side::Peer)?, client: goal(world, Side::Client)? })
 }
 
 /// Returns the transport of an initial member. During a certificate problem, it is that of an existing member. Without
 /// one, the member gets the listeners of the spec, and cannot start until it has certificates.
-pub fn founding(world: &World) -> Transport {
+pub(crate) fn founding(world: &World) -> Transport {
     initial_transport(world)
         .or_else(|| world.members.first().map(|member| member.transport.clone()))
         .unwrap_or_else(|| desired_listeners(&world.desired))
@@ -59,7 +59,7 @@ pub fn founding(world: &World) -> Transport {
 
 /// Returns the transport of the member on an adopted volume. The stored member list can have its `http` URL only if it
 /// has accepted peers in plaintext before.
-pub fn returning(world: &World, volume: &MemberName) -> Transport {
+pub(crate) fn returning(world: &World, volume: &MemberName) -> Transport {
     let mut transport = founding(world);
     if transport.peer.listen == Listen::Plain {
         return transport;
@@ -71,7 +71,7 @@ pub fn returning(world: &World, volume: &MemberName) -> Transport {
 }
 
 /// Returns the side on which a member accepts plaintext although an initial member would not.
-pub fn excess_plaintext(world: &World, member: &Member) -> Option<Side> {
+pub(crate) fn excess_plaintext(world: &World, member: &Member) -> Option<Side> {
     let initial = initial_transport(world)?;
     let accepts_plaintext = |transport: &Transport, side| transport.get(side).listen.has(Scheme::Http);
 
@@ -81,7 +81,7 @@ pub fn excess_plaintext(world: &World, member: &Member) -> Option<Side> {
 }
 
 /// Returns a member's next transport on the way to the spec, or its current transport if it must wait.
-pub fn next(world: &World, member: &Member) -> Transport {
+pub(crate) fn next(world: &World, member: &Member) -> Transport {
     if world.record.cluster_id.is_none() {
         return initial_transport(world).unwrap_or_else(|| member.transport.clone());
     }
@@ -130,7 +130,7 @@ fn stage(current: &Channel, goal: &Channel, is_old_scheme_unused: bool) -> Chann
 /// Returns the transport of a joining member. It listens like the existing members if they all match the
 /// spec, and otherwise on both plaintext and TLS. It trusts the CAs that the spec selects, or else the CAs
 /// that the existing members trust.
-pub fn joining(world: &World) -> Transport {
+pub(crate) fn joining(world: &World) -> Transport {
     let listed_members = ListedMembers::new(world);
     Transport::each(|side| joining_channel(world, &listed_members.members, side))
 }
@@ -156,7 +156,7 @@ fn joining_channel(world: &World, members: &[&Member], side: Side) -> Channel {
 }
 
 /// Returns the peer URL to register for a joining member, with a scheme that every listed member can dial.
-pub fn joining_url<'a>(world: &World, member: &'a Member) -> &'a str {
+pub(crate) fn joining_url<'a>(world: &World, member: &'a Member) -> &'a str {
     let listed_members = ListedMembers::new(world);
     let desired = match goal(world, Side::Peer) {
         Some(goal) => scheme(goal.listen),
@@ -172,7 +172,7 @@ pub fn joining_url<'a>(world: &World, member: &'a Member) -> &'a str {
 }
 
 /// Describes the first difference between two transports, or returns `None` if they are equal.
-pub fn difference(running: &Transport, desired: &Transport) -> Option<String> {
+pub(crate) fn difference(running: &Transport, desired: &Transport) -> Option<String> {
     for side in Side::ALL {
         let current = running.get(side);
         let next = desired.get(side);

@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// A problem that prevents members from switching to the desired peer or client certificates.
-pub struct Obstacle {
+pub(crate) struct Obstacle {
     /// The condition reason.
     pub reason: Reason,
     /// The problem and how to fix it.
@@ -30,7 +30,7 @@ impl Obstacle {
 ///
 /// While there is a problem, the corresponding TLS settings of members are not changed. A restart reloads the
 /// CAs, so the problem would cut the restarted member off from the others.
-pub fn obstacle(world: &World, side: Side) -> Option<Obstacle> {
+pub(crate) fn obstacle(world: &World, side: Side) -> Option<Obstacle> {
     let source = *world.desired.tls.get(side);
     let certificates = world.certificates.get(side);
 
@@ -167,7 +167,7 @@ fn listeners(world: &World, side: Side) -> impl Iterator<Item = &Member> {
 }
 
 /// Returns every CA that at least one member trusts.
-pub fn trust(world: &World, side: Side) -> BTreeSet<AuthorityId> {
+pub(crate) fn trust(world: &World, side: Side) -> BTreeSet<AuthorityId> {
     listeners(world, side)
         .flat_map(|member| member.transport.get(side).trust.clone())
         .collect()

@@ -6,7 +6,7 @@ use crate::{
 };
 
 /// What is known about the voters without a confirmed member list.
-pub struct Voters<'a> {
+pub(crate) struct Voters<'a> {
     /// The number of voters in the unconfirmed member list or, without a list, on the platform.
     pub count: usize,
     /// Whether a member has returned its member list.
@@ -21,7 +21,7 @@ pub struct Voters<'a> {
     pub intact: Vec<&'a Member>,
 }
 
-pub fn voters<'a>(world: &'a World, unconfirmed_members: &[Listed]) -> Voters<'a> {
+pub(crate) fn voters<'a>(world: &'a World, unconfirmed_members: &[Listed]) -> Voters<'a> {
     let members: Vec<_> = world
         .members
         .iter()

@@ -290,6 +290,10 @@ fn host_address<'a>(bound: &'a str, rules: &'a Rules, host: &'a Host) -> Result<
             "published on {bound}, so it is not reachable at the -ip address; publish it on {ip} too"
         )),
         Some(ip) => Ok(ip),
+        None if is_loopback(bound) && !rules.is_etcd_on_loopback => Err(format!(
+            "published only on {bound}, which other hosts cannot reach; publish it on another address, or set \
+             -ip={bound} if all clients run on this host"
+        )),
         None if is_specific => Ok(bound),
         None => detected_host_address(family, rules, host),
     }

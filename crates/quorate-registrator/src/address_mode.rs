@@ -30,11 +30,10 @@ impl AddressMode {
         container: &Container,
         attached: &Container,
         rules: &Rules,
-        published_only: bool,
     ) -> Result<Self, Ignored> {
         let network = label(container, NETWORK_LABEL);
         let (internal, published_only) = match label(container, MODE_LABEL) {
-            None => (rules.internal || network.is_some(), published_only),
+            None => (rules.internal || network.is_some(), rules.published_only),
             Some("internal") => (true, false),
             Some("internal-published") => (true, true),
             Some("host") if network.is_none() => (false, false),

@@ -7,6 +7,8 @@
 
 use std::collections::BTreeMap;
 
+use jiff::Timestamp;
+
 use super::family::Family;
 
 /// The labels with which Compose marks a container's project, and the containers of `docker compose run`.
@@ -151,8 +153,24 @@ impl Container {
 
     /// Returns whether the container runs a service of a Compose project.
     pub(super) fn serves_project(&self, project: &str) -> bool {
-        let has = |label: &str, value: &str| self.labels.get(label).is_some_and(|found| found == value);
-        has(PROJECT_LABEL, project) && !has(ONE_OFF_LABEL, "True")
+        self.labels.get(PROJECT_LABEL).is_some_and(|label| label == project) && !self.is_one_off()
+    }
+
+    /// Returns whether `docker compose run` created the container, for a command other than its service's.
+    pub(super) fn is_one_off(&self) -> bool {
+        self.labels.get(ONE_OFF_LABEL).is_some_and(|label| label == "True")
+    }
+
+    /// Returns whether this container's run is known to be older than that of another container.
+    pub(super) fn started_before(&self, other: &Self) -> bool {
+        match (self.state.started_at.parse::<Timestamp>(), other.state.started_at.parse::<Timestamp>()) {
+            (Ok(own), Ok(others)) => own < others,
+            _ => false,
+        }
+    }
+
+    pub(super) fn publishes(&self, port: &Port) -> bool {
+        self.ports.get(port).is_some_and(|bindings| !bindings.is_empty())
     }
 
     pub(super) fn uses_host_network(&self) -> bool {
@@ -166,7 +184,7 @@ impl Container {
 
     /// Returns whether the container is running and exposes a port that is not published.
     pub(super) fn has_unpublished_ports(&self) -> bool {
-        self.state.running && self.exposed.iter().any(|port| self.ports.get(port).is_none_or(Vec::is_empty))
+        self.state.running && self.exposed.iter().any(|port| !self.publishes(port))
     }
 
     /// Returns whether the container was started in a network. The network mode may hold a name or an ID.
@@ -191,7 +209,7 @@ impl Container {
     }
 
     /// Returns the first 12 digits of the ID, as `docker ps` shows them.
-    pub fn short_id(&self) -> &str {
+    pub(crate) fn short_id(&self) -> &str {
         short(&self.id)
     }
 }
@@ -204,19 +222,6 @@ pub(super) fn is_short_id(text: &str) -> bool {
 /// Returns the first 12 digits of an ID, as `docker ps` shows them.
 pub fn short(id: &str) -> &str {
     id.get(..12).unwrap_or(id)
-}
-
-/// Escapes the control characters of untrusted text, so that the text cannot forge a log line.
-pub(super) fn printable(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for character in text.chars() {
-        if character.is_control() {
-            escaped.extend(character.escape_default());
-        } else {
-            escaped.push(character);
-        }
-    }
-    escaped
 }
 
 /// Quotes untrusted text for a message. Escapes control characters and truncates to 60 characters.

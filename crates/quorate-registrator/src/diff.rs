@@ -92,7 +92,7 @@ pub struct Difference {
 }
 
 /// The maximum number of operations in a transaction: the default of etcd's `--max-txn-ops`.
-pub const MAX_OPERATIONS: usize = 128;
+pub(crate) const MAX_OPERATIONS: usize = 128;
 
 /// The size limit of a batch: a third of etcd's default request size limit.
 const MAX_BATCH_BYTES: usize = 512 * 1024;
@@ -242,7 +242,7 @@ pub fn applied(seen: &mut Mirror, batch: &[Operation], revision: i64) {
 }
 
 /// Returns whether `key` was last observed with `value` and belongs to this host.
-pub fn has_value(seen: &Mirror, key: &str, value: &str) -> bool {
+pub(crate) fn has_value(seen: &Mirror, key: &str, value: &str) -> bool {
     seen.get(key)
         .is_some_and(|current| current.owner == Owner::Mine && *current.value == *value)
 }

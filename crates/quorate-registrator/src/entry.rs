@@ -9,7 +9,7 @@ use quorate_telemetry::logs;
 use quorate_util::shutdown;
 
 use crate::{
-    cli::{self, Invocation, Options, Settings},
+    cli::{self, Invocation, Settings},
     run::run,
 };
 
@@ -25,7 +25,7 @@ pub fn main() -> ExitCode {
             println!("quorate-registrator {}", env!("CARGO_PKG_VERSION"));
             ExitCode::SUCCESS
         }
-        Ok(Invocation::Run(settings, options)) => start(*settings, options),
+        Ok(Invocation::Run(settings)) => start(*settings),
         Err(help) if help.code == 0 => {
             // A pager may close the pipe early.
             let _ = writeln!(io::stdout(), "{}", help.message);
@@ -38,7 +38,7 @@ pub fn main() -> ExitCode {
     }
 }
 
-fn start(settings: Settings, options: Options) -> ExitCode {
+fn start(settings: Settings) -> ExitCode {
     logs::init(settings.log_format, logs::LogWriter::default());
     tracing::info!("Starting registrator {} ...", env!("CARGO_PKG_VERSION"));
 
@@ -53,7 +53,7 @@ fn start(settings: Settings, options: Options) -> ExitCode {
     let result = runtime.block_on(async {
         let mut signals = shutdown::StopSignals::listen()
             .map_err(|error| format!("cannot install signal handlers: {error}"))?;
-        run(settings, options, async move { signals.received().await })
+        run(settings, async move { signals.received().await })
             .await
             .map_err(|error| error.to_string())
     });

@@ -10,7 +10,7 @@ use std::{
 
 use super::{
     cli::Settings,
-    docker::Listed,
+    docker::{Engine, Listed},
     family::{self, Family},
     layout::address_in,
     namespace,
@@ -23,7 +23,7 @@ const REMOTE_ADDRESSES: [IpAddr; 2] =
 
 /// An error determining the host's address.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum HostError {
+pub(crate) enum HostError {
     /// The host has no address that clients can reach.
     #[error("cannot determine the address of host {0:?}; set it with -ip")]
     NoAddress(String),
@@ -33,6 +33,12 @@ pub enum HostError {
          host's ports there; set the host's address with -ip, and run the registrator with --net=host"
     )]
     OfContainer(String),
+    /// `DOCKER_HOST` leads to another machine, or to a proxy in front of one.
+    #[error(
+        "DOCKER_HOST leads to {0}, which is not this machine; set -ip to the address at which clients reach \
+         Docker's host, and -host-name to its name"
+    )]
+    RemoteEngine(String),
 }
 
 /// Returns the value of `-host-name`, or the system's host name as Go's `os.Hostname` reads it.
@@ -50,12 +56,28 @@ pub(super) fn name(settings: &Settings) -> String {
 ///
 /// # Errors
 /// Returns an error if published ports need a host address and none is found.
-pub(super) async fn find(settings: &Settings, containers: &[Listed]) -> Result<Host, HostError> {
+pub(super) async fn find(
+    settings: &Settings,
+    engine: &Engine,
+    containers: &[Listed],
+) -> Result<Host, HostError> {
     let name = name(settings);
     let rules = &settings.rules;
     if let Some(ip) = rules.forced_ip() {
         let assigned_ip = family::ip(ip).filter(is_assigned);
         return Ok(with_addresses(name, assigned_ip.as_slice()));
+    }
+
+    // With -internal or -useIpFromLabel, services can be registered without a host address.
+    let is_needed = !rules.internal && rules.ip_label.is_none();
+
+    if let Some(engine_host) = engine.tcp_host()
+        && !is_on_this_machine(&engine_host, containers).await
+    {
+        if is_needed {
+            return Err(HostError::RemoteEngine(engine_host));
+        }
+        return Ok(with_addresses(name, &[]));
     }
 
     let mut addresses = candidate_addresses(&name, rules).await;
@@ -80,8 +102,6 @@ pub(super) async fn find(settings: &Settings, containers: &[Listed]) -> Result<H
         host.ip6 = None;
     }
 
-    // With -internal or -useIpFromLabel, services can be registered without a host address.
-    let is_needed = !rules.internal && rules.ip_label.is_none();
     if !is_needed || host.address().is_some() {
         return Ok(host);
     }
@@ -90,6 +110,19 @@ pub(super) async fn find(settings: &Settings, containers: &[Listed]) -> Result<H
         Some(ip) => Err(HostError::OfContainer(ip)),
         None => Err(HostError::NoAddress(host.name)),
     }
+}
+
+/// Returns whether a host name or address leads to this machine, or to a socket proxy among the `containers`.
+async fn is_on_this_machine(host: &str, containers: &[Listed]) -> bool {
+    let Ok(mut sockets) = tokio::net::lookup_host((host, 0)).await else {
+        return false;
+    };
+
+    sockets.any(|socket| {
+        let ip = socket.ip();
+        let is_container = containers.iter().any(|container| container.addresses.contains(&ip.to_string()));
+        ip.is_loopback() || is_assigned(&ip) || is_container
+    })
 }
 
 /// Returns the addresses that the host may have, the most likely first.
@@ -172,4 +205,17 @@ fn source(to: IpAddr) -> Option<IpAddr> {
     let socket = UdpSocket::bind(if to.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).ok()?;
     socket.connect((to, 9)).ok()?;
     Some(socket.local_addr().ok()?.ip())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_engine_is_local_on_loopback_or_behind_one_of_its_containers() {
+        let proxy = Listed { id: "proxy".into(), fingerprint: 0, addresses: vec!["198.51.100.2".into()] };
+        for (host, is_local) in [("localhost", true), ("198.51.100.2", true), ("198.51.100.3", false)] {
+            assert_eq!(is_on_this_machine(host, std::slice::from_ref(&proxy)).await, is_local, "{host}");
+        }
+    }
 }

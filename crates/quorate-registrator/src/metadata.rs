@@ -3,6 +3,8 @@
 //! The most specific entry wins: a single port, then a port range, then an entry for all ports. For the same
 //! ports, an entry that names the protocol wins. Among equally specific entries, labels override environment
 //! variables, and later entries override earlier ones.
+//!
+//! Only labels set free-form attributes. Applications keep secrets in variables such as `SERVICE_KEY`.
 
 // Pure code: see clippy.toml.
 #![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
@@ -44,6 +46,9 @@ enum Scope {
 /// The keys with a special meaning. All other keys are attributes of the service.
 const RESERVED: [&str; 3] = ["name", "id", "tags"];
 
+/// The attributes that the registrator itself reads, and that a variable may therefore set.
+const DEFINED_ATTRIBUTES: [&str; 4] = ["ignore", "priority", "weight", "scheme"];
+
 const PROTOCOLS: [&str; 3] = ["tcp", "udp", "sctp"];
 
 impl Metadata {
@@ -53,6 +58,10 @@ impl Metadata {
         for (key, text) in container.env.iter().filter_map(|entry| entry.split_once('=')) {
             metadata.add(key, text, port);
         }
+        metadata
+            .values
+            .retain(|key, _| RESERVED.contains(&key.as_str()) || DEFINED_ATTRIBUTES.contains(&key.as_str()));
+
         for (key, text) in &container.labels {
             metadata.add(key, text, port);
         }

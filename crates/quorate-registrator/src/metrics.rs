@@ -163,7 +163,7 @@ impl Metrics {
     }
 
     /// Records that the lease expired or was revoked.
-    pub fn lease_lost(&self) {
+    pub(crate) fn lease_lost(&self) {
         self.lost_leases.inc();
         self.health.lock().lease_until = None;
     }

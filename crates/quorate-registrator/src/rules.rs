@@ -20,6 +20,12 @@ pub struct Rules {
     pub healthy_only: bool,
     /// `-pause=remove`: deregister a container while it is paused.
     pub unless_paused: bool,
+    /// `-published-only`: with `-internal`, skip the ports that are not published.
+    pub published_only: bool,
+    /// `-compose-project`: register only the services of this Compose project.
+    pub compose_project: Option<String>,
+    /// Whether every etcd endpoint is on loopback, so that the clients may be on this host too.
+    pub is_etcd_on_loopback: bool,
 }
 
 impl Rules {

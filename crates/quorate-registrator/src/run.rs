@@ -12,7 +12,7 @@ use tokio::{
 
 use super::{
     attempts::Attempts,
-    cli::{Access, Options, Settings},
+    cli::{Access, Settings},
     container::is_short_id,
     docker::{Engine, EngineError},
     etcd::{
@@ -37,7 +37,7 @@ const RETRY_ADVICE: &str = "; to keep trying at startup, set -retry-attempts=-1"
 
 /// A fatal error of the registrator.
 #[derive(Debug, thiserror::Error)]
-pub enum RunError {
+pub(crate) enum RunError {
     /// The host's address cannot be determined.
     #[error(transparent)]
     Host(#[from] host::HostError),
@@ -49,7 +49,6 @@ pub enum RunError {
     Etcd(#[from] CallError),
     /// The address of `-listen` cannot be bound.
     #[error("cannot listen on {address}: {source}")]
-    #[expect(missing_docs, reason = "the field names are self-explanatory")]
     Listen { address: std::net::SocketAddr, source: std::io::Error },
     /// The writer task or the sync loop stopped.
     #[error("the task that syncs keys to etcd stopped unexpectedly")]
@@ -61,11 +60,7 @@ pub enum RunError {
 /// # Errors
 /// Returns an error if startup still fails after `-retry-attempts` retries, or if the Docker socket becomes
 /// stale.
-pub async fn run(
-    settings: Settings,
-    options: Options,
-    stop: impl Future<Output = ()>,
-) -> Result<(), RunError> {
+pub(crate) async fn run(settings: Settings, stop: impl Future<Output = ()>) -> Result<(), RunError> {
     let metrics = Metrics::default();
     // Dropping the set on return aborts the HTTP server.
     let mut serving = JoinSet::new();
@@ -85,7 +80,7 @@ pub async fn run(
     let warnings = warnings::find(&settings, has_own_network).await;
 
     let engine = source.engine.clone();
-    let containers = TrackedContainers::new(frame).with_options(options.clone(), source.container.clone());
+    let containers = TrackedContainers::new(frame).running_in(source.container.clone());
     if settings.dry_run {
         log_warnings(&warnings);
         return dry_run(&engine, containers).await;
@@ -93,7 +88,7 @@ pub async fn run(
 
     let (desired, updates) = watch::channel(None);
     let (runs, run_updates) = watch::channel(Vec::new());
-    let mut writer = Writer::for_engine(&settings, &options, source, run_updates, metrics.clone());
+    let mut writer = Writer::for_engine(&settings, source, run_updates, metrics.clone());
 
     let (event_sender, events) = mpsc::unbounded_channel();
     let listening = listen(engine.clone(), event_sender, metrics.clone());
@@ -265,7 +260,7 @@ async fn connect(settings: &Settings) -> Result<Source, RunError> {
 
     // Check that listing works too, because a socket proxy may allow only some requests.
     let containers = engine.list().await?;
-    let host = host::find(settings, &containers).await?;
+    let host = host::find(settings, &engine, &containers).await?;
 
     let container = match namespace::container_id() {
         Some(id) if engine.is_running(&id).await == Ok(true) => Some(id),

@@ -69,7 +69,7 @@ const METADATA_LIMIT: usize = 2 * 1024 * 1024;
     "the names, IDs, tags and attributes of the container's services exceed 2 MiB in total; shorten them, or \
      skip ports with a label such as SERVICE_8000-9000_IGNORE=1"
 )]
-pub(crate) struct TooLarge;
+pub struct TooLarge;
 
 fn metadata_size(service: &Service) -> usize {
     let attributes = service.attributes.iter().flat_map(|(name, value)| [name, value]);
@@ -82,22 +82,21 @@ fn metadata_size(service: &Service) -> usize {
 }
 
 /// Returns the services of a container.
-pub(crate) fn services(
+pub fn services(
     container: &Container,
     owner: Owner<'_>,
     rules: &Rules,
-    published_only: bool,
     host: &Host,
 ) -> Result<Services, TooLarge> {
-    if let Some(reason) = reason_to_skip(container, rules) {
-        return Ok(Services::skipped(Ignored::info(reason)));
+    if let Some(reason) = reason_to_skip(container, owner, rules) {
+        return Ok(Services::skipped(reason));
     }
 
     let attached = match owner {
         Owner::Known(owner) => owner,
         Owner::None | Owner::Missing => container,
     };
-    let mode = match AddressMode::for_container(container, attached, rules, published_only) {
+    let mode = match AddressMode::for_container(container, attached, rules) {
         Ok(mode) => mode,
         Err(reason) => return Ok(Services::skipped(reason)),
     };
@@ -107,10 +106,13 @@ pub(crate) fn services(
     let mut ignored = missing_ports(container, attached.uses_host_network(), &ports, rules);
     let mut reachable_ports = Vec::new();
     for port in ports {
-        let is_unpublished = attached.ports.get(port).is_none_or(Vec::is_empty);
         match address::reach(container, port, owner, rules, host) {
-            Ok(_) if mode.published_only && is_unpublished => {
+            Ok(_) if mode.published_only && !attached.publishes(port) => {
                 ignored.push(Ignored::info(format!("port {} not published on host", port.number)));
+            }
+            Ok(_) if container.is_one_off() && !container.publishes(port) => {
+                let reason = format!("port {} not published by `docker compose run`", port.number);
+                ignored.push(Ignored::info(reason));
             }
             Ok(reach) => reachable_ports.push((port, reach)),
             Err(reason) => ignored.push(reason),
@@ -143,19 +145,30 @@ pub(crate) fn services(
 }
 
 /// Returns why none of a container's ports is registered.
-fn reason_to_skip(container: &Container, rules: &Rules) -> Option<&'static str> {
+fn reason_to_skip(container: &Container, owner: Owner<'_>, rules: &Rules) -> Option<Ignored> {
     let state = &container.state;
     if !state.running {
         // An exited container serves nothing, whatever ports its image declares.
-        Some("container is not running")
+        Some(Ignored::info("container is not running"))
     } else if rules.unless_paused && state.paused {
-        Some("container is paused")
+        Some(Ignored::info("container is paused"))
     } else if rules.healthy_only && state.health == Some(Health::Starting) {
-        Some("container has not passed its first health check yet")
+        Some(Ignored::info("container has not passed its first health check yet"))
     } else if rules.healthy_only && state.health == Some(Health::Unhealthy) {
-        Some("container is not healthy")
+        Some(Ignored::warning(
+            "container is not healthy; `docker inspect` shows the output of its health check",
+        ))
     } else if container.is_pod_infra() {
-        Some("infra container of a pod")
+        Some(Ignored::info("infra container of a pod"))
+    } else if let Owner::Known(owner) = owner
+        && !owner.uses_host_network()
+        && container.started_before(owner)
+    {
+        // Each start creates a new network namespace, and the container stays in the old one.
+        let (name, owner) = (&container.name, &owner.name);
+        Some(Ignored::warning(format!(
+            "container lost its network when {owner} restarted; restart {name} too"
+        )))
     } else {
         None
     }

@@ -16,6 +16,7 @@ use std::{
 
 use futures::{StreamExt, stream};
 use quorate_telemetry::last_error::LastError;
+use quorate_util::text::printable;
 use tokio::{
     sync::{mpsc, watch},
     time::{Instant, sleep_until},
@@ -23,7 +24,7 @@ use tokio::{
 
 use super::{
     cli::Settings,
-    container::{Container, printable, short},
+    container::{Container, Health, short},
     diff::Entries,
     docker::{ContainerEvent, Engine, EngineError, Listed},
     failed_inspections::FailedInspections,
@@ -413,7 +414,7 @@ impl SyncLoop {
         }
 
         // If no address is found, the link may be down temporarily, so keep the keys unchanged.
-        if let Ok(host) = host::find(&self.settings, containers).await
+        if let Ok(host) = host::find(&self.settings, &self.engine, containers).await
             && host != *self.containers.host()
         {
             tracing::info!(address = host.address(), "the host's address changed");
@@ -469,10 +470,12 @@ impl SyncLoop {
         let previous = self.containers.container(&id);
         let is_new_run =
             previous.is_none_or(|previous| previous.state.started_at != container.state.started_at);
+        let has_failed_check = container.state.health == Some(Health::Unhealthy)
+            && previous.is_some_and(|previous| previous.state.health != container.state.health);
         let is_running = container.state.running;
 
         let update = self.containers.put(container, self.now());
-        if is_running && (update.changed || is_new_run) {
+        if is_running && (update.changed || is_new_run || has_failed_check) {
             log_problems(&self.containers, &id, &update);
         }
         update.changed
@@ -539,16 +542,8 @@ pub(super) async fn inspect(
 }
 
 /// Logs the ports and services of a container that are not registered, in gliderlabs/registrator's format,
-/// and the services whose address or name may be unexpected.
+/// and the services whose name may be unexpected.
 pub(super) fn log_problems(containers: &TrackedContainers, id: &str, update: &ContainerUpdate) {
-    for service in containers.on_loopback(id) {
-        tracing::warn!(
-            service,
-            "registered a loopback address, which only clients on this host can use; set -ip to skip such \
-             ports"
-        );
-    }
-
     if let Some(port) = containers.suffixed_host_port(id) {
         tracing::info!(
             container = short(id),
@@ -568,5 +563,9 @@ pub(super) fn log_problems(containers: &TrackedContainers, id: &str, update: &Co
     }
     for refused in &update.refused {
         tracing::warn!("refused: {id} {refused}");
+    }
+
+    for (dependent, update) in &update.dependents {
+        log_problems(containers, dependent, update);
     }
 }

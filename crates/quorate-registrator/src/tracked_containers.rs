@@ -5,18 +5,17 @@
 // Pure code: see clippy.toml.
 #![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
 
+use quorate_util::text::printable;
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
     sync::Arc,
 };
 
 use super::{
-    cli::Options,
-    container::{Container, Health, Owner, printable},
+    container::{Container, Health, Owner},
     diff::{DesiredKey, Entries},
-    family::is_loopback,
     ignored::Ignored,
-    layout::{Output, address_in, key::digest},
+    layout::{Output, key::digest},
     rules::{Host, Rules},
     service::{self, Service, Services, TooLarge},
 };
@@ -38,7 +37,6 @@ pub struct Frame {
 #[derive(Debug, Default)]
 pub struct TrackedContainers {
     frame: Frame,
-    options: Options,
     /// The ID of the container that the registrator runs in.
     own: Option<String>,
     tracked: BTreeMap<String, Tracked>,
@@ -73,6 +71,8 @@ pub struct ContainerUpdate {
     pub ignored: Vec<Ignored>,
     /// The error messages for entries with an invalid key or value.
     pub refused: Vec<String>,
+    /// The updates of the containers that share this container's network, each with its ID.
+    pub dependents: Vec<(String, ContainerUpdate)>,
 }
 
 /// The desired keys of all containers.
@@ -90,9 +90,9 @@ impl TrackedContainers {
         Self { frame, ..Self::default() }
     }
 
-    /// Applies `-published-only` and `-compose-project`, and sets the registrator's own container.
-    pub(super) fn with_options(self, options: Options, own: Option<String>) -> Self {
-        Self { options, own, ..self }
+    /// Sets the registrator's own container.
+    pub(super) fn running_in(self, own: Option<String>) -> Self {
+        Self { own, ..self }
     }
 
     /// Records the current state of a container.
@@ -106,7 +106,8 @@ impl TrackedContainers {
         container.state.health = self.last_known_health(&container);
 
         let mut update = self.track(container);
-        update.changed |= self.track_dependents(&id);
+        update.dependents = self.track_dependents(&id);
+        update.changed |= update.dependents.iter().any(|(_, dependent)| dependent.changed);
         update
     }
 
@@ -170,13 +171,13 @@ impl TrackedContainers {
         let tracked = Tracked { container, run, entries, refused: refused.len(), kept_until: None };
         self.tracked.insert(tracked.container.id.clone(), tracked);
 
-        ContainerUpdate { changed, ignored, refused }
+        ContainerUpdate { changed, ignored, refused, dependents: Vec::new() }
     }
 
     fn services(&self, container: &Container) -> Result<Services, TooLarge> {
         // A container outside the project is still tracked, because it may own a network and it identifies the
         // engine.
-        if let Some(project) = &self.options.compose_project
+        if let Some(project) = &self.frame.rules.compose_project
             && !container.serves_project(project)
         {
             return Ok(Services::default());
@@ -187,7 +188,7 @@ impl TrackedContainers {
             Some(owner) => self.find(owner).map_or(Owner::Missing, Owner::Known),
         };
         let Frame { rules, host, .. } = &self.frame;
-        service::services(container, owner, rules, self.options.published_only, host)
+        service::services(container, owner, rules, host)
     }
 
     fn is_registrator(&self, container: &Container) -> bool {
@@ -223,13 +224,13 @@ impl TrackedContainers {
             return false;
         };
 
-        let have_dependents_changed = self.track_dependents(id);
+        let have_dependents_changed = self.track_dependents(id).iter().any(|(_, update)| update.changed);
         have_dependents_changed || !tracked.entries.is_empty()
     }
 
     /// Removes the containers that are no longer listed, except failed containers whose keys are being kept.
     /// Returns whether keys may have changed.
-    pub fn keep_only(&mut self, is_listed: impl Fn(&str) -> bool) -> bool {
+    pub(crate) fn keep_only(&mut self, is_listed: impl Fn(&str) -> bool) -> bool {
         let unlisted_ids: Vec<String> =
             self.running().filter(|id| !is_listed(id)).map(str::to_owned).collect();
 
@@ -294,7 +295,7 @@ impl TrackedContainers {
     }
 
     /// Returns the next time at which [`Self::expire`] has something to drop.
-    pub fn next_expiry(&self) -> Option<u64> {
+    pub(crate) fn next_expiry(&self) -> Option<u64> {
         let failure_deadlines = self.tracked.values().filter_map(|tracked| tracked.kept_until);
         let stop_deadlines = self.stopping.values().copied();
 
@@ -303,7 +304,7 @@ impl TrackedContainers {
     }
 
     /// Returns the untracked containers whose network a tracked container shares.
-    pub fn missing_owners(&self) -> BTreeSet<String> {
+    pub(crate) fn missing_owners(&self) -> BTreeSet<String> {
         let owners = self.tracked.values().filter_map(|tracked| tracked.container.network_owner());
         owners.filter(|owner| self.find(owner).is_none()).map(str::to_owned).collect()
     }
@@ -346,24 +347,6 @@ impl TrackedContainers {
         service::suffixed_host_port(&tracked.container, &self.frame.rules)
     }
 
-    /// Returns the services of a container that are registered at a loopback address although `-ip` did not
-    /// ask for that.
-    pub(super) fn on_loopback(&self, id: &str) -> BTreeSet<&str> {
-        if self.frame.rules.forced_ip().is_some() {
-            return BTreeSet::new();
-        }
-        let Some(tracked) = self.tracked.get(id) else {
-            return BTreeSet::new();
-        };
-
-        tracked
-            .entries
-            .iter()
-            .filter(|(_, desired)| address_in(&desired.value).is_some_and(|ip| is_loopback(&ip)))
-            .map(|(_, desired)| &*desired.service)
-            .collect()
-    }
-
     /// Returns the number of tracked containers and the number of rejected entries.
     pub fn counts(&self) -> (usize, usize) {
         (self.tracked.len(), self.tracked.values().map(|tracked| tracked.refused).sum())
@@ -403,9 +386,8 @@ impl TrackedContainers {
             .map(|tracked| &tracked.container)
     }
 
-    /// Recomputes the keys of the running containers that share the network of container `id`. Returns
-    /// whether keys may have changed.
-    fn track_dependents(&mut self, id: &str) -> bool {
+    /// Recomputes the keys of the running containers that share the network of container `id`.
+    fn track_dependents(&mut self, id: &str) -> Vec<(String, ContainerUpdate)> {
         let name = self.tracked.get(id).map(|tracked| tracked.container.name.as_str());
         let dependents: Vec<Container> = self
             .running_containers()
@@ -417,10 +399,9 @@ impl TrackedContainers {
             .cloned()
             .collect();
 
-        let mut changed = false;
-        for container in dependents {
-            changed |= self.track(container).changed;
-        }
-        changed
+        dependents
+            .into_iter()
+            .map(|container| (container.id.clone(), self.track(container)))
+            .collect()
     }
 }

@@ -4,7 +4,7 @@ use std::{net::IpAddr, time::Duration};
 
 use tokio::{net::lookup_host, time::timeout};
 
-use crate::{cli::Settings, etcd, family, host};
+use crate::{cli::Settings, family, host};
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -38,8 +38,7 @@ async fn check_ip(ip: &str, settings: &Settings, has_own_network: bool) -> Optio
 
     // The resolved addresses do not show this, because Debian maps the host's own name to 127.0.1.1.
     let is_loopback = ip == "localhost" || family::is_loopback(ip);
-    let is_etcd_local = settings.etcd.endpoints.iter().any(|url| etcd::is_local(url));
-    if is_loopback && !is_etcd_local {
+    if is_loopback && !settings.rules.is_etcd_on_loopback {
         return Some("is a loopback address, which other hosts cannot reach");
     }
 

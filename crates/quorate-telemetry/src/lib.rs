@@ -10,13 +10,12 @@
 //! ```
 
 mod clusters;
-mod compat;
 pub mod health;
 pub mod http;
 pub mod last_error;
 pub mod logs;
 pub mod metrics;
-pub mod operator;
+mod operator;
 mod planned;
 pub mod redact;
 mod register;

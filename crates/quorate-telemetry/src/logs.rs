@@ -121,14 +121,7 @@ impl<'w> FormatFields<'w> for EscapedFields {
         let mut text = String::new();
         DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
 
-        for character in text.chars() {
-            if character.is_control() && character != '\n' {
-                write!(writer, "{}", character.escape_default())?;
-            } else {
-                writer.write_char(character)?;
-            }
-        }
-        Ok(())
+        writer.write_str(&quorate_util::text::printable_lines(&text))
     }
 }
 
@@ -165,33 +158,10 @@ fn directives(filter: &str) -> String {
         .split(',')
         .map(str::trim)
         .filter(|directive| !directive.starts_with("bollard"))
-        .map(with_crate_name)
         .collect();
 
-    directives.push("bollard=off".to_owned());
+    directives.push("bollard=off");
     directives.join(",")
-}
-
-/// Translates a public module path such as `quorate::engine` to its log target, which starts with the crate
-/// name (`quorate_engine`).
-fn with_crate_name(directive: &str) -> String {
-    let Some(path) = directive.strip_prefix("quorate::") else {
-        return directive.to_owned();
-    };
-    match path.split([':', '=', '[']).next() {
-        Some("cli") => directive.to_owned(),
-        Some("hosts") => in_hosts_crate(path, "hosts", ["hosts", "backups"]),
-        Some("process") => in_hosts_crate(path, "process", ["local", "supervisor"]),
-        Some("files" | "programs" | "shutdown" | "yaml") => format!("quorate_util::{path}"),
-        _ => format!("quorate_{path}"),
-    }
-}
-
-/// Repeats a directive for each module of `quorate_hosts` that implements the `public` module.
-fn in_hosts_crate(directive: &str, public: &str, modules: [&str; 2]) -> String {
-    modules
-        .map(|module| format!("quorate_hosts::{}", directive.replacen(public, module, 1)))
-        .join(",")
 }
 
 #[cfg(test)]
@@ -215,16 +185,5 @@ mod tests {
     #[test]
     fn bollard_is_silenced_with_any_filter() {
         assert_eq!(directives("trace,bollard::docker=debug"), "trace,bollard=off");
-    }
-
-    #[test]
-    fn public_module_paths_select_the_logs_of_their_crates() {
-        for (requested, effective) in [
-            ("info, quorate::engine::act=debug", "info,quorate_engine::act=debug"),
-            ("quorate::process=trace", "quorate_hosts::local=trace,quorate_hosts::supervisor=trace"),
-            ("quorate::cli=debug,quorate=info,kube=warn", "quorate::cli=debug,quorate=info,kube=warn"),
-        ] {
-            assert!(directives(requested).starts_with(effective), "{}", directives(requested));
-        }
     }
 }

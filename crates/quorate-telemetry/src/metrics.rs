@@ -242,16 +242,9 @@ impl Metrics {
         encode(&mut text, &self.registry)?;
         Ok(text)
     }
-}
 
-/// The part of [`Metrics`] that takes the planner's own types, which the library does not export.
-pub trait RecordPass {
     /// Records a successful reconcile pass with its duration, the desired state and the resulting status.
-    fn record(&self, elapsed: Duration, desired: &Desired, status: &ClusterStatus);
-}
-
-impl RecordPass for Metrics {
-    fn record(&self, elapsed: Duration, desired: &Desired, status: &ClusterStatus) {
+    pub fn record(&self, elapsed: Duration, desired: &Desired, status: &ClusterStatus) {
         self.totals.passes.observe(elapsed.as_secs_f64());
 
         let mut previous = self.previous.lock();
@@ -274,13 +267,13 @@ impl RecordPass for Metrics {
             cluster.record_pass(desired, status, leader_changed);
         }
     }
-}
 
-/// Reports the cluster as unobserved until its next reconcile pass ends.
-pub fn expire(metrics: &Metrics) {
-    if let Some(status) = metrics.cluster.as_ref().and_then(|cluster| cluster.status()) {
-        let status = unobserved(Some(&status), "the last observation is too old", jiff::Timestamp::now());
-        metrics.unobserved(&status);
+    /// Reports the cluster as unobserved until its next reconcile pass ends.
+    pub fn expire(&self) {
+        if let Some(status) = self.cluster.as_ref().and_then(|cluster| cluster.status()) {
+            let status = unobserved(Some(&status), "the last observation is too old", jiff::Timestamp::now());
+            self.unobserved(&status);
+        }
     }
 }
 

@@ -17,7 +17,7 @@ pub(super) enum Disruption {
 }
 
 impl Disruption {
-    pub fn after(self, status: &ClusterStatus, now: Timestamp) -> Self {
+    pub(crate) fn after(self, status: &ClusterStatus, now: Timestamp) -> Self {
         if status.holds(ConditionType::Ready) || status.holds(ConditionType::Asleep) {
             return Self::None;
         }
@@ -38,7 +38,7 @@ impl Disruption {
         }
     }
 
-    pub fn is_planned(self, now: Timestamp) -> bool {
+    pub(crate) fn is_planned(self, now: Timestamp) -> bool {
         matches!(self, Self::Planned(since) if now.duration_since(since).abs() < LIMIT)
     }
 }

@@ -9,7 +9,7 @@ use std::{
 };
 
 use quorate_etcd::{Endpoint, MemberClient, http::Http};
-use quorate_member::guard::protocol::{ASSIGNMENT, Assignment, GuardState, Phase, Start};
+use quorate_member::guard::protocol::{ASSIGNMENT, Assignment, GuardReport, Phase, Start};
 use quorate_plan::{Admission, ClusterState, MemberName, Peer};
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -110,14 +110,14 @@ impl Guard {
     }
 
     /// Returns the state that the guard reports, or `None` if it does not respond.
-    pub fn state(&self) -> Option<GuardState> {
+    pub fn state(&self) -> Option<GuardReport> {
         let (status, body) = self.request("GET /state", &[], "")?;
         assert_eq!(status, 200, "{body}");
-        Some(serde_json::from_str(&body).unwrap())
+        Some(GuardReport::from_json(body.as_bytes()).unwrap().unwrap())
     }
 
     /// Waits until the guard reports the given phase.
-    pub fn wait_phase(&self, phase: Phase) -> GuardState {
+    pub fn wait_phase(&self, phase: Phase) -> GuardReport {
         let mut state = None;
         let description = format!("{} to be {phase:?}", self.assignment.name);
         wait_until(&description, || {

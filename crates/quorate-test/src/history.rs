@@ -181,8 +181,9 @@ pub fn restore(
     runtime().block_on(async {
         Origin::find(&source, &[])
             .await?
-            .restore(&binaries, &seed, None, on_progress)
+            .restore(&binaries, &seed, None, async { Default::default() }, on_progress)
             .await
+            .map(|(restored, _)| restored)
     })
 }
 

@@ -31,7 +31,8 @@ pub fn fast_policy() -> Policy {
 pub async fn engine(up: &Up, policy: Policy) -> Engine<ProcessPlatform> {
     let dir = ClusterDir::new(up.dir());
     let text = std::fs::read_to_string(dir.manifest()).unwrap();
-    setup::prepare(&dir, &manifest::read(&text).unwrap()).unwrap();
+    setup::prepare(&dir, &manifest::read(&text).unwrap(), quorate_api::PinnedDefaults::of_new_cluster())
+        .unwrap();
 
     let platform = ProcessPlatform::new(dir, etcd_binaries(up).await, up.port).with_policy(policy);
     Engine::new(platform, policy, Arc::new(Metrics::default()), None)

@@ -9,6 +9,7 @@
 )]
 #![allow(
     missing_docs,
+    unreachable_pub,
     clippy::new_without_default,
     reason = "only the tests of this workspace use the crate"
 )]

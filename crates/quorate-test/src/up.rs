@@ -28,6 +28,8 @@ pub struct Up {
     pub port: u16,
     /// Environment variables for `up`, its members and the other commands.
     pub environment: Vec<(String, String)>,
+    /// The name of the cluster directory.
+    pub name: &'static str,
     /// Stays reserved until every process has been killed.
     _ports: PortRange,
     /// Keeps the user namespace of [`Self::without_root`].
@@ -53,6 +55,7 @@ impl Up {
             others: Vec::new(),
             port: ports.first,
             environment: Vec::new(),
+            name: "cluster",
             _ports: ports,
             _login: None,
             temp_dir: tempfile::tempdir().unwrap(),
@@ -138,7 +141,7 @@ impl Up {
     }
 
     pub fn dir(&self) -> PathBuf {
-        self.temp_dir.path().join("cluster")
+        self.temp_dir.path().join(self.name)
     }
 
     pub fn member_dir(&self, name: &str) -> PathBuf {

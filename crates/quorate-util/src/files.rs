@@ -3,7 +3,7 @@
 use std::{
     fs::{self, File, Metadata},
     io::{self, Write},
-    os::unix::fs::{MetadataExt, OpenOptionsExt},
+    os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt},
     path::{Path, PathBuf},
 };
 
@@ -61,6 +61,14 @@ impl FileError {
     }
 }
 
+/// Like [`write_yaml`], but only the owner can read the file.
+///
+/// # Errors
+/// See [`write_yaml`].
+pub fn write_private_yaml<T: Serialize>(path: &Path, value: &T) -> Result<(), FileError> {
+    write_with_mode(path, &to_yaml(path, value)?, 0o600, None)
+}
+
 /// Serializes a value as YAML and writes it atomically, like [`write()`].
 ///
 /// # Errors
@@ -88,8 +96,42 @@ pub fn write(path: &Path, text: &str) -> Result<(), FileError> {
 /// # Errors
 /// Returns an error if the file cannot be written.
 pub fn write_for_owner(path: &Path, text: &str) -> Result<(), FileError> {
-    let owner = path.ancestors().find_map(|ancestor| fs::metadata(ancestor).ok());
-    write_with_mode(path, text, 0o666, owner.as_ref())
+    write_with_mode(path, text, 0o666, closest_owner(path).as_ref())
+}
+
+/// Like [`write_for_owner`], but only the owner can read and edit the file.
+///
+/// # Errors
+/// Returns an error if the file cannot be written.
+pub fn write_private_for_owner(path: &Path, text: &str) -> Result<(), FileError> {
+    write_with_mode(path, text, 0o600, closest_owner(path).as_ref())
+}
+
+/// Like [`write_private_for_owner`], but keeps an existing file, even one that another process is just writing.
+///
+/// # Errors
+/// Returns an error if the file cannot be written.
+pub fn create_private_for_owner(path: &Path, text: &str) -> Result<(), FileError> {
+    let parent = path.parent().unwrap_or(path);
+    let _lock = File::open(parent)
+        .and_then(|dir| dir.lock().map(|()| dir))
+        .map_err(|error| FileError::io("locking", parent, error))?;
+
+    if exists(path)? {
+        return Ok(());
+    }
+    write_private_for_owner(path, text)
+}
+
+/// Takes all permissions on a file from the users outside its group, if this process may change them.
+pub fn hide_from_others(path: &Path) {
+    if let Ok(metadata) = fs::metadata(path) {
+        let _ = fs::set_permissions(path, fs::Permissions::from_mode(metadata.mode() & !0o007));
+    }
+}
+
+fn closest_owner(path: &Path) -> Option<Metadata> {
+    path.ancestors().find_map(|ancestor| fs::metadata(ancestor).ok())
 }
 
 /// Like [`write_yaml`], with the owner that [`write_for_owner`] chooses.
@@ -285,6 +327,29 @@ pub fn remove_dir(dir: &Path) -> Result<(), FileError> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(FileError::io("deleting", dir, error)),
         _ => Ok(()),
     }
+}
+
+/// Deletes the entries of a directory that `is_own` selects, and then the directory unless anything is left.
+///
+/// # Errors
+/// Returns an error if an entry cannot be deleted.
+pub fn remove_entries(dir: &Path, is_own: impl Fn(&str) -> bool) -> Result<(), FileError> {
+    if !is_dir(dir)? {
+        return Ok(());
+    }
+
+    for name in names(dir)?.into_iter().filter(|name| is_own(name)) {
+        let path = dir.join(name);
+        if path.is_symlink() || !is_dir(&path)? {
+            remove(&path)?;
+        } else {
+            remove_dir(&path)?;
+        }
+    }
+
+    // This also fails for a mount point and for a link, which the user made.
+    let _ = fs::remove_dir(dir);
+    Ok(())
 }
 
 /// Creates an empty directory, first deleting any directory that a crash left at the same path.

@@ -18,6 +18,7 @@ pub mod cgroup;
 pub mod files;
 pub mod shutdown;
 pub mod subprocess;
+pub mod text;
 pub mod threads;
 pub mod time;
 pub mod yaml;

@@ -26,8 +26,7 @@ services:
   registrator:
     image: ${REGISTRY:-docker.io/library}/quorate-registrator:0.1.0
     command: >-
-      -compose-project=${COMPOSE_PROJECT_NAME} -ip=${HOST_IP:?}
-      -health -deregister-on-stop -deregister-on-exit=false -retry-attempts=-1
+      -compose-project=${COMPOSE_PROJECT_NAME} -ip=${HOST_IP:?} -retry-attempts=-1
       ${OPTIONS:-} etcds://${ETCD_HOSTS:?}/services/${COMPOSE_PROJECT_NAME}
     # With the host network, the container has the host's name, so a recreated container finds its keys again.
     network_mode: host

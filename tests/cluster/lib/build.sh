@@ -2,11 +2,7 @@
 
 kubernetes_version=$(awk '$1 == "k8s.io/kubernetes" { print substr($2, 2); exit }' "$here/modules/kubernetes/go.mod")
 
-etcd_versions() {
-  "$repository/scripts/testbed/install-etcd" --versions
-  # The default of the released builds that the upgrade tests start from.
-  echo 3.6.16
-}
+etcd_versions() { "$repository/scripts/testbed/install-etcd" --versions; }
 
 etcd_dir() { # VERSION : prints the directory with etcd, etcdctl and etcdutl, and installs them if etcd is missing
   local etcd

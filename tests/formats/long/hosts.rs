@@ -1,15 +1,16 @@
 //! The state on three hosts that lost power, and their admin directory. The fixture's CAs expire in December
 //! 2036.
 
-use std::{collections::BTreeMap, fs};
+use std::{collections::BTreeMap, fs, path::PathBuf};
 
+use quorate_plan::status::ClusterStatus;
 use quorate_test::{
     contents,
-    etcd::former_default,
+    etcd::{former_default, wait_until},
     hosts::{Hosts, MEMBERS, assert_refused, etcds},
 };
 
-use crate::{fixture, members, rejection, unpack};
+use crate::{added_fields, fixture, members, rejection, unpack};
 
 /// The third byte of the addresses in the fixture.
 const NET: u8 = 139;
@@ -24,7 +25,10 @@ fn hosts_of_earlier_builds_open_with_every_key_and_the_same_members_and_version(
         let hosts = open(commit, version);
         assert_has_user(&hosts, commit);
     }
-    open_with_rejection("dc998d0", "3.6.18");
+    drop(open_with_rejection("dc998d0", "3.6.18", rejection::stands));
+
+    let hosts = open_with_rejection("e2e7a12", "3.6.18", added_fields::are_reported);
+    assert_has_added_fields(&hosts, "e2e7a12");
 }
 
 fn open(commit: &str, version: &str) -> Hosts {
@@ -41,7 +45,7 @@ fn open(commit: &str, version: &str) -> Hosts {
     hosts
 }
 
-fn open_with_rejection(commit: &str, version: &str) {
+fn open_with_rejection(commit: &str, version: &str, stands: fn(&ClusterStatus) -> bool) -> Hosts {
     let hosts = unpack_hosts(commit);
     let before = directories(&hosts);
     let etcd = rejection::etcd_without_trials(hosts.temp_dir.path(), version);
@@ -52,10 +56,29 @@ fn open_with_rejection(commit: &str, version: &str) {
     let output = hosts.command(&["up", "--etcd", etcd.path.to_str().unwrap(), "--timeout", "180"]);
 
     assert_refused(&output, 1, rejection::ERROR);
-    hosts.wait("the members serve, and the rejection stands", rejection::stands);
+    hosts.wait("the members serve, and the rejection stands", stands);
     assert_unchanged(&hosts, commit, version);
     assert_has_user(&hosts, commit);
     assert_eq!(directories(&hosts), before, "no member was created");
+    hosts
+}
+
+fn assert_has_added_fields(hosts: &Hosts, commit: &str) {
+    let generation = hosts
+        .wait("changes are recorded", |status| status.is("Recording"))
+        .observed_generation;
+    for _ in 0..added_fields::AFTER_REVISIONS {
+        hosts.etcdctl(&["put", "written", "later"]);
+    }
+    let store = PathBuf::from(format!("/run/quorate-hosts/10.9.{NET}/share"));
+    wait_until("an extra backup is taken", || added_fields::has_extra_backup(&store));
+
+    let manifest = fixture(commit).join("hosts.yaml");
+    let etcd = hosts.temp_dir.path().join("etcd");
+    let output = hosts.command(&["up", "-f", manifest.to_str().unwrap(), "--etcd", etcd.to_str().unwrap()]);
+    assert_refused(&output, 1, rejection::ERROR);
+    let status = hosts.wait("the rejection still stands", added_fields::are_reported);
+    assert_eq!(status.observed_generation, generation, "the state has every field of the manifest");
 }
 
 fn unpack_hosts(commit: &str) -> Hosts {

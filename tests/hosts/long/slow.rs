@@ -102,7 +102,10 @@ fn a_hung_hook_holds_up_no_operation() {
     let hosts = Hosts::prepare(3);
     let hook = r"mkdir -pm 755 /etc/quorate /etc/quorate/hooks; cd /etc/quorate/hooks; printf '#!/bin/sh\nexec sleep 1000\n' >user0; chmod 755 user0";
     (1..=3).for_each(|host| _ = hosts.sh(host, hook));
-    succeeded(hosts.apply(&hosts.edited_manifest("size: 3", 3, |text| text + &users::many(1)), &[]));
+    succeeded(hosts.apply(
+        &hosts.edited_manifest("size: 3, auth: {mode: Enabled}", 3, |text| text + &users::many(1)),
+        &[],
+    ));
     hosts.wait_on(1, "pgrep -fx 'sleep 1000'");
     hosts.succeed(&["restart", "--all", "--wait"]);
     hosts.wait_for_message("hooks/user0: timed out");

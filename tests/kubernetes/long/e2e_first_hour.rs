@@ -86,10 +86,10 @@ impl Laptop {
     fn uninstall(&self) -> Result<String, String> {
         self.run(&format!(
             "delete='kubectl delete --ignore-not-found {TIMEOUT_FLAG}'
-            $delete --filename deploy/crds.yaml
-            $delete pvc --namespace default --selector quorate.dev/cluster=demo
             helm uninstall quorate --namespace quorate-system --ignore-not-found --wait
-            $delete --filename deploy/quorate.yaml"
+            $delete --filename deploy/quorate.yaml
+            $delete --filename deploy/crds.yaml
+            $delete pvc,secret --namespace default --selector quorate.dev/cluster=demo"
         ))
     }
 }

@@ -129,10 +129,11 @@ fn one_manifest_brings_back_the_data_the_cas_and_the_passwords() {
     site.assert_clients_work(&gateway, &token, &password);
     assert!(!home.kubectl.must(&["get", "pods", "--output=name"], "").contains("credentials"));
 
-    // The CAs are deleted with the cluster, and its PVCs are adopted.
+    // Only the PVCs are left to adopt.
     let names = home.names();
     home.kubectl.must(&["delete", "etcd", "demo", "--cascade=foreground"], "");
-    until("the CAs were deleted", || secret(home, "demo-client-ca").is_none(), |is_deleted| *is_deleted);
+    home.kubectl
+        .must(&["delete", "secrets", "--selector=quorate.dev/cluster=demo", "--ignore-not-found"], "");
     site.apply_with_adopt();
     home.wait_up_to("demo", "the PVCs are adopted", LIMIT, |status| {
         for member in home.members() {
@@ -165,6 +166,10 @@ fn one_manifest_brings_back_the_data_the_cas_and_the_passwords() {
 fn clients_work_after_a_password_change_a_restore_and_a_recovery() {
     let (site, gateway) = Site::start("quorate-relogin");
     let (home, former) = (&site.home, site.password("app-etcd"));
+    // The change makes another backup due, so the first one is restored by its time.
+    let first = until("the backup is reported", || home.status("demo").backup, Option::is_some)
+        .unwrap()
+        .time;
     let change = json!({"name": "quorate-admin", "password": "changed"});
     gateway.as_admin(&site.leader(), &site.password("demo-login"), "auth/user/changepw", &change);
     home.kubectl
@@ -176,7 +181,7 @@ fn clients_work_after_a_password_change_a_restore_and_a_recovery() {
     let password = site.password("app-etcd");
     let token = gateway.late_token(&site.leader(), "changed", ("app", &password));
     site.store_key();
-    let output = home.quorate(&["restore", "demo", "--yes", "--identity-secret", "key"]);
+    let output = home.quorate(&["restore", "demo", "--yes", "--at", &first, "--identity-secret", "key"]);
     assert!(output.contains("another admin password") && output.contains("must log in again"), "{output}");
     site.assert_clients_work(&gateway, &token, &password);
 

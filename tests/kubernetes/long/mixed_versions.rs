@@ -1,26 +1,34 @@
 //! An operator of an earlier release beside the current one, as during an upgrade and a rollback.
 
-use std::path::Path;
+use std::{
+    path::Path,
+    process::{Child, Command},
+};
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
+use kube::{ResourceExt, api::ListParams};
+use quorate_api::EtcdBackup;
 use quorate_pki::{Authority, Request};
 use quorate_test::{
     SECONDS,
-    kubernetes::pools::Pool,
+    kubernetes::{PVC, namespace::TestNamespace, pools::Pool},
+    ports::free_port,
     up::{quorate_path, release},
 };
 use serde_json::json;
 
-use crate::long::{
-    e2e_failures::node_pools::{is_rejected, postpone_retry},
-    e2e_faults::{operator::Operator, scenario::Scenario, script::Script},
+use crate::{
+    adoption::{etcdctl, until},
+    long::{
+        e2e_failures::node_pools::{is_rejected, postpone_retry},
+        e2e_faults::{operator::Operator, scenario::Scenario, script::Script},
+    },
 };
 
-#[test]
-fn an_operator_of_cfcb24f_and_the_current_one_take_over_from_each_other() {
-    assert_operators_take_over(&release("cfcb24f"), "3.6.16");
-}
+const FINGERPRINT: &str = "quorate.dev/fingerprint";
+/// The number of revisions at which an extra backup is due.
+const AFTER_REVISIONS: usize = 5;
 
 #[test]
 fn an_operator_of_dc998d0_and_the_current_one_take_over_from_each_other() {
@@ -96,9 +104,9 @@ fn an_edit_that_dc998d0_rejected_stays_rejected_until_it_is_reverted() {
     scenario.assert_nothing_lost();
 }
 
-/// 08effe3 did not record which source of certificates is in use.
+/// 08effe3 did not record which source of certificates is in use, so its clusters lack that Secret.
 #[test]
-fn a_cluster_of_08effe3_with_certificates_in_secrets_keeps_its_pods() {
+fn a_cluster_with_certificates_in_secrets_keeps_its_pods_without_a_record_of_their_source() {
     let spec = "size: 3\ntls: {peer: {mode: Secret, secretName: leaf}, \
                 client: {mode: Secret, secretName: ca, plaintext: true}}";
     let scenario = Scenario::with_spec("quorate-mixed-tls", spec);
@@ -116,9 +124,8 @@ fn a_cluster_of_08effe3_with_certificates_in_secrets_keeps_its_pods() {
         });
         home.kubectl.must(&["create", "--filename=-"], &secret.to_string());
     }
-    let run = |binary: &Path, size: i64| {
-        let namespaces = [home.kubectl.name()];
-        let _operator = Operator::start_binary(binary, &scenario.proxy, &namespaces, Script::default(), None);
+    let run = |size: i64| {
+        let _operator = scenario.operator(Script::default());
         home.scale(size);
         let observed = scenario.until("every member is up to date", SECONDS(150), |observed| {
             observed.ready(size)
@@ -130,11 +137,124 @@ fn a_cluster_of_08effe3_with_certificates_in_secrets_keeps_its_pods() {
         observed.pods
     };
 
-    let created = run(&release("08effe3"), 3);
-    let upgraded = run(&quorate_path(), 5);
+    let created = run(3);
+    home.kubectl.must(&["delete", "secret", "demo-tls-source"], "");
+    let upgraded = run(5);
     assert!(created.is_subset(&upgraded), "{created:?} became {upgraded:?}");
     home.wait_for(home.api::<Secret>().get("demo-tls-source")).unwrap();
-    let rolled_back = run(&release("08effe3"), 3);
-    assert!(rolled_back.is_subset(&upgraded), "{upgraded:?} became {rolled_back:?}");
     scenario.assert_nothing_lost();
+}
+
+/// An operator whose Pods get its own build, unlike those of [`Operator`]. It is killed on drop.
+struct OperatorWithImage(Child);
+
+impl OperatorWithImage {
+    fn start(binary: &Path, image: &str, namespace: &TestNamespace) -> Self {
+        let child = Command::new(binary)
+            .args(["operator", "--image", image, "--cluster-domain", "cluster.local", "--no-leader-election"])
+            .args(["--namespace", namespace.kubectl.name(), "--http", &format!("127.0.0.1:{}", free_port())])
+            .spawn()
+            .unwrap();
+        Self(child)
+    }
+}
+
+impl Drop for OperatorWithImage {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+#[test]
+fn a_cluster_of_e2e7a12_keeps_its_members_and_backups() {
+    const OLD_IMAGE: &str = "quorate:e2e7a12-dev";
+    const NEW_IMAGE: &str = "quorate:dev";
+    let namespace = TestNamespace::new("quorate-mixed-upgrade");
+    let extra = format!("extraBackups: {{afterRevisions: {AFTER_REVISIONS}, minInterval: 1s}}");
+    let backup =
+        format!("{{store: {{claimName: backups}}, schedule: 0 0 29 2 *, continuous: true, {extra}}}");
+    let spec =
+        format!("size: 3\ntls: {{peer: {{mode: Managed}}, client: {{mode: Managed}}}}\nbackup: {backup}");
+    namespace.kubectl.must(&["apply", "--filename=-"], PVC);
+    namespace.apply("demo", &format!("{spec}\ndrainPolicy: Replace"));
+
+    let old = OperatorWithImage::start(&release("e2e7a12"), OLD_IMAGE, &namespace);
+    wait_backed_up(&namespace);
+    let old_backup = take_extra_backup(&namespace);
+    let pods = member_pods(&namespace);
+    let backups = backup_uids(&namespace);
+    assert_eq!(pods.matches(OLD_IMAGE).count(), 3, "{pods}");
+    drop(old);
+
+    // Unlike the members, the recorder follows the operator's image.
+    let _new = OperatorWithImage::start(&quorate_path(), NEW_IMAGE, &namespace);
+    let path = "--output=jsonpath={.items[*].spec.initContainers[0].image} {..containerStatuses[0].ready}";
+    let recorder = || {
+        namespace
+            .kubectl
+            .must(&["get", "pods", "--selector=quorate.dev/records", path], "")
+    };
+    until("the recorder was replaced", recorder, |found| *found == format!("{NEW_IMAGE} true"));
+    wait_backed_up(&namespace);
+    assert_eq!(backup_uids(&namespace), backups, "no backup was repeated or deleted");
+
+    let new_backup = take_extra_backup(&namespace);
+    assert_eq!(
+        new_backup.annotations()[FINGERPRINT],
+        old_backup.annotations()[FINGERPRINT],
+        "a backup with another fingerprint counts as outdated"
+    );
+
+    // The status of a new generation can only come from the current operator.
+    namespace.apply("demo", &format!("{spec}\ndrainPolicy: Evict"));
+    namespace.wait_applied();
+    assert_eq!(namespace.status("demo").updated_members, 3);
+    assert_eq!(member_pods(&namespace), pods, "no member was restarted or replaced");
+
+    // The earlier guards run the trial of an edit, and are replaced with their Pods.
+    let members = namespace.names();
+    namespace.apply("demo", &format!("{spec}\netcd: {{snapshotCount: 5000}}"));
+    namespace.wait_applied();
+    assert_eq!(member_pods(&namespace).matches(NEW_IMAGE).count(), 3);
+    assert_eq!(namespace.names(), members);
+    assert_eq!(etcdctl(&namespace, &["get", "key", "--print-value-only"]), "kept");
+}
+
+fn wait_backed_up(namespace: &TestNamespace) {
+    namespace.wait("demo", "the cluster is backed up", |status| {
+        ["Ready", "BackedUp", "Recording"].iter().all(|name| status.is(name))
+    });
+}
+
+/// Returns a line for each member's Pod, with its UID, the guard's image and the number of restarts.
+fn member_pods(namespace: &TestNamespace) -> String {
+    let fields =
+        "{.metadata.uid} {.spec.initContainers[0].image} {.status.containerStatuses[*].restartCount}";
+    let path = format!("--output=jsonpath={{range .items[*]}}{fields}{{\"\\n\"}}{{end}}");
+    namespace
+        .kubectl
+        .must(&["get", "pods", "--selector=quorate.dev/member", &path], "")
+}
+
+fn backups(namespace: &TestNamespace) -> Vec<EtcdBackup> {
+    namespace.wait_for(namespace.api().list(&ListParams::default())).unwrap().items
+}
+
+fn backup_uids(namespace: &TestNamespace) -> Vec<Option<String>> {
+    backups(namespace).iter().map(ResourceExt::uid).collect()
+}
+
+/// Writes until an extra backup is due, and returns it once it is verified.
+fn take_extra_backup(namespace: &TestNamespace) -> EtcdBackup {
+    let before = backup_uids(namespace);
+    for _ in 0..AFTER_REVISIONS {
+        etcdctl(namespace, &["put", "key", "kept"]);
+    }
+
+    let is_new_and_verified = |backup: &EtcdBackup| {
+        !before.contains(&backup.uid()) && backup.status.as_ref().is_some_and(|status| status.verified)
+    };
+    let find = || backups(namespace).into_iter().find(is_new_and_verified);
+    until("an extra backup was verified", find, Option::is_some).unwrap()
 }

@@ -161,3 +161,14 @@ fn etcd_3_6_is_restored_to_a_point_in_time() {
 fn etcd_3_7_is_restored_to_a_point_in_time() {
     point_in_time_recovery(Minor::V3_7);
 }
+
+#[test]
+fn a_change_of_users_makes_a_backup_due() {
+    let store = tempfile::tempdir().unwrap();
+    let up = recorded(Minor::V3_6, store.path());
+    with(&up, &format!("{}, auth: {{mode: Enabled}}", policy(store.path())));
+
+    wait_for(&up, "BackedUp", "False", &["users, roles or passwords have changed"]);
+    up.wait("another backup", quorate_test::SECONDS(180), |status| status.is("BackedUp"));
+    assert_eq!(manifests(store.path()).len(), 2);
+}

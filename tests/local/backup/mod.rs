@@ -4,6 +4,7 @@ pub mod continuous;
 pub mod encryption;
 mod member;
 pub mod recover;
+mod refusals;
 pub mod replay;
 pub mod restorable;
 mod restore;

@@ -39,7 +39,7 @@ fn one_manifest_starts_empty_on_the_first_day_and_restores_after_a_disaster() {
     wait_for(&up, "Recording", "True", &[]);
     write(&up, "key-", 5);
     let before = with_client(&up, contents::all);
-    up.succeed(&["down", "--wipe"]);
+    up.succeed(&["down", "--wipe", "--yes"]);
     up.join();
     serve(&mut up);
     assert_eq!(with_client(&up, contents::all), before);
@@ -48,11 +48,11 @@ fn one_manifest_starts_empty_on_the_first_day_and_restores_after_a_disaster() {
     wait_for(&up, "Recording", "True", &[]);
     put(&up, "second life");
     let before = with_client(&up, contents::all);
-    up.succeed(&["down", "--wipe"]);
+    up.succeed(&["down", "--wipe", "--yes"]);
     up.join();
     serve(&mut up);
     assert_eq!(with_client(&up, contents::all), before);
-    up.succeed(&["down", "--wipe"]);
+    up.succeed(&["down", "--wipe", "--yes"]);
     up.join();
 
     fs::remove_dir_all(store.join("_/other")).unwrap();

@@ -43,10 +43,21 @@ fn a_backup_that_differs_from_the_cluster_is_never_used() {
         let endpoint =
             Endpoint { client_url: member.client_url, peer_url: member.peer_url, metrics_url: None };
         let (store, owner) = (&Store::open(url, &[]).unwrap(), Owner::named("demo"));
-        let job = Job { store, owner, programs: Some(binaries), scratch: dir.path(), keep: Some("1h") };
-        job.run(&MemberClient::new(endpoint, Http::new(), None), &|_, _, _| {})
-            .await
-            .unwrap()
+        let job = Job {
+            store,
+            owner,
+            programs: Some(binaries),
+            scratch: dir.path(),
+            keep: Some("1h"),
+            periods: Default::default(),
+        };
+        let member = &MemberClient::new(endpoint, Http::new(), None);
+        job.run(
+            quorate_backup::LiveCluster { member, others: &[], provenance: Default::default() },
+            &|_, _, _| {},
+        )
+        .await
+        .unwrap()
     });
     assert_contains_all(
         &outcome.proven().unwrap_err(),

@@ -75,6 +75,7 @@ fn an_unusable_binary_is_reported_with_a_fix() {
 #[test]
 fn a_missing_version_is_reported_and_the_corrected_manifest_is_accepted() {
     let mut up = Up::prepare(&binary(Minor::V3_5), 3);
+    fs::remove_file(up.dir().join("cluster.yaml")).unwrap();
     let expected = up.dir().with_file_name("demo.yaml");
     // Request a later version first. No member exists yet, so going back to 3.5 is not a downgrade.
     fs::write(&expected, manifest_of("other", "{size: 5, version: 3.7.0}")).unwrap();

@@ -5,6 +5,7 @@ mod binaries;
 mod cluster_dir;
 mod disk;
 mod edits;
+mod foreign_files;
 mod manifest;
 mod options;
 mod ports;

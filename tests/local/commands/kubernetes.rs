@@ -82,17 +82,18 @@ fn operator(replicas: u32, ready: u32) -> Value {
 
 /// Returns a cluster that has lost the data of two members, and whose backup is ahead of the third.
 fn cluster_without_quorum() -> Value {
-    let losses = json!({"survivors": {"demo-a": 40}, "lost": ["demo-b (no data)", "demo-c (no data)"]});
-    let decision = json!({"rule": "wait-for-quorum", "losses": losses});
+    let losses = json!({"survivors": [{"name": "demo-a", "revision": 40}], "lost": ["demo-b (no data)", "demo-c (no data)"]});
     let condition = |kind: &str, status: &str, reason: &str| json!({"type": kind, "status": status, "reason": reason, "message": "", "lastTransitionTime": ""});
     json!({
         "metadata": {
             "name": "demo", "namespace": "prod", "generation": 1,
-            "annotations": {labels::DECISION: decision.to_string(), labels::REPLACE_DATA: "{}"},
+            "annotations": {labels::REPLACE_DATA: "{}"},
         },
         "spec": {"size": 3},
         "status": {
             "observedGeneration": 1,
+            "decision": {"rule": "wait-for-quorum"},
+            "losses": losses,
             "backup": {"place": "s3://a/b", "revision": 50, "bytes": 1, "time": "2026-01-01T00:00:00Z"},
             "conditions": [condition("QuorumLost", "True", "MajorityDataLost")],
         },

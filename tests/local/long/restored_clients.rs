@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use quorate_backup::{ClientAccess, EtcdBinaries, Seed, TemporaryEtcd, restore_for};
+use quorate_backup::{ClientAccess, EtcdBinaries, Seed, TemporaryEtcd, restore};
 use quorate_etcd::{Endpoint, MemberClient, http::Http};
 use quorate_pki::Password;
 use quorate_plan::{
@@ -177,7 +177,7 @@ fn a_restore_passes_the_former_raft_index_or_says_that_clients_must_restart() {
                     signs_tokens,
                     ..ClientAccess::default()
                 };
-                let restored = restore_for(clients, &programs, &file, &seed, None).await.unwrap();
+                let restored = restore(clients, &programs, &file, &seed, None).await.unwrap();
                 let said = restored.notes.iter().find(|(label, _)| label == "tokens");
                 assert_eq!(said.map(|(_, text)| &text[..11]), note, "{}", binary.version);
                 let etcd = TemporaryEtcd::start(&programs, &name, folder.path(), &[]).await.unwrap();

@@ -118,7 +118,7 @@ fn members_are_observed_without_credentials(minor: Minor) {
         root.user_grant_role("root", "root").await.unwrap();
         root.auth_enable().await.unwrap();
 
-        let mut observed = quorate_hosts::local::probe(&platform).unwrap();
+        let mut observed = platform.probe().unwrap();
         observed.credentials.peer = Some(own.into());
         let members = format!("{}/members", up.status().members[0].peer_url);
         let reported = Http::with(observed.credentials.clone()).get(&members, SECONDS(10)).await;

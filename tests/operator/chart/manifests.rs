@@ -31,6 +31,8 @@ fn the_crds_match_the_types_and_have_their_own_file() {
         "RoleBinding",
         "Service",
         "ServiceAccount",
+        "ValidatingAdmissionPolicy",
+        "ValidatingAdmissionPolicyBinding",
     ];
     assert_eq!(kinds, expected);
 }
@@ -54,7 +56,7 @@ fn the_default_overlay_contains_the_operator_but_no_crds() {
 #[test]
 fn the_namespaced_overlay_binds_permissions_in_one_namespace() {
     let rendered = overlay("namespaced");
-    let bindings: Vec<_> = rendered.keys().filter(|(kind, ..)| kind.ends_with("Binding")).collect();
+    let bindings: Vec<_> = rendered.keys().filter(|(kind, ..)| kind.ends_with("RoleBinding")).collect();
     let expected = [
         ("ClusterRoleBinding", "", "quorate-reads"),
         ("RoleBinding", "default", "quorate"),

@@ -2,8 +2,6 @@
 
 use std::{collections::BTreeMap, path::Path};
 
-use clap::Parser;
-use quorate::cli::Cli;
 use quorate_api as api;
 use quorate_test::tree::{Objects, objects, only, output_text, read, run, tool};
 use quorate_util::yaml;
@@ -130,7 +128,7 @@ fn the_operator_accepts_the_mirror_and_needs_none() {
         .into_iter()
         .chain(set.iter().map(String::as_str))
         .chain(["--image=quorate"]);
-    Cli::try_parse_from(words).unwrap();
+    quorate::command().try_get_matches_from(words).unwrap();
 }
 
 #[test]
@@ -155,6 +153,23 @@ fn the_notes_list_the_next_steps() {
         assert!(output.contains(fragment), "{fragment}: {output}");
     }
     assert!(!output.contains("helm test"), "{output}");
+}
+
+#[test]
+fn deletion_protection_is_on_wherever_the_release_can_install_it() {
+    let helm = tool("helm");
+    let confined = "crds.install=false,rbac.clusterReads=false,watchNamespaces={a}";
+    for (values, expected) in [
+        ("replicas=2", 4),
+        ("deletionProtection=false", 0),
+        ("crds.keep=false", 3),
+        (confined, 0),
+        (&format!("{confined},deletionProtection=true"), 4),
+    ] {
+        let all = render(&helm, &[values]).unwrap();
+        let policies = all.keys().filter(|(kind, ..)| kind == "ValidatingAdmissionPolicy");
+        assert_eq!(policies.count(), expected, "{values}");
+    }
 }
 
 #[test]

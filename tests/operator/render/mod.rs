@@ -33,7 +33,10 @@ fn member(spec: &str) -> EtcdMember {
     let read = manifest::read(&text).unwrap();
     let desired = validate::check(&read.name, &read.spec).unwrap();
     let name = MemberName("demo-x4k2p".into());
-    let template = desired.template(Transport::default());
+    let mut options = desired.options;
+    options.set_server_only(desired.server_only);
+    let template =
+        quorate_plan::MemberTemplate { version: desired.version, options, transport: Transport::default() };
     let mut member = render::member_spec(&cluster, &name, 3, &template, None);
     member.metadata.uid = Some("6d1c0f2e-0000-4000-8000-000000000002".into());
     member

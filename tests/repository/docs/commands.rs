@@ -1,8 +1,6 @@
 //! Every `quorate` command in a code block of the manual or in a sentence of a guide is accepted by the command-line
 //! parser, and the guides' commands name their cluster.
 
-use clap::CommandFactory;
-use quorate::cli::Cli;
 use quorate_test::{
     pages::{self, Block, with_sample_values},
     terminal::sections,
@@ -33,7 +31,7 @@ fn every_command_parses() {
             for arguments in commands(&block) {
                 count += 1;
                 if let Err(error) =
-                    Cli::command().try_get_matches_from(["quorate"].into_iter().chain(arguments))
+                    quorate::command().try_get_matches_from(["quorate"].into_iter().chain(arguments))
                 {
                     errors.push(format!("{}:{}: {error}", page.path.display(), block.line));
                 }
@@ -46,7 +44,7 @@ fn every_command_parses() {
 
 /// Checks a `quorate` command. Unless the reader is told to run it, it may be only the name of a command or of its flag.
 fn check(arguments: &str, is_instruction: bool, on_kubernetes: bool) -> Result<(), String> {
-    let (root, line) = (Cli::command(), with_sample_values(arguments));
+    let (root, line) = (quorate::command(), with_sample_values(arguments));
     let words = Vec::from_iter(line.split_whitespace());
     let (mut command, mut rest) = (&root, &words[..]);
     while let Some(inner) = rest.first().and_then(|word| command.find_subcommand(word)) {

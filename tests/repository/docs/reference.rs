@@ -3,8 +3,7 @@
 
 use std::{fmt::Write, path::Path, process::Command};
 
-use clap::{Arg, ArgAction, CommandFactory};
-use quorate::cli::Cli;
+use clap::{Arg, ArgAction};
 use quorate_api::crds;
 use quorate_plan::{RULES, advisories::ADVISORIES};
 use quorate_test::pages::ROOT;
@@ -156,12 +155,12 @@ fn kind(field: &Value) -> String {
 #[test]
 fn the_command_page_matches_the_command_lines() {
     let mut page =
-        "# Commands\n\n<!-- Written by `make docs` from src/commands and crates/quorate-registrator/src/cli. Edit those files. -->\n\n\
+        "# Commands\n\n<!-- Written by `make docs` from src/cli and crates/quorate-registrator/src/cli. Edit those files. -->\n\n\
                     `quorate help COMMAND` prints the same descriptions, with examples.\n\n\
          A command acts on the cluster in the cluster directory, unless you pass `-n`, `--context` or `--kubeconfig`, which \
          select a cluster on Kubernetes. The `kubectl quorate` plugin uses Kubernetes by default.\n"
             .to_owned();
-    let mut root = Cli::command();
+    let mut root = quorate::command();
     root.build();
     let log: String = root
         .get_arguments()

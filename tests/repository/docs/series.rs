@@ -16,7 +16,7 @@ use quorate_plan::{
     status::{CertificatesStatus, ClusterStatus, Condition, MemberStatus, SideStatus},
 };
 use quorate_registrator as registrator;
-use quorate_telemetry::{self as telemetry, metrics::RecordPass};
+use quorate_telemetry::{self as telemetry};
 use quorate_test::etcd::{Binary, Cluster};
 
 /// A metric family in the exposition format.
@@ -133,6 +133,7 @@ fn count_into(metrics: &Arc<telemetry::metrics::Metrics>) {
         maintenance: Default::default(),
         auth: None,
         users: None,
+        user_uids: Default::default(),
         restores: false,
         joins: false,
         join_request: None,

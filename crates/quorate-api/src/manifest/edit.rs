@@ -2,7 +2,7 @@
 
 use quorate_util::yaml::{self, Shape};
 
-use super::{ManifestError, read_document};
+use super::{ManifestError, cluster_document, read};
 
 /// Returns `text` with `spec.size` set to `size`. Comments, formatting and other documents are preserved.
 ///
@@ -10,7 +10,8 @@ use super::{ManifestError, read_document};
 /// Returns an error if the text is not a manifest, or if the size is not a plain number that can change on
 /// its own, for example because it is an alias, comes from a merge key or is referenced by another field.
 pub fn with_size(text: &str, size: i64) -> Result<String, ManifestError> {
-    let (.., document) = read_document(text)?;
+    read(text)?;
+    let document = cluster_document(text)?;
     let refuse = |reason: &str| ManifestError::SizeNotEditable { why: reason.to_owned() };
 
     let nodes = yaml::outline(&document).map_err(|error| super::error::from_yaml(error.into(), &document))?;
@@ -49,7 +50,7 @@ fn differs_only_in_size(document: &str, edited: &str, size: i64) -> bool {
     };
     *old = size.into();
 
-    let Ok((.., document)) = read_document(edited) else {
+    let Ok(document) = read(edited).and_then(|_| cluster_document(edited)) else {
         return false;
     };
     yaml::from_str::<serde_json::Value>(&document).is_ok_and(|found| found == expected)

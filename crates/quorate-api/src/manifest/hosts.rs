@@ -14,8 +14,7 @@ use std::{
 use quorate_plan::Side;
 use serde::{Deserialize, Serialize};
 
-pub(super) use self::document::read_added;
-pub use self::document::{HostSettings, read, read_settings};
+pub use self::document::{HostSettings, read};
 
 /// etcd's standard client port.
 pub const DEFAULT_PORT: u16 = 2379;
@@ -116,7 +115,7 @@ impl HostSpec {
     /// Fills in omitted listen addresses, so that an omission never exposes a cluster more widely.
     ///
     /// A host that is in `cluster` keeps its listen addresses, which follow a change of its address. A new host
-    /// listens only on its address if all hosts in `cluster` are restricted, and otherwise on all addresses.
+    /// listens only on its address, and on loopback like the others, if all hosts in `cluster` are restricted.
     ///
     /// # Errors
     /// Returns an error if a new host has to be restricted but has only a DNS name.
@@ -165,6 +164,10 @@ impl HostSpec {
         }
 
         addresses.insert(self.address);
+        let loopback = Ipv4Addr::LOCALHOST.into();
+        if cluster.iter().all(|host| host.listen.contains(&loopback)) {
+            self.listen.insert(loopback);
+        }
         Ok(())
     }
 

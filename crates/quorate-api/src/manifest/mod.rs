@@ -1,6 +1,5 @@
 //! Reads manifests: the same YAML or JSON that `kubectl apply` accepts.
 
-mod added;
 mod edit;
 mod error;
 pub mod hosts;
@@ -10,16 +9,13 @@ mod users;
 use serde::Deserialize;
 
 pub use edit::with_size;
-pub use error::{ManifestError, UnknownField};
+pub use error::ManifestError;
+pub(crate) use error::UnknownField;
 pub use users::{UserSpecs, read_users};
 
 use quorate_util::yaml::{self, Node};
 
-use super::{
-    API_VERSION, EtcdClusterSpec, KIND,
-    added::{Manifest as AddedFields, is_default},
-    crds, validate,
-};
+use super::{API_VERSION, EtcdClusterSpec, KIND, crds};
 
 /// The maximum size of a manifest in bytes. 10,000 EtcdUsers take about a sixth of it.
 pub const MAX_SIZE: usize = 16 << 20;
@@ -60,29 +56,21 @@ pub struct Manifest {
 /// type, has an unknown or duplicate field, has an invalid EtcdUser, or has a Quorate document of an unknown
 /// kind. Positions are relative to `text`.
 pub fn read(text: &str) -> Result<Manifest, ManifestError> {
-    let (manifest, added, _) = read_document(text)?;
-    check_added(text, &manifest, &added)?;
-    Ok(manifest)
-}
+    let document = cluster_document(text)?;
+    let (parsed, ignored) = yaml::parse_with_ignored::<Document>(&document)
+        .map_err(|error| error::from_yaml(error, &document))?;
+    reject_unknown_fields(&document, &ignored)?;
 
-/// Like [`read`], but also returns the [added fields](crate::added) of all documents.
-///
-/// # Errors
-/// Fails like [`read`], and also if an EtcdHosts document is malformed or an added field is invalid.
-pub fn read_extended(text: &str) -> Result<(Manifest, AddedFields), ManifestError> {
-    let (manifest, mut added, _) = read_document(text)?;
-    (added.host_settings, added.hosts) = hosts::read_added(text)?;
-    check_added(text, &manifest, &added)?;
-    Ok((manifest, added))
-}
+    let metadata = parsed.metadata.unwrap_or_default();
+    let name = metadata.name.filter(|name| !name.is_empty()).ok_or(ManifestError::NoName)?;
+    let spec = parsed.spec.ok_or(ManifestError::NoSpec)?;
+    let users = read_users(text, &name)?
+        .into_iter()
+        .map(|(name, user)| (name, user.access))
+        .collect();
 
-fn check_added(text: &str, manifest: &Manifest, added: &AddedFields) -> Result<(), ManifestError> {
-    match validate::added::check_manifest(&manifest.spec, added, None).into_iter().next() {
-        Some(validate::Problem { field, message }) => {
-            Err(ManifestError::Invalid { at: position(text, &field), field, message })
-        }
-        None => Ok(()),
-    }
+    kinds::check(text)?;
+    Ok(Manifest { name, namespace: metadata.namespace, spec, users })
 }
 
 /// Returns the position of a field such as `spec.size`, or of its closest ancestor if the field is not in the
@@ -108,8 +96,7 @@ fn contains_field(node: &Node, field: &str) -> bool {
 pub fn warnings(text: &str, manifest: &Manifest) -> Vec<String> {
     const AT: &str = "spec.bootstrap.from.at";
 
-    let from = manifest.spec.bootstrap.as_ref().and_then(|bootstrap| bootstrap.from.as_ref());
-    let restores_latest = from.is_some_and(|from| from.at.is_none());
+    let restores_latest = manifest.spec.source().is_some_and(|from| from.at.is_none());
     if !restores_latest {
         return Vec::new();
     }
@@ -128,31 +115,6 @@ pub fn warnings(text: &str, manifest: &Manifest) -> Vec<String> {
             )
         })
         .collect()
-}
-
-/// Like [`read`], but also returns the added fields of the cluster and its users, and the EtcdCluster document.
-fn read_document(text: &str) -> Result<(Manifest, AddedFields, String), ManifestError> {
-    let document = cluster_document(text)?;
-    let (parsed, mut ignored) = yaml::parse_with_ignored::<Document>(&document)
-        .map_err(|error| error::from_yaml(error, &document))?;
-    let mut added =
-        AddedFields { spec: added::read_spec(&document, &mut ignored)?, ..AddedFields::default() };
-    reject_unknown_fields(&document, &ignored)?;
-
-    let metadata = parsed.metadata.unwrap_or_default();
-    let name = metadata.name.filter(|name| !name.is_empty()).ok_or(ManifestError::NoName)?;
-    let spec = parsed.spec.ok_or(ManifestError::NoSpec)?;
-
-    let mut users = UserSpecs::new();
-    for (name, user) in users::read_extended(text, &name)? {
-        if !is_default(&user.added) {
-            added.users.insert(name.clone(), user.added);
-        }
-        users.insert(name, user.released.access);
-    }
-
-    kinds::check(text)?;
-    Ok((Manifest { name, namespace: metadata.namespace, spec, users }, added, document))
 }
 
 fn reject_unknown_fields(document: &str, ignored: &[String]) -> Result<(), ManifestError> {
@@ -256,6 +218,12 @@ fn unknown_field(path: &str, nodes: &[Node]) -> UnknownField {
             parent => crds::fields(parent),
         },
     }
+}
+
+/// Returns whether a field is `parent` or lies below `parent`.
+fn is_within(path: &str, parent: &str) -> bool {
+    path.strip_prefix(parent)
+        .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
 }
 
 /// Returns the innermost value that starts at `at`, or whose key starts there.

@@ -9,13 +9,8 @@ use quorate_plan::MemberName;
 use quorate_util::yaml;
 use serde::{Deserialize, de::IgnoredAny};
 
-use super::{API_VERSION, ManifestError, Metadata, added, error, kind_of};
-use crate::{
-    Access, EtcdUserSpec,
-    added::{Extended, UserSpec},
-    rules::NAME_LENGTH,
-    user_rules as rules,
-};
+use super::{API_VERSION, ManifestError, Metadata, error, is_within, kind_of};
+use crate::{Access, EtcdUserSpec, rules::NAME_LENGTH, user_rules as rules};
 
 const KIND: &str = "EtcdUser";
 
@@ -39,17 +34,6 @@ struct Document {
 /// # Errors
 /// Returns an error if an EtcdUser is invalid.
 pub fn read_users(text: &str, cluster: &str) -> Result<BTreeMap<String, EtcdUserSpec>, ManifestError> {
-    Ok(read_extended(text, cluster)?
-        .into_iter()
-        .map(|(name, user)| (name, user.released))
-        .collect())
-}
-
-/// Like [`read_users`], with the added fields.
-pub(super) fn read_extended(
-    text: &str,
-    cluster: &str,
-) -> Result<BTreeMap<String, Extended<EtcdUserSpec, UserSpec>>, ManifestError> {
     let mut users = BTreeMap::new();
     for document in yaml::split(text) {
         let kind = kind_of(document);
@@ -57,11 +41,9 @@ pub(super) fn read_extended(
             continue;
         }
 
-        let (user, mut ignored) = yaml::parse_with_ignored::<Document>(document.alone())
+        let (user, ignored) = yaml::parse_with_ignored::<Document>(document.alone())
             .or_else(|_| yaml::parse_with_ignored(&document.in_place()))
             .map_err(|error| error::from_yaml(error, &document.in_place()))?;
-        let added = added::read_spec(document.alone(), &mut ignored)
-            .or_else(|_| added::read_spec(&document.in_place(), &mut ignored))?;
 
         let name = user.metadata.name.clone().unwrap_or_default();
         let invalid = |message: &str| ManifestError::Invalid {
@@ -78,7 +60,7 @@ pub(super) fn read_extended(
         check_access(&user.spec.access).map_err(|message| invalid(&message))?;
         check_credentials(&user.spec).map_err(invalid)?;
 
-        users.insert(name, Extended { released: user.spec, added });
+        users.insert(name, user.spec);
     }
 
     Ok(users)
@@ -87,7 +69,7 @@ pub(super) fn read_extended(
 fn check_document(user: &Document, kind: &str, ignored: &[String], cluster: &str) -> Result<(), String> {
     let unknown = ignored
         .iter()
-        .find(|field| !added::is_within(field, "metadata") && !added::is_within(field, "status"));
+        .find(|field| !is_within(field, "metadata") && !is_within(field, "status"));
     if let Some(field) = unknown {
         return Err(format!("unknown field {field}"));
     }

@@ -6,7 +6,10 @@ use bech32::{Bech32, Checksum, Fe1024, primitives::decode::UncheckedHrpstring};
 use quorate_util::time::RestorePoint;
 
 use super::{Problem, Problems};
-use crate::{BackupIdentity, BackupPolicy, BackupSource, BackupStore, backup_rules, rules};
+use crate::{
+    BackupIdentity, BackupPolicy, BackupSource, BackupStore, ExtraBackupsSpec, backup_rules, extra_backups,
+    rules,
+};
 
 const ROOT: &str = "spec.bootstrap.from";
 
@@ -38,6 +41,25 @@ pub(super) fn check_policy(policy: &BackupPolicy, problems: &mut Problems) {
 
     if let Some(recipients) = policy.recipients() {
         problems.take("spec.backup.encryption.recipients", check_recipients(recipients));
+    }
+
+    check_extra_backups(&policy.extra_backups, problems);
+}
+
+fn check_extra_backups(spec: &ExtraBackupsSpec, problems: &mut Problems) {
+    let field = |name: &str| format!("spec.backup.extraBackups.{name}");
+    problems.one_of(field("mode"), spec.mode.as_deref(), &rules::MAINTENANCE_MODES, "mode");
+
+    for (name, limit) in [("afterRevisions", spec.after_revisions), ("afterBytes", spec.after_bytes)] {
+        if limit.is_some_and(|limit| limit <= 0) {
+            problems.add(field(name), extra_backups::POSITIVE);
+        }
+    }
+
+    for (name, period) in [("minInterval", &spec.min_interval), ("keep", &spec.keep)] {
+        if period.as_deref().is_some_and(|text| rules::parse_window(text).is_none()) {
+            problems.add(field(name), rules::WINDOW_FORMAT);
+        }
     }
 }
 

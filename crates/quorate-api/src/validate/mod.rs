@@ -1,6 +1,5 @@
 //! Validates an EtcdCluster without an API server. Accepts and rejects the same specs as the CRD's CEL rules.
 
-pub mod added;
 mod backup;
 mod etcd;
 mod pods;
@@ -117,9 +116,10 @@ pub fn check(name: &str, spec: &EtcdClusterSpec) -> Result<Desired, Vec<Problem>
             maintenance: spec.maintenance.clone().unwrap_or_default().into(),
             auth,
             users: None,
+            user_uids: Default::default(),
             replaces_misplaced: spec.storage.as_ref().is_some_and(Storage::replaces),
             adopt: spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.adopt),
-            restores: spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.from.is_some()),
+            restores: spec.source().is_some(),
             joins: spec.join().is_some(),
             join_request: None,
             problems: Vec::from_iter(warning),
@@ -140,13 +140,14 @@ fn check_sections(spec: &EtcdClusterSpec, problems: &mut Problems) {
     if let Some(token) = spec.token() {
         check_token(token, problems);
     }
-    if let Some(source) = spec.bootstrap.as_ref().and_then(|bootstrap| bootstrap.from.as_ref()) {
+    if let Some(source) = spec.source() {
         backup::check(source, problems);
     }
     if let Some(policy) = &spec.backup {
         backup::check_policy(policy, problems);
     }
 
+    problems.one_of("spec.drainPolicy", spec.drain_policy.as_deref(), &rules::DRAIN_POLICIES, "drain policy");
     pods::check(spec, problems);
     check_join(spec, problems);
     check_maintenance(spec, problems);
@@ -253,9 +254,9 @@ fn check_maintenance(spec: &EtcdClusterSpec, problems: &mut Problems) {
 }
 
 fn check_auth(spec: &EtcdClusterSpec, problems: &mut Problems) -> Option<bool> {
-    let mode = spec.auth.as_ref()?.mode.as_deref()?;
-    problems.one_of("spec.auth.mode", Some(mode), &user_rules::MODES, "authentication mode");
-    Some(mode == "Enabled")
+    let auth = spec.auth.as_ref()?;
+    problems.one_of("spec.auth.mode", auth.mode.as_deref(), &user_rules::MODES, "authentication mode");
+    auth.is_enabled()
 }
 
 fn check_server_only(spec: &EtcdClusterSpec, auth: Option<bool>, problems: &mut Problems) -> bool {

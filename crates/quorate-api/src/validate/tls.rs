@@ -3,12 +3,13 @@
 use quorate_plan::Side;
 
 use super::{Problems, rules};
-use crate::{ClientTls, Tls, tls::SideTls};
+use crate::{ClientTls, Tls, certificates, tls::SideTls};
 
 pub(super) fn check(tls: &Tls, problems: &mut Problems) {
     for side in Side::ALL {
         let fields = Tls::side(Some(tls), side);
         check_mode(side, fields, problems);
+        check_certificates(side, fields, problems);
         check_object_names(side, fields, problems);
     }
 
@@ -38,6 +39,34 @@ fn check_mode(side: Side, fields: SideTls<'_>, problems: &mut Problems) {
             field("issuerRef"),
             "issuerRef is required when mode is CertManager, and not allowed otherwise",
         );
+    }
+}
+
+fn check_certificates(side: Side, fields: SideTls<'_>, problems: &mut Problems) {
+    let field = |name: &str| format!("spec.tls.{side}.{name}");
+    if fields.ca_bundle.is_some() && !matches!(fields.mode, Some("Secret" | "CertManager")) {
+        problems.add(field("caBundle"), certificates::NEEDS_EXTERNAL_MODE);
+    }
+
+    let Some(options) = fields.certificate else {
+        return;
+    };
+    if fields.mode != Some("CertManager") {
+        problems.add(field("certificate"), certificates::NEEDS_CERT_MANAGER);
+    }
+    problems.one_of(
+        field("certificate.keyType"),
+        options.key_type.as_deref(),
+        &certificates::KEY_TYPES,
+        "key type",
+    );
+
+    for (name, text) in
+        [("certificate.duration", &options.duration), ("certificate.renewBefore", &options.renew_before)]
+    {
+        if text.as_deref().is_some_and(|text| !certificates::is_duration(text)) {
+            problems.add(field(name), certificates::DURATION_FORMAT);
+        }
     }
 }
 

@@ -56,14 +56,14 @@ pub(super) struct Tree<'t> {
 }
 
 impl<'t> Tree<'t> {
-    pub fn new(bolt: &'t Bolt) -> Result<Self> {
+    pub(crate) fn new(bolt: &'t Bolt) -> Result<Self> {
         let mut tree = Self { bolt, claimed: zeros(bolt.pages)? };
         tree.claim(0)?;
         tree.claim(1)?;
         Ok(tree)
     }
 
-    pub fn check(mut self, visit: VisitRecord<'_>) -> Result<()> {
+    pub(crate) fn check(mut self, visit: VisitRecord<'_>) -> Result<()> {
         let root = self.root()?;
         self.check_bucket(&root, &[], 0, visit)?;
 
@@ -73,7 +73,7 @@ impl<'t> Tree<'t> {
         }
     }
 
-    pub fn scan(
+    pub(crate) fn scan(
         mut self,
         bucket: &str,
         start: &[u8],
@@ -88,7 +88,7 @@ impl<'t> Tree<'t> {
         Ok(())
     }
 
-    pub fn last_key(mut self, bucket: &str) -> Result<Option<Vec<u8>>> {
+    pub(crate) fn last_key(mut self, bucket: &str) -> Result<Option<Vec<u8>>> {
         let Some(mut page) = self.bucket(bucket)? else {
             return Ok(None);
         };
@@ -107,7 +107,7 @@ impl<'t> Tree<'t> {
     }
 
     /// Returns the entries of the root, which are the top-level buckets.
-    pub fn buckets(mut self) -> Result<Vec<Entry>> {
+    pub(crate) fn buckets(mut self) -> Result<Vec<Entry>> {
         let root = self.root()?;
         let mut all = Vec::new();
         self.walk(&root, Place::default(), &mut |_, leaf| {

@@ -137,7 +137,7 @@ pub(crate) mod tests {
     use crate::bolt::{Flow, MAGIC, VERSION};
 
     /// Creates a database without buckets. The integration tests check the format against etcd itself.
-    pub fn empty(file: File) -> Bolt {
+    pub(crate) fn empty(file: File) -> Bolt {
         let mut meta: Meta = [0; _];
         meta[..12].copy_from_slice(&[MAGIC, VERSION, 4096].map(u32::to_ne_bytes).concat());
         let mut bolt = Bolt { file, meta, page_size: 4096, pages: 2 };

@@ -4,7 +4,7 @@
 //! `object_store` has one retry limit for all failures. A throttled store deserves minutes, but a wrong
 //! endpoint should be reported within seconds.
 
-use std::{error::Error, iter, time::Duration};
+use std::{error::Error, iter, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use hyper::{Method, StatusCode, Uri};
@@ -16,6 +16,7 @@ use object_store::{
     },
     path::Path,
 };
+use parking_lot::Mutex;
 
 /// The pauses between attempts to reach an endpoint.
 const PAUSES: [Duration; 4] =
@@ -30,17 +31,27 @@ struct NoResponse {
 }
 
 /// Creates the HTTP clients for a store and for its credentials.
-#[derive(Debug)]
-pub(super) struct Connector;
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Connector {
+    /// The status of the last response, if `object_store` retries it. It reports that only after minutes.
+    retried: Arc<Mutex<Option<StatusCode>>>,
+}
+
+impl Connector {
+    /// Describes the last response, if it was a failure that is being retried.
+    pub(crate) fn retried_failure(&self) -> Option<String> {
+        self.retried.lock().map(|status| format!("the store answers {status}"))
+    }
+}
 
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(Transport(ReqwestConnector::default().connect(options)?)))
+        Ok(HttpClient::new(Transport(ReqwestConnector::default().connect(options)?, self.clone())))
     }
 }
 
 #[derive(Debug)]
-struct Transport(HttpClient);
+struct Transport(HttpClient, Connector);
 
 #[async_trait]
 impl HttpService for Transport {
@@ -88,6 +99,8 @@ impl Transport {
             head.status = StatusCode::BAD_REQUEST;
         }
 
+        let is_retried = head.status.is_server_error() || head.status == StatusCode::TOO_MANY_REQUESTS;
+        *self.1.retried.lock() = is_retried.then_some(head.status);
         Ok(HttpResponse::from_parts(head, body))
     }
 }

@@ -6,12 +6,12 @@ use ring::digest::{Context, SHA256};
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 
 /// The size of the pieces in which data is passed on.
-pub const CHUNK_SIZE: usize = 64 * 1024;
+pub(crate) const CHUNK_SIZE: usize = 64 * 1024;
 /// The number of pieces that a channel holds.
 const CHANNEL_CAPACITY: usize = 16;
 
 /// Runs `work` on another thread.
-pub async fn run<T, E>(work: impl FnOnce() -> Result<T, E> + Send + 'static) -> Result<T, E>
+pub(crate) async fn run<T, E>(work: impl FnOnce() -> Result<T, E> + Send + 'static) -> Result<T, E>
 where
     T: Send + 'static,
     E: From<io::Error> + Send + 'static,
@@ -22,12 +22,12 @@ where
 }
 
 /// The input of a worker. It ends when the sender is dropped.
-pub struct Input {
+pub(crate) struct Input {
     receiver: Receiver<Vec<u8>>,
     chunk: Cursor<Vec<u8>>,
 }
 
-pub fn input() -> (Sender<Vec<u8>>, Input) {
+pub(crate) fn input() -> (Sender<Vec<u8>>, Input) {
     let (sender, receiver) = channel(CHANNEL_CAPACITY);
     (sender, Input { receiver, chunk: Cursor::default() })
 }
@@ -55,9 +55,9 @@ impl Read for Input {
 }
 
 /// The output of a worker. Writes fail once the receiver is dropped, which ends the worker.
-pub struct Output(Sender<Vec<u8>>);
+pub(crate) struct Output(Sender<Vec<u8>>);
 
-pub fn output() -> (Output, Receiver<Vec<u8>>) {
+pub(crate) fn output() -> (Output, Receiver<Vec<u8>>) {
     let (sender, receiver) = channel(CHANNEL_CAPACITY);
     (Output(sender), receiver)
 }
@@ -74,19 +74,19 @@ impl Write for Output {
 }
 
 /// A reader or writer that hashes and counts the bytes that pass through it.
-pub struct Hashed<T> {
+pub(crate) struct Hashed<T> {
     inner: T,
     hash: Context,
     size: u64,
 }
 
 impl<T> Hashed<T> {
-    pub fn new(inner: T) -> Self {
+    pub(crate) fn new(inner: T) -> Self {
         Self { inner, hash: Context::new(&SHA256), size: 0 }
     }
 
     /// Returns the size and the SHA-256.
-    pub fn finish(self) -> (u64, String) {
+    pub(crate) fn finish(self) -> (u64, String) {
         (self.size, hex(self.hash.finish().as_ref()))
     }
 
@@ -116,7 +116,7 @@ impl<T: Write> Write for Hashed<T> {
 }
 
 /// Returns the SHA-256 of `bytes`, as `sha256sum` prints it.
-pub fn sha256(bytes: &[u8]) -> String {
+pub(crate) fn sha256(bytes: &[u8]) -> String {
     hex(ring::digest::digest(&SHA256, bytes).as_ref())
 }
 

@@ -68,7 +68,7 @@ impl DatabaseCopy {
     }
 
     /// Starts to read the changes of the revisions from `first` to `last`.
-    pub fn changes(&self, first: i64, last: i64) -> Result<Cursor<'_>, HistoryError> {
+    pub(crate) fn changes(&self, first: i64, last: i64) -> Result<Cursor<'_>, HistoryError> {
         if first < self.compacted {
             return Err(HistoryError::Compacted(self.compacted));
         }
@@ -92,7 +92,7 @@ pub(crate) struct Cursor<'c> {
 
 impl Cursor<'_> {
     /// Returns the next changes with their revisions. The last revision may continue in the next call.
-    pub async fn next(&mut self) -> Result<Option<Vec<(i64, Change)>>, Failure> {
+    pub(crate) async fn next(&mut self) -> Result<Option<Vec<(i64, Change)>>, Failure> {
         let Some(from) = self.next.take() else {
             return Ok(None);
         };

@@ -58,13 +58,13 @@ impl Baseline {
 
 impl<'r> HistoryReader<'r> {
     /// `scratch` is empty if there is no scratch directory.
-    pub fn new(member: &'r MemberClient, scratch: &'r Path) -> Self {
+    pub(crate) fn new(member: &'r MemberClient, scratch: &'r Path) -> Self {
         let scratch = (!scratch.as_os_str().is_empty()).then_some(scratch);
         Self { member, scratch, copy: None, baseline: None }
     }
 
     /// Sets the baseline, unless there is a later one.
-    pub fn advance_baseline(&mut self, baseline: Baseline) {
+    pub(crate) fn advance_baseline(&mut self, baseline: Baseline) {
         if self.baseline.is_none_or(|known| known.revision <= baseline.revision) {
             let bytes = self.baseline.map_or(0, |known| known.bytes).max(baseline.bytes);
             self.baseline = Some(Baseline { bytes, ..baseline });
@@ -72,7 +72,7 @@ impl<'r> HistoryReader<'r> {
     }
 
     /// Returns the digests of the revisions from `first` to `last`, except those that have been compacted.
-    pub async fn digests(&mut self, mut first: i64, last: i64) -> Result<Digests, Failure> {
+    pub(crate) async fn digests(&mut self, mut first: i64, last: i64) -> Result<Digests, Failure> {
         loop {
             match self.all_digests(first.max(1), last).await {
                 Ok(digests) => return Ok(digests),
@@ -107,7 +107,11 @@ impl<'r> HistoryReader<'r> {
     }
 
     /// Returns a copy of the database that reaches the revision `last`, or `None` if the caller is to watch from `first`.
-    pub async fn copy_with(&mut self, first: i64, last: i64) -> Result<Option<&DatabaseCopy>, Failure> {
+    pub(crate) async fn copy_with(
+        &mut self,
+        first: i64,
+        last: i64,
+    ) -> Result<Option<&DatabaseCopy>, Failure> {
         let is_sufficient = |copy: &DatabaseCopy| copy.revision >= last;
         if !self.copy.as_ref().is_some_and(is_sufficient) && self.needs_copy(first).await? {
             self.release().await;
@@ -140,7 +144,7 @@ impl<'r> HistoryReader<'r> {
     }
 
     /// Returns whether the history from the revision `first` on is too long for a watch, and a copy is possible.
-    pub async fn needs_copy(&self, first: i64) -> Result<bool, Failure> {
+    pub(crate) async fn needs_copy(&self, first: i64) -> Result<bool, Failure> {
         if self.scratch.is_none() {
             return Ok(false);
         }
@@ -154,7 +158,7 @@ impl<'r> HistoryReader<'r> {
     }
 
     /// Frees the disk space of the copy.
-    pub async fn release(&mut self) {
+    pub(crate) async fn release(&mut self) {
         if let Some(copy) = self.copy.take() {
             copy.shrink().await;
         }

@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use jiff::{SignedDuration, Timestamp};
 use quorate_etcd::Change;
 
-use super::{Lease, Mark, Revision, Segment, Stored, digests};
+use super::{Digests, Lease, Mark, Revision, Segment, Stored, digests};
 
 /// A revision is late unless it is known to have been committed at most this long before it was read.
-pub const LATE: SignedDuration = SignedDuration::from_secs(3);
+pub(crate) const LATE: SignedDuration = SignedDuration::from_secs(3);
 /// The memory that a change takes in addition to its key and value.
 const OVERHEAD: usize = 128;
 
-pub struct Buffer {
+pub(crate) struct Buffer {
     /// The last revision that was taken out of the buffer to be stored.
     pub done: i64,
     /// The approximate size of the changes.
@@ -32,7 +32,7 @@ pub struct Buffer {
 
 impl Buffer {
     /// Creates a buffer for a watch that starts at the stored revision `done`.
-    pub fn after(done: i64) -> Self {
+    pub(crate) fn after(done: i64) -> Self {
         Self {
             done,
             bytes: 0,
@@ -49,7 +49,7 @@ impl Buffer {
     ///
     /// # Errors
     /// Returns the last revision if `revision` does not follow it.
-    pub fn add(&mut self, revision: i64, change: Change, now: Timestamp) -> Result<(), i64> {
+    pub(crate) fn add(&mut self, revision: i64, change: Change, now: Timestamp) -> Result<(), i64> {
         self.open = true;
         if revision <= self.done {
             self.previous = digests::add(self.previous, &change);
@@ -80,16 +80,16 @@ impl Buffer {
     }
 
     /// Notes that the member has sent all changes so far.
-    pub fn close(&mut self) {
+    pub(crate) fn close(&mut self) {
         self.open = false;
     }
 
-    pub fn is_open(&self) -> bool {
+    pub(crate) fn is_open(&self) -> bool {
         self.open
     }
 
     /// Returns the last revision of which all changes were received.
-    pub fn complete(&self) -> i64 {
+    pub(crate) fn complete(&self) -> i64 {
         match self.revisions.last() {
             Some(last) if self.open => last.revision - 1,
             Some(last) => last.revision,
@@ -97,20 +97,28 @@ impl Buffer {
         }
     }
 
+    /// Returns the digests of the complete revisions.
+    pub(crate) fn digests(&self) -> Digests {
+        let complete = self.revisions.iter().filter(|revision| revision.revision <= self.complete());
+        complete
+            .map(|revision| (revision.revision, revision.changes.iter().fold(0, digests::add)))
+            .collect()
+    }
+
     /// Notes the result of a linearizable read of the cluster's revision.
-    pub fn confirm(&mut self, read: Mark) {
+    pub(crate) fn confirm(&mut self, read: Mark) {
         self.reads
             .retain(|earlier| read.time.duration_since(earlier.time).abs() <= LATE);
         self.reads.push_back(read);
     }
 
     /// Returns the last read that the revisions taken out of the buffer cover.
-    pub fn mark(&self) -> Option<Mark> {
+    pub(crate) fn mark(&self) -> Option<Mark> {
         self.reads.iter().rfind(|read| read.revision <= self.done).copied()
     }
 
     /// Returns the leases whose TTL has not been looked up.
-    pub fn unknown_leases(&self) -> BTreeSet<i64> {
+    pub(crate) fn unknown_leases(&self) -> BTreeSet<i64> {
         self.revisions
             .iter()
             .flat_map(|revision| &revision.changes)
@@ -119,12 +127,12 @@ impl Buffer {
             .collect()
     }
 
-    pub fn learn_lease(&mut self, id: i64, time: Option<i64>) {
+    pub(crate) fn learn_lease(&mut self, id: i64, time: Option<i64>) {
         self.leases.insert(id, time);
     }
 
     /// Removes and returns the unwritten segment, or else the complete revisions, if there are any.
-    pub fn take(&mut self) -> Option<Stored> {
+    pub(crate) fn take(&mut self) -> Option<Stored> {
         if self.unwritten.is_some() {
             return self.unwritten.take();
         }

@@ -17,9 +17,10 @@ use prost::Message;
 use ring::digest::{SHA256, digest};
 
 pub(crate) use self::buffer::{Buffer, LATE};
-pub use self::{
+pub use self::segments::{Log, Mark, SegmentName, chain};
+pub(crate) use self::{
     digests::Digests,
-    segments::{Chain, Gap, Log, Mark, SegmentName, chain},
+    segments::{Chain, Gap},
 };
 use quorate_etcd::{
     Change,
@@ -97,6 +98,9 @@ struct Envelope {
     /// The encoded form of a whole stored segment.
     #[prost(bytes = "vec", tag = "6")]
     payload: Vec<u8>,
+    /// See [`Payload::is_keyed`].
+    #[prost(bool, tag = "7")]
+    is_keyed: bool,
 }
 
 /// The encoded part of a stored segment. It is empty if the segment is neither compressed nor encrypted.
@@ -104,6 +108,8 @@ struct Envelope {
 pub(crate) struct Payload {
     pub encoding: Vec<String>,
     pub bytes: Vec<u8>,
+    /// Whether the mask of the digests includes [`Protection::key`](crate::Protection::key).
+    pub is_keyed: bool,
 }
 
 /// A segment, with the digests that tie it to its history.
@@ -124,7 +130,7 @@ impl Stored {
     }
 
     /// Returns the segment's name in the timeline directory `timeline_dir`, or `None` if it has no revisions.
-    pub fn name(&self, timeline_dir: &str) -> Option<SegmentName> {
+    pub(crate) fn name(&self, timeline_dir: &str) -> Option<SegmentName> {
         let first = self.segment.revisions.first()?;
         let last = self.segment.revisions.last()?;
         let time = Timestamp::from_millisecond(last.time).unwrap_or_default();
@@ -132,7 +138,7 @@ impl Stored {
     }
 
     /// Returns the segment without its changes and leases.
-    pub fn outline(&self) -> Self {
+    pub(crate) fn outline(&self) -> Self {
         let revisions = self
             .segment
             .revisions
@@ -142,21 +148,26 @@ impl Stored {
         Self { segment: Segment { revisions, leases: Vec::new() }, digests: self.digests.clone() }
     }
 
-    pub fn write(&self) -> Vec<u8> {
+    pub(crate) fn write(&self) -> Vec<u8> {
         self.write_with(Payload::default())
     }
 
-    pub fn write_with(&self, Payload { encoding, bytes: payload }: Payload) -> Vec<u8> {
+    pub(crate) fn write_with(&self, Payload { encoding, bytes: payload, is_keyed }: Payload) -> Vec<u8> {
         let first = self.digests.keys().next().copied().unwrap_or_default();
-        let envelope =
-            Envelope { first, digests: self.digests.values().copied().collect(), encoding, payload };
+        let envelope = Envelope {
+            first,
+            digests: self.digests.values().copied().collect(),
+            encoding,
+            payload,
+            is_keyed,
+        };
 
         let mut bytes = self.segment.encode_to_vec();
         bytes.extend(envelope.encode_to_vec());
         seal(bytes)
     }
 
-    pub fn read(bytes: &[u8]) -> Result<Self, String> {
+    pub(crate) fn read(bytes: &[u8]) -> Result<Self, String> {
         let (stored, payload) = Self::read_with_payload(bytes)?;
         match payload.encoding.last() {
             Some(name) => Err(format!("it is encoded with {name:?}")),
@@ -165,9 +176,9 @@ impl Stored {
     }
 
     /// Decodes a stored segment. If it has a payload, the segment is only an outline.
-    pub fn read_with_payload(bytes: &[u8]) -> Result<(Self, Payload), String> {
+    pub(crate) fn read_with_payload(bytes: &[u8]) -> Result<(Self, Payload), String> {
         let content = unseal(bytes).ok_or("the trailing SHA-256 checksum does not match")?;
-        let Envelope { first, digests, encoding, payload } =
+        let Envelope { first, digests, encoding, payload, is_keyed } =
             Envelope::decode(content).map_err(|error| error.to_string())?;
         let segment = Segment::decode(content).map_err(|error| error.to_string())?;
 
@@ -176,7 +187,7 @@ impl Stored {
         } else {
             Self { segment, digests: (first..).zip(digests).collect() }
         };
-        Ok((stored, Payload { encoding, bytes: payload }))
+        Ok((stored, Payload { encoding, bytes: payload, is_keyed }))
     }
 }
 

@@ -13,16 +13,20 @@ use quorate_plan::ClusterId;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep};
 use tracing::warn;
 
-use super::{INTERVAL, RecordError, Recorder, Supervisor};
+use super::{
+    INTERVAL, RecordError, Recorder, Supervisor,
+    witness::{Witness, other_voters},
+};
 use crate::{
     backlog::{self, BacklogMeter},
     check::CheckPace,
+    confirm,
     flusher::{Flusher, Ticket},
     history::{DatabaseCopy, HistoryReader, PROGRESS_INTERVAL},
     log::{Buffer, LATE, Mark, SegmentName, Stored},
     retry::retry_on_timeout,
     store::{Store, StoreError},
-    timeline::{StoredTimeline, Timeline},
+    timeline::Timeline,
 };
 
 /// The interval between reads of the cluster's revision, which bound the time of each change.
@@ -99,11 +103,12 @@ pub(super) struct Session<'s, S> {
     supervisor: &'s S,
     timeline: &'s Timeline,
     member: &'s MemberClient,
+    witness: Witness,
     written: Mutex<Written>,
 }
 
 impl<'s, S: Supervisor> Session<'s, S> {
-    pub fn new(
+    pub(crate) fn new(
         recorder: &'s Recorder<'_>,
         supervisor: &'s S,
         timeline: &'s Timeline,
@@ -120,16 +125,21 @@ impl<'s, S: Supervisor> Session<'s, S> {
             supervisor,
             timeline,
             member,
+            witness: Witness::default(),
             written: Mutex::new(written),
         }
     }
 
-    pub fn last_stored(&self) -> i64 {
+    pub(crate) fn last_stored(&self) -> i64 {
         self.written.lock().last
     }
 
     /// Records changes. Returns `Ok` when the member's history has to be compared with the store again.
-    pub async fn run(&self, reader: &mut HistoryReader<'_>) -> Result<(), RecordError> {
+    pub(crate) async fn run(
+        &self,
+        reader: &mut HistoryReader<'_>,
+        disputed: &[MemberClient],
+    ) -> Result<(), RecordError> {
         loop {
             for _ in 0..MAX_COPIES {
                 let last = self.last_stored();
@@ -145,18 +155,32 @@ impl<'s, S: Supervisor> Session<'s, S> {
             reader.release().await;
 
             let mut buffer = Buffer::after(self.last_stored());
-            let watched = tokio::select! {
-                watched = self.watch(reader, &mut buffer) => watched,
+            let watch_and_write = async {
+                match self.watch(reader, &mut buffer).await {
+                    Err(
+                        error @ (RecordError::Store(_)
+                        | RecordError::Unconfirmed(_)
+                        | RecordError::Outvoted(_)),
+                    ) => Err(error),
+                    watched => {
+                        // The member may have stopped permanently, and this may be the last copy of the buffered changes.
+                        self.witness.confirm(&buffer.digests()).await?;
+                        Ok((self.write(&mut buffer, true).await, watched))
+                    }
+                }
+            };
+            let ended = tokio::select! {
+                ended = watch_and_write => ended,
                 audited = self.audit() => return audited,
+                never = self.witness.follow(self.member, disputed, || self.last_stored()) => match never {},
             };
 
-            // The watch is closed by now, so the member holds no changes for it while the store fails.
-            if let Err(RecordError::Store(error)) = watched {
+            // The watches are closed by now, so the members hold no changes for them while the store fails.
+            if let Err(RecordError::Store(error)) = ended {
                 return self.retry_write(&mut buffer, error).await;
             }
-
-            // The member may have stopped permanently, and this may be the last copy of the buffered changes.
-            self.write(&mut buffer, true).await?;
+            let (written, watched) = ended?;
+            written?;
             watched?;
         }
     }
@@ -166,6 +190,13 @@ impl<'s, S: Supervisor> Session<'s, S> {
         // Behind a Service, the copy may be of a restored cluster.
         let (cluster_id, _) = retry_on_timeout(|| self.member.revision()).await?;
         self.check_cluster(cluster_id)?;
+
+        // The hash covers the history, which is too long for a watch of a second member.
+        let others = other_voters(self.member).await;
+        let sender = confirm::choose(self.member, &others).await?.member;
+        if sender.endpoint() != self.member.endpoint() {
+            return Err(RecordError::Outvoted(sender.clone()));
+        }
 
         let mut buffer = Buffer::after(self.last_stored());
         let mut cursor = copy.changes(buffer.done.max(1), copy.revision)?;
@@ -262,6 +293,7 @@ impl<'s, S: Supervisor> Session<'s, S> {
             if reached.is_some() || buffer.bytes >= SIZE || due <= Instant::now() {
                 let started = Instant::now();
                 self.look_up_leases(buffer).await?;
+                self.witness.confirm(&buffer.digests()).await?;
                 self.write(buffer, reached.is_some()).await?;
                 due = Instant::now() + INTERVAL;
 
@@ -400,7 +432,7 @@ impl<'s, S: Supervisor> Session<'s, S> {
     }
 
     /// Loads the newest backup of the timeline, and the change log after it.
-    async fn reload_timeline(&self) -> Result<StoredTimeline, StoreError> {
+    async fn reload_timeline(&self) -> Result<Timeline, StoreError> {
         let Timeline { id, directory, .. } = self.timeline;
         let mut timeline = self.store.timeline((*id, directory.clone()), 1).await?;
         if let Some(base) = timeline.base_point(None) {

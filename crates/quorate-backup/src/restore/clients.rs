@@ -54,6 +54,9 @@ pub struct ClientAccess {
     pub uses_passwords: bool,
     /// Whether the members issue signed tokens.
     pub signs_tokens: bool,
+    /// `spec.etcd.quotaBackendBytes`, which is 0 for the default. Clients cannot write to data that exceeds it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub quota: Option<i64>,
     /// The highest raft index that the former cluster is known to have reached.
     pub raft_index: u64,
     /// Whether the former cluster's leader has just reported its index, so that no token has a higher one.
@@ -71,10 +74,10 @@ impl ClientAccess {
         }
     }
 
-    /// Describes only the kind of tokens that members with these options issue.
+    /// Describes only what follows from the options of the members.
     pub fn from_options(options: &EtcdOptions) -> Self {
         let signs_tokens = options.extra_args.get("auth-token").is_some_and(|kind| kind.starts_with("jwt"));
-        Self { signs_tokens, ..Self::default() }
+        Self { signs_tokens, quota: Some(options.quota_backend_bytes.unwrap_or_default()), ..Self::default() }
     }
 
     /// Requires authentication. An imported CA, or one of the user, may issue the name of the shared client certificate to

@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// The TTL of every lease in a temporary etcd, in seconds. It is ten years.
-pub const SUSPENDED_TTL: i64 = 10 * 365 * 24 * 3600;
+pub(crate) const SUSPENDED_TTL: i64 = 10 * 365 * 24 * 3600;
 const LEASES: &str = "lease";
 /// The length of a revision in the `key` bucket. The revision of a deletion has one more byte.
 const REVISION_LENGTH: usize = 17;
@@ -46,7 +46,7 @@ struct User {
 }
 
 /// Returns whether any user has a password.
-pub async fn has_passwords(file: &Path) -> Result<bool, FileError> {
+pub(crate) async fn has_passwords(file: &Path) -> Result<bool, FileError> {
     with_database(file, Access::Read, |bolt| {
         let mut found = false;
         bolt.read("authUsers", |_, value| {
@@ -86,7 +86,7 @@ pub async fn stored_members(file: &Path) -> Result<Vec<PeerMember>, FileError> {
 }
 
 /// Returns the leases with their granted TTL, ignoring any remaining TTL from a lease checkpoint.
-pub async fn leases(file: &Path) -> Result<Vec<Lease>, FileError> {
+pub(crate) async fn leases(file: &Path) -> Result<Vec<Lease>, FileError> {
     with_database(file, Access::Read, |bolt| {
         let mut leases = Vec::new();
         // The first two fields of etcd's message are those of `Lease`.
@@ -100,7 +100,10 @@ pub async fn leases(file: &Path) -> Result<Vec<Lease>, FileError> {
 }
 
 /// Replaces all leases.
-pub async fn set_leases(file: &Path, leases: impl IntoIterator<Item = Lease>) -> Result<(), FileError> {
+pub(crate) async fn set_leases(
+    file: &Path,
+    leases: impl IntoIterator<Item = Lease>,
+) -> Result<(), FileError> {
     let contents = leases
         .into_iter()
         .map(|lease| (lease.id.to_be_bytes().to_vec(), lease.encode_to_vec()))
@@ -109,7 +112,7 @@ pub async fn set_leases(file: &Path, leases: impl IntoIterator<Item = Lease>) ->
 }
 
 /// Gives all leases the [`SUSPENDED_TTL`], and returns them as they were.
-pub async fn suspend_leases(file: &Path) -> Result<Vec<Lease>, FileError> {
+pub(crate) async fn suspend_leases(file: &Path) -> Result<Vec<Lease>, FileError> {
     let all = leases(file).await?;
     if !all.is_empty() {
         let suspended: Vec<_> = all.iter().map(|lease| Lease { time: SUSPENDED_TTL, ..*lease }).collect();
@@ -119,7 +122,7 @@ pub async fn suspend_leases(file: &Path) -> Result<Vec<Lease>, FileError> {
 }
 
 /// Returns the keys that are attached to a lease, with its ID.
-pub async fn leased_keys(file: &Path) -> Result<HashMap<Vec<u8>, i64>, FileError> {
+pub(crate) async fn leased_keys(file: &Path) -> Result<HashMap<Vec<u8>, i64>, FileError> {
     with_database(file, Access::Read, |bolt| {
         let mut keys = HashMap::new();
         bolt.read("key", |revision, value| {
@@ -135,26 +138,26 @@ pub async fn leased_keys(file: &Path) -> Result<HashMap<Vec<u8>, i64>, FileError
 }
 
 /// Decodes a record of the `key` bucket.
-pub fn decode_change(revision: &[u8], record: &[u8]) -> io::Result<Change> {
+pub(crate) fn decode_change(revision: &[u8], record: &[u8]) -> io::Result<Change> {
     let KeyValue { key, value, lease } = KeyValue::decode(record)?;
     let is_put = revision.len() <= REVISION_LENGTH;
     Ok(Change { key, value: is_put.then_some(value), lease })
 }
 
 /// Decodes a revision without its position in the transaction.
-pub fn decode_revision(bytes: &[u8]) -> Option<i64> {
+pub(crate) fn decode_revision(bytes: &[u8]) -> Option<i64> {
     bytes.first_chunk().copied().map(i64::from_be_bytes)
 }
 
 /// Returns the revision of the last compaction, even if that has not finished.
-pub fn compacted_revision(bolt: &Bolt) -> io::Result<Option<i64>> {
+pub(crate) fn compacted_revision(bolt: &Bolt) -> io::Result<Option<i64>> {
     let scheduled = bolt.get("meta", "scheduledCompactRev")?;
     let finished = bolt.get("meta", "finishedCompactRev")?;
     Ok(scheduled.max(finished).as_deref().and_then(decode_revision))
 }
 
 /// Returns the revision of a database, or `None` if no key was ever written.
-pub fn last_revision(bolt: &Bolt) -> io::Result<Option<i64>> {
+pub(crate) fn last_revision(bolt: &Bolt) -> io::Result<Option<i64>> {
     let written = bolt.last_key("key")?.as_deref().and_then(decode_revision);
     Ok(written.max(compacted_revision(bolt)?))
 }
@@ -176,12 +179,12 @@ pub fn database_size(file: &Path) -> io::Result<u64> {
 }
 
 /// Checks every page of a database.
-pub async fn check_pages(file: &Path) -> Result<(), FileError> {
+pub(crate) async fn check_pages(file: &Path) -> Result<(), FileError> {
     with_database(file, Access::Read, |bolt| Ok(bolt.check(|_, _, _| Flow::Continue)?)).await
 }
 
 /// Returns the storage version, which etcd records since 3.6. The `etcdutl` of 3.5 does not report it.
-pub async fn storage_version(file: &Path) -> Result<Option<String>, FileError> {
+pub(crate) async fn storage_version(file: &Path) -> Result<Option<String>, FileError> {
     with_database(file, Access::Read, |bolt| text(&bolt, "meta", "storageVersion")).await
 }
 
@@ -211,7 +214,7 @@ fn text(bolt: &Bolt, bucket: &str, name: &str) -> io::Result<Option<String>> {
 }
 
 /// Turns a database into a snapshot by appending its checksum.
-pub async fn seal(file: &Path) -> Result<(), FileError> {
+pub(crate) async fn seal(file: &Path) -> Result<(), FileError> {
     with_database(file, Access::Write, |bolt| {
         let mut file = bolt.trimmed()?;
         let mut sum = Context::new(&SHA256);

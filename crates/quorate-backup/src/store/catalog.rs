@@ -6,13 +6,13 @@ use futures::{StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
 use object_store::ObjectStoreExt;
 use percent_encoding::percent_decode_str;
+use quorate_plan::ClusterId;
 
-use super::{DISK, READS, Store, StoreError, path};
+use super::{DISK, MAX_METADATA, READS, Store, StoreError, path};
 use crate::{
     layout::{BackupLocation, Owner, drill_key, header_key, owner_directory},
-    log::Log,
     schedule::is_future,
-    timeline::{Refusal, StoredHeader, StoredTimeline, Timeline, TimelineId},
+    timeline::{Header, Refusal, Timeline, TimelineId},
 };
 
 /// How many directories may lie between the URL of a store and a timeline.
@@ -76,8 +76,45 @@ impl Store {
     /// Returns the directories of a cluster's timelines, as new backups would be written. Whatever writes or deletes goes
     /// by these, and so never meets a copy elsewhere in the store.
     pub(crate) async fn timelines_of(&self, owner: &Owner) -> Result<Vec<(TimelineId, String)>, StoreError> {
-        let directories = self.directories(&owner_directory(self.prefix(), owner)).await?;
-        Ok(with_ids(directories))
+        let mut timelines = Vec::new();
+        for timeline in self.timeline_directories(owner).await? {
+            if self.has_objects(&timeline.1).await? {
+                timelines.push(timeline);
+            }
+        }
+        Ok(timelines)
+    }
+
+    /// Returns whether the store has a timeline of the cluster with this ID.
+    ///
+    /// # Errors
+    /// Returns an error if the store cannot be listed.
+    pub async fn has_cluster(&self, owner: &Owner, cluster_id: ClusterId) -> Result<bool, StoreError> {
+        Ok(self
+            .timelines_of(owner)
+            .await?
+            .iter()
+            .any(|(id, _)| id.cluster_id == cluster_id))
+    }
+
+    /// Like [`Self::timelines_of`], with the directories that have no file in them.
+    pub(crate) async fn timeline_directories(
+        &self,
+        owner: &Owner,
+    ) -> Result<Vec<(TimelineId, String)>, StoreError> {
+        Ok(with_ids(self.directories(&owner_directory(self.prefix(), owner)).await?))
+    }
+
+    /// An object store has no empty directories.
+    async fn has_objects(&self, directory: &str) -> Result<bool, StoreError> {
+        if self.base != DISK || self.size(&header_key(directory)).await?.is_some() {
+            return Ok(true);
+        }
+        let mut objects = self.inner.list(Some(&path(directory)));
+        Ok(self
+            .with_deadline(super::LISTING, directory, objects.try_next())
+            .await?
+            .is_some())
     }
 
     /// Returns the directories of the timelines that these backups are in.
@@ -124,20 +161,17 @@ impl Store {
         &self,
         (id, directory): (TimelineId, String),
         usable: usize,
-    ) -> Result<StoredTimeline, StoreError> {
+    ) -> Result<Timeline, StoreError> {
         let header = self.header(&directory).await?;
-        let timeline = Timeline { id, directory, header: None, backups: Vec::new(), log: Log::default() };
-        let mut timeline = StoredTimeline { loaded: Timestamp::now(), ..timeline.into() };
+        let mut timeline = Timeline { loaded: Timestamp::now(), ..Timeline::new(id, directory, header) };
         if usable > 0 {
             self.load_backups(&mut timeline, usable).await?;
         }
 
         // Each manifest has a copy of the header.
-        let header =
-            header.or_else(|| timeline.details.values().find_map(|details| details.facts.timeline.clone()));
-        if let Some(StoredHeader { header, declaration }) = header {
-            timeline.header = Some(header);
-            timeline.declaration = declaration;
+        if timeline.header.is_none() {
+            timeline.header = timeline.backups.iter().rev().find_map(|backup| backup.header.clone());
+            timeline.declaration = timeline.header.as_ref().and_then(|header| header.declaration.clone());
         }
         if self.size(&drill_key(&timeline.directory)).await?.is_some() {
             timeline.set_aside();
@@ -148,17 +182,14 @@ impl Store {
     }
 
     /// Loads a timeline's header, its newest usable backup, and the change log from there.
-    pub(crate) async fn timeline_end(
-        &self,
-        directory: (TimelineId, String),
-    ) -> Result<StoredTimeline, StoreError> {
+    pub(crate) async fn timeline_end(&self, directory: (TimelineId, String)) -> Result<Timeline, StoreError> {
         let mut timeline = self.timeline(directory, 1).await?;
         let base = timeline.base_point(None);
         self.load_log(&mut timeline, base, None).await?;
         Ok(timeline)
     }
 
-    async fn load_backups(&self, timeline: &mut StoredTimeline, usable: usize) -> Result<(), StoreError> {
+    async fn load_backups(&self, timeline: &mut Timeline, usable: usize) -> Result<(), StoreError> {
         let children = self.directories(&timeline.directory).await?;
         let mut locations: Vec<_> =
             children.iter().filter_map(|child| BackupLocation::of_dir(child)).collect();
@@ -174,7 +205,7 @@ impl Store {
         while remaining > 0
             && let Some((backup, location)) = backups.try_next().await?
         {
-            let Some((backup, details)) = backup else {
+            let Some(backup) = backup else {
                 timeline.unfinished.push(location);
                 continue;
             };
@@ -183,7 +214,6 @@ impl Store {
             if backup.usable().is_some() && !is_future(location.time, timeline.loaded) {
                 remaining -= 1;
             }
-            timeline.details.insert(location.time, details);
             timeline.backups.push(backup);
         }
 
@@ -191,19 +221,15 @@ impl Store {
     }
 
     /// Reads `timeline.json`. A damaged or archived header counts as missing, so its timeline supersedes no other.
-    async fn header(&self, directory: &str) -> Result<Option<StoredHeader>, StoreError> {
-        match self.read(&header_key(directory)).await {
-            Err(error) if error.is_archived() => Ok(None),
+    async fn header(&self, directory: &str) -> Result<Option<Header>, StoreError> {
+        match self.read(&header_key(directory), MAX_METADATA).await {
+            Err(error) if error.is_unusable_object() => Ok(None),
             read => Ok(read?.and_then(|bytes| serde_json::from_slice(&bytes).ok())),
         }
     }
 
     /// Writes the header of a new timeline, unless a concurrent backup has done so.
-    pub(crate) async fn begin_timeline(
-        &self,
-        directory: &str,
-        header: &StoredHeader,
-    ) -> Result<(), StoreError> {
+    pub(crate) async fn begin_timeline(&self, directory: &str, header: &Header) -> Result<(), StoreError> {
         if self.header(directory).await?.is_some() {
             return Ok(());
         }

@@ -8,7 +8,7 @@ use super::{DISK, LISTING, Store, StoreError, path};
 use crate::{
     layout::{DAMAGED, RecoveryTarget},
     log::{Mark, SegmentName, chain},
-    timeline::{Point, StoredTimeline},
+    timeline::{Point, Timeline},
 };
 
 /// How many objects [`Store::sample_log`] reads between two backups. They fit into one page of a listing.
@@ -20,7 +20,7 @@ impl Store {
     /// Adds to a timeline the part of its change log from `after` to the revision `until`, or to the end.
     pub(crate) async fn load_log(
         &self,
-        timeline: &mut StoredTimeline,
+        timeline: &mut Timeline,
         after: Option<Point>,
         until: Option<i64>,
     ) -> Result<(), StoreError> {
@@ -66,7 +66,7 @@ impl Store {
     ///
     /// The log after the newest backup is complete. Before that, the end of a long stretch between two backups is
     /// skipped and stands as one segment. A gap that the recorder has left still shows, because it ends at a backup.
-    pub(crate) async fn sample_log(&self, timeline: &mut StoredTimeline) -> Result<(), StoreError> {
+    pub(crate) async fn sample_log(&self, timeline: &mut Timeline) -> Result<(), StoreError> {
         if !self.is_ordered() {
             return self.load_log(timeline, None, None).await;
         }
@@ -159,7 +159,7 @@ impl Store {
 }
 
 /// Adds an object of a change log to its timeline. Returns the first and the last revision if it is a segment.
-fn add(timeline: &mut StoredTimeline, object: &ObjectMeta) -> Option<(i64, i64)> {
+fn add(timeline: &mut Timeline, object: &ObjectMeta) -> Option<(i64, i64)> {
     let key: &str = object.location.as_ref();
     timeline.damaged.extend(key.strip_suffix(DAMAGED).map(str::to_owned));
     timeline.log.marks.extend(Mark::of(key));
@@ -177,7 +177,7 @@ fn add(timeline: &mut StoredTimeline, object: &ObjectMeta) -> Option<(i64, i64)>
 }
 
 /// Returns whether the change log names a revision that it does not connect to the newest backup.
-fn has_hole(timeline: &StoredTimeline) -> bool {
+fn has_hole(timeline: &Timeline) -> bool {
     let Some((base, end)) = timeline.base_point(None).zip(timeline.log.last_revision()) else {
         return false;
     };

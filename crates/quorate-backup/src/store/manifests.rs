@@ -3,13 +3,13 @@
 use futures::StreamExt;
 use serde::{Deserialize, Serialize};
 
-use super::{READS, Store, StoreError};
+use super::{MAX_METADATA, READS, Store, StoreError};
 use crate::{
     encoding::worker::sha256,
     layout::{BackupLocation, FORMAT, HashKv, Manifest},
     log::Digests,
     protection::ClusterCredentials,
-    timeline::{Backup, BackupDetails, BackupFacts},
+    timeline::{Backup, Header},
 };
 
 /// The contents of `manifest.json` and of `verdict.json`.
@@ -18,11 +18,15 @@ use crate::{
 struct Stored {
     #[serde(flatten)]
     manifest: Manifest,
-    #[serde(flatten)]
-    facts: BackupFacts,
+    /// A copy of `timeline.json`, which is written once, and so is the first object that a lifecycle rule archives.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    timeline: Option<Header>,
     /// The revisions and digests of [`Backup::recent`]. The digests are masked if the backup is encrypted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     recent: Vec<(i64, u32)>,
+    /// Whether the mask includes [`Protection::key`](crate::Protection::key).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    keyed: bool,
     /// The transformations of the snapshot, in the order in which they were applied.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     encoding: Vec<String>,
@@ -68,12 +72,15 @@ impl Store {
         let secrets = match secrets_sha256 {
             Some(expected) => {
                 let key = location.secrets();
-                let bytes = self.read(&key).await?.ok_or_else(|| self.damaged(&key, "it is missing"))?;
+                let bytes = self
+                    .read(&key, MAX_METADATA)
+                    .await?
+                    .ok_or_else(|| self.damaged(&key, "it is missing"))?;
                 if sha256(&bytes) != expected {
                     return Err(self.damaged(&key, "its SHA-256 does not match the manifest"));
                 }
 
-                let json = self.decode(&location.folder, bytes).await?;
+                let json = self.decode(&location.folder, bytes, MAX_METADATA).await?;
                 // The parser's message is omitted, because it may quote a private key.
                 serde_json::from_slice(&json).map_err(|_| self.damaged(&key, "it is not valid JSON"))?
             }
@@ -123,7 +130,7 @@ impl Store {
         &self,
         location: &BackupLocation,
         mut manifest: Manifest,
-        facts: BackupFacts,
+        timeline: Option<Header>,
         mut recent: Digests,
         plain_size: u64,
     ) -> Result<Manifest, StoreError> {
@@ -143,13 +150,14 @@ impl Store {
 
             secrets_sha256 = Some(sha256(&bytes));
             self.put(&key, bytes).await?;
-            recent = protection.mask(&manifest.sha256, recent);
+            recent = protection.mask(&manifest.sha256, true, recent);
         }
 
         let recent = recent.into_iter().collect();
         let encoding = protection.encoding.names();
         let plain_size = (!encoding.is_empty()).then_some(plain_size);
-        let stored = Stored { manifest, facts, recent, encoding, plain_size, secrets_sha256 };
+        let keyed = secrets_sha256.is_some() && protection.key.is_some();
+        let stored = Stored { manifest, timeline, recent, keyed, encoding, plain_size, secrets_sha256 };
 
         self.put_json(&location.manifest(), &stored).await?;
         Ok(stored.manifest)
@@ -163,26 +171,17 @@ impl Store {
     }
 
     /// Reads a backup's manifest and checks the size of its snapshot. Returns `None` for an unfinished upload.
-    pub(super) async fn backup(
-        &self,
-        location: BackupLocation,
-    ) -> Result<Option<(Backup, BackupDetails)>, StoreError> {
+    pub(super) async fn backup(&self, location: BackupLocation) -> Result<Option<Backup>, StoreError> {
         let stored = match self.stored(&location).await {
             Ok(None) => return Ok(None),
             Ok(Some(stored)) => stored,
             Err(error) if error.is_unusable_object() => {
-                let backup = Backup {
-                    place: location,
-                    manifest: Err(error.to_string()),
-                    recent: Digests::new(),
-                    encoding: Vec::new(),
-                };
-                let details = BackupDetails { archived: error.is_archived(), ..BackupDetails::default() };
-                return Ok(Some((backup, details)));
+                let unreadable = Backup::new(location, Err(error.to_string()));
+                return Ok(Some(Backup { archived: error.is_archived(), ..unreadable }));
             }
             Err(error) => return Err(error),
         };
-        let Stored { manifest, facts, recent, encoding, plain_size, secrets_sha256 } = stored;
+        let Stored { manifest, timeline, recent, keyed, encoding, plain_size, secrets_sha256 } = stored;
 
         let key = location.encoded_snapshot(&encoding);
         let mut damage = match self.size(&key).await? {
@@ -197,7 +196,7 @@ impl Store {
 
         let mut recent = Digests::from_iter(recent);
         if secrets_sha256.is_some() {
-            recent = self.protection.mask(&manifest.sha256, recent);
+            recent = self.protection.mask(&manifest.sha256, keyed, recent);
             if self.size(&location.secrets()).await?.is_none() {
                 damage.get_or_insert_with(|| format!("{} is missing", self.url_for(&location.secrets())));
             }
@@ -208,17 +207,20 @@ impl Store {
             return Ok(None);
         }
 
-        let details = BackupDetails {
-            facts,
-            revision: Some(manifest.revision),
-            plain_size: plain_size.unwrap_or(manifest.size),
-            ..BackupDetails::default()
-        };
-        let manifest = match damage {
-            Some(damage) if !manifest.bad => Err(damage),
-            _ => Ok(manifest),
-        };
-        Ok(Some((Backup { place: location, manifest, recent, encoding }, details)))
+        // A failed verification is the more useful message.
+        if manifest.bad {
+            damage = None;
+        }
+
+        let plain_size = plain_size.unwrap_or(manifest.size);
+        Ok(Some(Backup {
+            damage,
+            header: timeline,
+            recent,
+            encoding,
+            plain_size,
+            ..Backup::new(location, Ok(manifest))
+        }))
     }
 
     /// Returns whether a backup is known to be gone.
@@ -244,7 +246,7 @@ impl Store {
     }
 
     async fn parse(&self, key: &str) -> Result<Option<Stored>, StoreError> {
-        let Some(bytes) = self.read(key).await? else {
+        let Some(bytes) = self.read(key, MAX_METADATA).await? else {
             return Ok(None);
         };
 

@@ -1,7 +1,7 @@
 //! The state of stored data that changes after it was written: holds, known damage, the choice of a timeline, and the
 //! storage tier.
 
-use std::{collections::BTreeMap, ops::RangeBounds};
+use std::ops::RangeBounds;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use object_store::ObjectStoreExt;
@@ -9,7 +9,7 @@ use object_store::ObjectStoreExt;
 use super::{DISK, READS, Store, StoreError, path};
 use crate::{
     layout::{BackupLocation, DAMAGED, drill_key},
-    timeline::{Backup, BackupDetails, Hold, StoredTimeline},
+    timeline::{Backup, Hold, Timeline},
 };
 
 impl Store {
@@ -40,7 +40,11 @@ impl Store {
     ///
     /// # Errors
     /// Returns an error if the store cannot be changed.
-    pub async fn record_audit(&self, location: &BackupLocation, failed: bool) -> Result<(), StoreError> {
+    pub(crate) async fn record_audit(
+        &self,
+        location: &BackupLocation,
+        failed: bool,
+    ) -> Result<(), StoreError> {
         self.set_marker(location.failed_audit(), failed).await
     }
 
@@ -67,43 +71,34 @@ impl Store {
         }
     }
 
-    /// Adds the markers and the storage tier to the details of the backups at these positions of a timeline.
+    /// Adds the markers and the storage tier to the backups at these positions of a timeline.
     pub(crate) async fn inspect(
         &self,
-        stored: &mut StoredTimeline,
+        timeline: &mut Timeline,
         positions: impl RangeBounds<usize>,
     ) -> Result<(), StoreError> {
-        let StoredTimeline { timeline, details, damaged, .. } = stored;
-        let mut details: BTreeMap<_, _> = details.iter_mut().collect();
-
-        let backups = timeline
+        let inspections: Vec<_> = timeline
             .backups
             .iter_mut()
             .enumerate()
-            .filter(|(index, _)| positions.contains(index));
-        let inspections = Vec::from_iter(backups.filter_map(|(_, backup)| {
-            let details = details.remove(&backup.place.time)?;
-            Some(self.inspect_backup(backup, details))
-        }));
+            .filter(|(index, _)| positions.contains(index))
+            .map(|(_, backup)| self.inspect_backup(backup))
+            .collect();
 
         let damaged_keys: Vec<_> = stream::iter(inspections).buffered(READS).try_collect().await?;
-        damaged.extend(damaged_keys.into_iter().flatten());
+        timeline.damaged.extend(damaged_keys.into_iter().flatten());
         Ok(())
     }
 
     /// Returns the key of the snapshot if damage was found in it.
-    async fn inspect_backup(
-        &self,
-        backup: &mut Backup,
-        details: &mut BackupDetails,
-    ) -> Result<Option<String>, StoreError> {
-        details.failed_audit = self.size(&backup.place.failed_audit()).await?.is_some();
+    async fn inspect_backup(&self, backup: &mut Backup) -> Result<Option<String>, StoreError> {
+        backup.failed_audit = self.size(&backup.place.failed_audit()).await?.is_some();
         let snapshot = backup.place.snapshot();
-        let is_damaged = details.failed_audit && self.size(&format!("{snapshot}{DAMAGED}")).await?.is_some();
+        let is_damaged = backup.failed_audit && self.size(&format!("{snapshot}{DAMAGED}")).await?.is_some();
         let damaged = is_damaged.then_some(snapshot);
 
-        details.hold = match self.read(&backup.place.hold()).await {
-            Err(error) if error.is_archived() => Some(Hold::default()),
+        backup.hold = match self.read(&backup.place.hold(), super::MAX_METADATA).await {
+            Err(error) if error.is_unusable_object() => Some(Hold::default()),
             read => read?.map(|bytes| serde_json::from_slice(&bytes).unwrap_or_default()),
         };
 
@@ -116,8 +111,8 @@ impl Store {
         match self.optional(&key, self.inner.get_range(&path(&key), 0..1)).await {
             Ok(_) => {}
             Err(error) if error.is_archived() => {
-                backup.manifest = Err(error.to_string());
-                details.archived = true;
+                backup.damage = Some(error.to_string());
+                backup.archived = true;
             }
             Err(error) => return Err(error),
         }

@@ -1,9 +1,9 @@
 //! The backup store: an object store or a local directory, identified by a URL.
 
 mod catalog;
-mod compat;
 mod directory;
 mod log;
+mod loose;
 mod manifests;
 mod markers;
 mod mounts;
@@ -13,26 +13,32 @@ mod segments;
 mod snapshots;
 mod trial;
 
-use std::{collections::BTreeSet, path::Path as File, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, io, path::Path as File, sync::Arc, time::Duration};
 
 use futures::{StreamExt, TryStreamExt, future::ready};
 use object_store::{ObjectStore, ObjectStoreExt, path::Path};
+use quorate_plan::{Sides, backups::IncludedCas};
 use quorate_util::files::FileError;
 use serde::Serialize;
 
-pub use self::{directory::directory_id, open::environment, segments::load_end, trial::try_access};
+pub use self::{directory::directory_id, open::environment};
 use super::{
-    cloud::{is_archived, is_full, reason},
+    cloud::{Bucket, Connector, is_archived, is_full, reason},
     encoding::{AGE, DecodeError, ZSTD, decode, worker},
     keys::Identities,
     layout::BackupLocation,
-    protection::Protection,
+    protection::{ClusterCredentials, Protection},
 };
 
 /// The maximum number of concurrent manifest reads.
 const READS: usize = 16;
 /// The deadline of a single request, including its retries.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(600);
+/// The most bytes of a manifest, a header or a backup's secrets that are read into memory. A larger one is damaged.
+const MAX_METADATA: u64 = 4 << 20;
+/// The same for a segment, which exceeds a few megabytes only if a single revision does.
+const MAX_SEGMENT: u64 = 1 << 30;
+
 /// The `base` of a store that is a local directory.
 const DISK: &str = "/";
 /// What a [`StoreError::Failed`] was doing if the private key is missing or wrong.
@@ -124,12 +130,14 @@ impl StoreError {
 #[derive(Debug, Clone)]
 pub struct Store {
     inner: Arc<dyn ObjectStore>,
+    /// The same client, unless the store is a directory.
+    bucket: Option<Arc<dyn Bucket>>,
+    pub(crate) connector: Connector,
     prefix: Path,
     /// The scheme and bucket, or `/` for a directory. Prepending it to a key gives the key's URL or path.
     base: String,
     protection: Arc<Protection>,
     identities: Identities,
-    released: compat::StoreOptions,
 }
 
 impl Store {
@@ -150,6 +158,11 @@ impl Store {
         let mut protection = Protection::clone(&self.protection);
         let identities = protection.encoding.add_temporary_key();
         self.clone().protected(protection).with_identities(identities)
+    }
+
+    /// Returns the CAs that new backups include, if they include credentials.
+    pub(crate) fn included_cas(&self) -> Option<Sides<IncludedCas>> {
+        self.protection.credentials.as_ref().map(ClusterCredentials::included_cas)
     }
 
     /// Returns the key prefix of new backups.
@@ -180,11 +193,19 @@ impl Store {
         self.base == DISK && matches!(File::new(&self.url_for(self.prefix())).try_exists(), Ok(false))
     }
 
-    /// Reads a small object, or returns `None` if it does not exist.
-    async fn read(&self, key: &str) -> Result<Option<Vec<u8>>, StoreError> {
+    /// Reads an object of up to `limit` bytes, or returns `None` if it does not exist.
+    async fn read(&self, key: &str, limit: u64) -> Result<Option<Vec<u8>>, StoreError> {
         let path = path(key);
-        self.optional(key, async { Ok(self.inner.get(&path).await?.bytes().await?.into()) })
-            .await
+        let read = self.optional(key, async {
+            let object = self.inner.get(&path).await?;
+            if object.meta.size > limit {
+                return Ok(None);
+            }
+            Ok(Some(object.bytes().await?.into()))
+        });
+        read.await?
+            .map(|bytes| bytes.ok_or_else(|| self.damaged(key, too_large(limit))))
+            .transpose()
     }
 
     async fn optional<T>(
@@ -201,13 +222,16 @@ impl Store {
         self.with_deadline("reading", key, found).await
     }
 
-    /// Decodes a small object. Its checksum must have been checked, because damage can look like a wrong key.
-    async fn decode(&self, key: &str, bytes: Vec<u8>) -> Result<Vec<u8>, StoreError> {
+    /// Decodes an object into up to `limit` bytes. Its checksum must have been checked, because damage can look like a wrong key.
+    async fn decode(&self, key: &str, bytes: Vec<u8>, limit: u64) -> Result<Vec<u8>, StoreError> {
         let identities = self.identities.clone();
         let decoded = worker::run(move || {
-            let mut plain = Vec::new();
-            decode(&identities, bytes.as_slice(), &mut plain)?;
-            Ok(plain)
+            let mut plain = Limited { bytes: Vec::new(), limit };
+            match decode(&identities, bytes.as_slice(), &mut plain) {
+                Ok(()) => Ok(plain.bytes),
+                Err(DecodeError::Output(_)) => Err(DecodeError::Damaged(too_large(limit))),
+                Err(error) => Err(error),
+            }
         });
         decoded.await.map_err(|error| self.undecodable(key, error))
     }
@@ -259,15 +283,6 @@ impl Store {
         let existing = self.keys(&location.folder).await?;
         let keys: Vec<_> = location.contents().filter(|key| existing.contains(key)).collect();
         self.delete(&location.folder, &keys).await
-    }
-
-    /// Returns the size of the object that the store's URL itself names, if there is such an object.
-    pub(super) async fn object_size(&self) -> Option<u64> {
-        let object = self
-            .with_deadline("reading", self.prefix(), self.inner.head(&self.prefix))
-            .await
-            .ok()?;
-        (object.size > 0).then_some(object.size)
     }
 
     async fn with_deadline<T>(
@@ -326,6 +341,29 @@ impl Store {
     /// Returns the URL or path of a key.
     pub(super) fn url_for(&self, key: &str) -> String {
         format!("{}{key}", self.base)
+    }
+}
+
+fn too_large(limit: u64) -> String {
+    format!("it is larger than the limit of {} MiB", limit >> 20)
+}
+
+/// A buffer that refuses to grow beyond a limit.
+struct Limited {
+    bytes: Vec<u8>,
+    limit: u64,
+}
+
+impl io::Write for Limited {
+    fn write(&mut self, part: &[u8]) -> io::Result<usize> {
+        if (self.bytes.len() + part.len()) as u64 > self.limit {
+            return Err(io::ErrorKind::FileTooLarge.into());
+        }
+        self.bytes.write(part)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 

@@ -9,7 +9,10 @@ use tokio::{
 };
 
 use super::{DISK, Store, StoreError};
-use crate::{cloud::Cloud, keys::Identities};
+use crate::{
+    cloud::{Cloud, Connector},
+    keys::Identities,
+};
 
 /// How long [`Store::open_async`] waits for a file system.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -59,9 +62,16 @@ impl Store {
         }
 
         let cloud = Cloud::from_scheme(&scheme).ok_or_else(|| StoreError::Unknown(url.to_owned()))?;
-        let inner = cloud.open(url, bucket, settings).map_err(|error| unusable(error.to_string()))?;
+        let connector = Connector::default();
+        let inner = cloud
+            .open(url, bucket, settings, &connector)
+            .map_err(|error| unusable(error.to_string()))?;
         let prefix = Path::parse(prefix).map_err(|error| unusable(error.to_string()))?;
-        Ok(Self::new(inner, prefix, format!("{scheme}://{bucket}/")))
+        Ok(Self {
+            bucket: Some(Arc::clone(&inner)),
+            connector,
+            ..Self::new(inner, prefix, format!("{scheme}://{bucket}/"))
+        })
     }
 
     /// Like [`Self::open`], for a process that also manages members. Opening a directory on a hung network share
@@ -76,11 +86,12 @@ impl Store {
     fn new(inner: Arc<dyn ObjectStore>, prefix: Path, base: String) -> Self {
         Self {
             inner,
+            bucket: None,
+            connector: Connector::default(),
             prefix,
             base,
             protection: Arc::default(),
             identities: Identities::default(),
-            released: Default::default(),
         }
     }
 

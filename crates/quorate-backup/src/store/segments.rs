@@ -2,39 +2,12 @@
 
 use std::{io, sync::Arc};
 
-use super::{Store, StoreError};
+use super::{MAX_SEGMENT, Store, StoreError};
 use crate::{
     encoding::worker,
     log::{Digests, Mark, Payload, Segment, SegmentName, Stored, digests::first_difference},
-    timeline::{Range, StoredTimeline},
+    timeline::{Range, Timeline},
 };
-
-/// Reads what [`StoredTimeline::complete_ranges`] needs to know of the end of a range. If the cluster was idle by then, that
-/// is nothing. A segment that turns out to be damaged is noted in `timeline`.
-///
-/// # Errors
-/// Returns an error if the store cannot be read.
-pub async fn load_end(store: &Store, timeline: &mut StoredTimeline, range: Range) -> Result<(), StoreError> {
-    for name in timeline.segments_to_date(range) {
-        let revisions = match store.segment_outline(&name).await {
-            Ok(stored) => stored.outline().segment.revisions,
-            Err(StoreError::Damaged { .. }) => {
-                timeline.damaged.insert(name.key());
-                continue;
-            }
-            // The segments before it are older still.
-            Err(error) if error.is_archived() => break,
-            Err(error) => return Err(error),
-        };
-
-        if let Some(prompt) = revisions.into_iter().rfind(|revision| !revision.late) {
-            timeline.outline.push(prompt);
-            break;
-        }
-    }
-
-    Ok(())
-}
 
 impl Store {
     pub(crate) async fn put_segment(&self, name: &SegmentName, segment: &Stored) -> Result<(), StoreError> {
@@ -46,10 +19,11 @@ impl Store {
             let protection = Arc::clone(&self.protection);
             let mut outline = segment.outline();
             let wrapped = worker::run(move || {
-                let mut payload = Payload { encoding, bytes: Vec::new() };
+                let mut payload = Payload { encoding, ..Payload::default() };
                 protection.encoding.encode(bytes.as_slice(), &mut payload.bytes)?;
                 if protection.encoding.encrypts() {
-                    outline.digests = protection.mask(&worker::sha256(&payload.bytes), outline.digests);
+                    payload.is_keyed = protection.key.is_some();
+                    outline.digests = protection.mask(&worker::sha256(&payload.bytes), true, outline.digests);
                 }
                 Ok(outline.write_with(payload))
             });
@@ -71,7 +45,9 @@ impl Store {
     pub(crate) async fn segment_outline(&self, name: &SegmentName) -> Result<Stored, StoreError> {
         let (mut stored, payload, encrypted) = self.read_segment(&name.key()).await?;
         if encrypted {
-            stored.digests = self.protection.mask(&worker::sha256(&payload.bytes), stored.digests);
+            stored.digests =
+                self.protection
+                    .mask(&worker::sha256(&payload.bytes), payload.is_keyed, stored.digests);
         }
         Ok(stored)
     }
@@ -93,7 +69,7 @@ impl Store {
             return Ok(stored);
         }
 
-        let bytes = self.decode(&key, payload.bytes).await?;
+        let bytes = self.decode(&key, payload.bytes, MAX_SEGMENT).await?;
         Stored::read(&bytes).map_err(|error| self.damaged(&key, error))
     }
 
@@ -135,12 +111,39 @@ impl Store {
     /// Reads a segment without decoding it. Also returns whether it is encrypted.
     async fn read_segment(&self, key: &str) -> Result<(Stored, Payload, bool), StoreError> {
         let bytes = self
-            .read(key)
+            .read(key, MAX_SEGMENT)
             .await?
             .ok_or_else(|| self.damaged(key, "it does not exist any more"))?;
         let (stored, payload) =
             Stored::read_with_payload(&bytes).map_err(|error| self.damaged(key, error))?;
         let encrypted = self.is_encrypted(key, &payload.encoding)?;
         Ok((stored, payload, encrypted))
+    }
+
+    /// Reads what [`Timeline::complete_ranges`] needs to know of the end of a range. If the cluster was idle by then, that
+    /// is nothing. A segment that turns out to be damaged is noted in `timeline`.
+    ///
+    /// # Errors
+    /// Returns an error if the store cannot be read.
+    pub async fn load_end(&self, timeline: &mut Timeline, range: Range) -> Result<(), StoreError> {
+        for name in timeline.segments_to_date(range) {
+            let revisions = match self.segment_outline(&name).await {
+                Ok(stored) => stored.outline().segment.revisions,
+                Err(StoreError::Damaged { .. }) => {
+                    timeline.damaged.insert(name.key());
+                    continue;
+                }
+                // The segments before it are older still.
+                Err(error) if error.is_archived() => break,
+                Err(error) => return Err(error),
+            };
+
+            if let Some(prompt) = revisions.into_iter().rfind(|revision| !revision.late) {
+                timeline.outline.push(prompt);
+                break;
+            }
+        }
+
+        Ok(())
     }
 }

@@ -81,22 +81,11 @@ impl Store {
     }
 
     /// Downloads a backup's snapshot into a file that only its owner can read, decodes it, and checks it against the
-    /// manifest.
+    /// manifest. Without a file, the snapshot is only checked.
     ///
     /// # Errors
     /// Returns an error if the snapshot cannot be downloaded, decrypted or written, or is damaged.
     pub async fn fetch(
-        &self,
-        location: &BackupLocation,
-        manifest: &Manifest,
-        file: &File,
-        on_progress: OnProgress<'_>,
-    ) -> Result<(), StoreError> {
-        self.read_snapshot(location, manifest, Some(file), on_progress).await
-    }
-
-    /// Like [`Self::fetch`]. Without a file, the snapshot is only checked.
-    pub(crate) async fn read_snapshot(
         &self,
         location: &BackupLocation,
         manifest: &Manifest,

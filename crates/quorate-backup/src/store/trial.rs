@@ -12,33 +12,35 @@ use crate::layout::{Owner, owner_directory};
 /// Ends the retries of a request, which would take minutes.
 const TRIAL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Checks that this process can list and write the backups of a cluster.
-///
-/// # Errors
-/// Returns why a backup would fail.
-pub async fn try_access(store: &Store, owner: &Owner) -> Result<(), StoreError> {
-    let dir = owner_directory(store.prefix(), owner);
-    let name = format!(".quorate-trial-{}", Timestamp::now().as_nanosecond());
+impl Store {
+    /// Checks that this process can list and write the backups of a cluster.
+    ///
+    /// # Errors
+    /// Returns why a backup would fail.
+    pub async fn try_access(&self, owner: &Owner) -> Result<(), StoreError> {
+        let dir = owner_directory(self.prefix(), owner);
+        let name = format!(".quorate-trial-{}", Timestamp::now().as_nanosecond());
 
-    if store.base == DISK {
-        return detached(&store.url_for(&dir), move |dir| try_directory(dir, &name)).await;
+        if self.base == DISK {
+            return detached(&self.url_for(&dir), move |dir| try_directory(dir, &name)).await;
+        }
+
+        let key = format!("{dir}/{name}");
+        let trial = async {
+            self.timelines_of(owner).await?;
+            self.put(&key, Vec::new()).await?;
+            // A bucket that forbids deletions still takes backups.
+            let _ = self.delete(&dir, std::slice::from_ref(&key)).await;
+            Ok(())
+        };
+        timeout(TRIAL_TIMEOUT, trial).await.unwrap_or_else(|_| {
+            let why = format!(
+                "it did not respond within {} s; check its endpoint and the network",
+                TRIAL_TIMEOUT.as_secs()
+            );
+            Err(StoreError::Settings { url: self.url_for(self.prefix()), why })
+        })
     }
-
-    let key = format!("{dir}/{name}");
-    let trial = async {
-        store.timelines_of(owner).await?;
-        store.put(&key, Vec::new()).await?;
-        // A bucket that forbids deletions still takes backups.
-        let _ = store.delete(&dir, std::slice::from_ref(&key)).await;
-        Ok(())
-    };
-    timeout(TRIAL_TIMEOUT, trial).await.unwrap_or_else(|_| {
-        let why = format!(
-            "it did not respond within {} s; check its endpoint and the network",
-            TRIAL_TIMEOUT.as_secs()
-        );
-        Err(StoreError::Settings { url: store.url_for(store.prefix()), why })
-    })
 }
 
 /// Writes to the closest ancestor that exists, so that no directory is left behind.

@@ -36,12 +36,12 @@ struct Facts {
 }
 
 impl<'h> Health<'h> {
-    pub fn new(state: &'h Mutex<Option<Recording>>) -> Self {
+    pub(crate) fn new(state: &'h Mutex<Option<Recording>>) -> Self {
         Self { state, facts: Mutex::default() }
     }
 
     /// Returns the last error if the attempts to record have kept failing for longer than `duration`.
-    pub fn failure_for(&self, duration: Duration) -> Option<String> {
+    pub(crate) fn failure_for(&self, duration: Duration) -> Option<String> {
         let facts = self.facts.lock();
         if facts.failing_since?.elapsed() <= duration {
             return None;
@@ -82,10 +82,10 @@ impl<'h> Health<'h> {
 
     /// Runs beside an attempt to record, and reports when the change log is behind. The attempt is not canceled, because a
     /// slow store may still succeed.
-    pub(super) async fn watch_lag(&self) -> Infallible {
+    pub(super) async fn watch_lag(&self, retried_failure: impl Fn() -> Option<String>) -> Infallible {
         let started = Instant::now();
         loop {
-            if let Some(reason) = self.describe_lag(started) {
+            if let Some(reason) = self.describe_lag(started, retried_failure()) {
                 self.facts.lock().failing_since = None;
                 self.report_failure(reason);
             }
@@ -93,7 +93,7 @@ impl<'h> Health<'h> {
         }
     }
 
-    fn describe_lag(&self, attempt_started: Instant) -> Option<String> {
+    fn describe_lag(&self, attempt_started: Instant, retried_failure: Option<String>) -> Option<String> {
         let was_current = *self.state.lock() == Some(Recording::Works);
         let facts = self.facts.lock();
         let behind_since = match facts.complete_at {
@@ -104,7 +104,7 @@ impl<'h> Health<'h> {
             return None;
         }
 
-        Some(match &facts.error {
+        Some(match retried_failure.as_ref().or(facts.error.as_ref()) {
             Some(error) => format!("{BEHIND}; last error: {error}"),
             None => BEHIND.to_owned(),
         })
@@ -162,7 +162,7 @@ mod tests {
             };
             tokio::select! {
                 () = attempt => {}
-                never = health.watch_lag() => match never {},
+                never = health.watch_lag(|| None) => match never {},
             }
         }
 

@@ -5,13 +5,13 @@
 
 use jiff::Timestamp;
 
-use super::{Point, Range, StoredTimeline};
+use super::{Point, Range, Timeline};
 use crate::{
     layout::RecoveryTarget,
     log::{LATE, SegmentName, chain},
 };
 
-impl StoredTimeline {
+impl Timeline {
     /// Returns the restorable ranges, oldest first. Each has every write that was acknowledged before the time of its end.
     /// Without [`load_end`](crate::store::load_end), that time may be much too early.
     pub fn complete_ranges(&self) -> Vec<Range> {
@@ -72,7 +72,7 @@ mod tests {
 
     /// Returns a timeline with a backup of revision 1 at second 0. Each revision up to 10 is a segment, and revision `n` was
     /// recorded at second `100 * n`.
-    fn recorded(marks: &[(i64, i64)]) -> StoredTimeline {
+    fn recorded(marks: &[(i64, i64)]) -> Timeline {
         let mut stored = timeline(&[(1, 0)]);
         for revision in 2..=10 {
             let time = at(100 * revision);

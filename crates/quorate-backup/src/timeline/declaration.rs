@@ -63,7 +63,7 @@ pub struct Provenance {
     /// What the restore did.
     #[serde(flatten)]
     pub lineage: Lineage,
-    /// What the restore meant. Releases up to 08effe3 do not record it.
+    /// What the restore meant. A restore that was stored without an intent declares nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub intent: Option<Intent>,
     /// Whether the user has passed `--supersede`. A restore in place is a successor by default, but only of its own past.

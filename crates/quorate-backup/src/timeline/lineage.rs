@@ -46,7 +46,7 @@ impl Lineage {
         Self { parent: None, replaces: cluster_id.map(TimelineId::from) }.notes()
     }
 
-    /// Describes the lineage in the notes of a restore. Releases up to 08effe3 parse this exact wording.
+    /// Describes the lineage in the notes of a restore. [`Self::from_message`] parses this exact wording.
     pub fn notes(&self) -> Vec<(String, String)> {
         let mut notes = Vec::new();
         if let Some(Branch { timeline, revision }) = self.parent {

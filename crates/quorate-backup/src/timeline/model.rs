@@ -9,12 +9,12 @@ use jiff::Timestamp;
 use quorate_plan::ClusterId;
 
 use super::{
-    Backup, Branch, Intent, Lineage, Provenance, Refusal, Selection, StoredTimeline, Timeline, TimelineId,
-    new_header, rivals, route, select,
+    Backup, Branch, Intent, Lineage, Provenance, Refusal, Selection, Timeline, TimelineId, new_header,
+    rivals, route, select,
 };
 use crate::{
     layout::{BackupLocation, Manifest, Owner, RecoveryTarget},
-    log::{Log, Mark, Revision, SegmentName},
+    log::{Mark, Revision, SegmentName},
 };
 
 const SEEDS: u64 = 400;
@@ -64,7 +64,7 @@ struct Model {
     clusters: Vec<Cluster>,
     /// The production cluster, while it is lost and nobody has decided what replaces it.
     lost: Option<Cluster>,
-    timelines: Vec<StoredTimeline>,
+    timelines: Vec<Timeline>,
     /// Whether a cluster has written to the store without declaring its purpose.
     undeclared: bool,
     snapshots: BTreeMap<String, Data>,
@@ -111,11 +111,8 @@ impl Model {
     /// Writes the header of a timeline, unless it exists.
     fn begin(&mut self, id: TimelineId, provenance: Provenance) -> TimelineId {
         if self.timelines.iter().all(|timeline| timeline.id != id) {
-            let stored = new_header(&self.timelines, id, provenance, time(self.now));
-            let (directory, header) = (format!("_/demo/{id}"), Some(stored.header));
-            let timeline = Timeline { id, directory, header, backups: Vec::new(), log: Log::default() };
-            self.timelines
-                .push(StoredTimeline { declaration: stored.declaration, ..timeline.into() });
+            let header = new_header(&self.timelines, id, provenance, time(self.now));
+            self.timelines.push(Timeline::new(id, format!("_/demo/{id}"), Some(header)));
         }
         id
     }
@@ -158,12 +155,7 @@ impl Model {
         });
         let manifest: Manifest = serde_json::from_value(manifest).unwrap();
         self.snapshots.insert(location.folder.clone(), data);
-        self.timeline(id).backups.push(Backup {
-            place: location,
-            manifest: Ok(manifest),
-            recent: [].into(),
-            encoding: Vec::new(),
-        });
+        self.timeline(id).backups.push(Backup::new(location, Ok(manifest)));
         cluster.timeline = Some(id);
     }
 
@@ -267,7 +259,7 @@ impl Model {
             "beyond the end"
         );
         let timeline = self.timeline(timeline).clone();
-        let intact = timeline.backups.iter().all(|backup| backup.manifest.is_ok());
+        let intact = timeline.backups.iter().all(|backup| backup.checked().is_ok());
         match self.restore(None, &selection) {
             Ok((data, Branch { revision, .. })) => {
                 assert_eq!(data, cluster.revisions[&revision].1);

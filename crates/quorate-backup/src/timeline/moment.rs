@@ -5,7 +5,7 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::{Point, StoredTimeline};
+use super::{Point, Timeline};
 use crate::{
     log::{LATE, SegmentName},
     schedule::is_future,
@@ -95,7 +95,7 @@ fn flag_clock_jumps(mut labels: Vec<Label>, now: Timestamp) -> Vec<Label> {
     labels
 }
 
-impl StoredTimeline {
+impl Timeline {
     /// Returns what a time means, or `None` if no stored state is known to precede it.
     pub(crate) fn moment(&self, time: Timestamp) -> Option<Moment> {
         let log = self.log_labels(time);
@@ -257,7 +257,7 @@ mod tests {
     const DAY: i64 = 86_400;
 
     /// Returns the range of revisions that a time means, given the second at which each revision from 2 was recorded.
-    fn meant(stored: &StoredTimeline, labels: &[i64], second: i64) -> Option<(i64, Option<i64>)> {
+    fn meant(stored: &Timeline, labels: &[i64], second: i64) -> Option<(i64, Option<i64>)> {
         let mut stored = stored.clone();
         let revisions = stored
             .segments_at(at(second))
@@ -271,7 +271,7 @@ mod tests {
     }
 
     /// Revision `n` is written at second `10 * n`. The clock is off by `jump` for the revisions in `wrong`.
-    fn recorded(jump: i64, wrong: std::ops::Range<i64>, random: &mut Rng) -> (StoredTimeline, Vec<i64>) {
+    fn recorded(jump: i64, wrong: std::ops::Range<i64>, random: &mut Rng) -> (Timeline, Vec<i64>) {
         let label = |revision: i64| 10 * revision + if wrong.contains(&revision) { jump } else { 0 };
         let backups = (1..40).filter(|revision| *revision == 1 || random.u8(..8) == 0);
         let mut stored = timeline(&Vec::from_iter(backups.map(|revision| (revision, label(revision)))));

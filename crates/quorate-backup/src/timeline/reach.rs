@@ -4,7 +4,7 @@ use std::fmt;
 
 use jiff::Timestamp;
 
-use super::{Backup, Refusal, StoredTimeline, Timeline, moment::Moment};
+use super::{Backup, Refusal, Timeline, moment::Moment};
 use crate::{
     layout::{ChoiceError, Manifest, RecoveryTarget},
     log::{Chain, Gap, SegmentName, chain},
@@ -36,7 +36,7 @@ pub struct Range {
 
 /// What to restore.
 #[derive(Debug, Clone)]
-pub struct Choice<'t> {
+pub(crate) struct Choice<'t> {
     pub timeline: &'t Timeline,
     pub backup: &'t Backup,
     pub manifest: &'t Manifest,
@@ -89,7 +89,7 @@ impl Timeline {
     /// Returns why the backup that a target may need cannot be used, if there is such a backup.
     pub(super) fn unusable_base(&self, at: RecoveryTarget) -> Option<Refusal> {
         let earlier = self.backups.iter().filter(|backup| !at.is_before(0, backup.place.time));
-        let reason = earlier.rev().find_map(|backup| backup.manifest.as_ref().err())?;
+        let reason = earlier.rev().find_map(|backup| backup.checked().err())?;
         Some(Refusal::NoBase(at, reason.clone()))
     }
 
@@ -132,7 +132,7 @@ impl Timeline {
 
     /// Returns why a timeline without a usable backup cannot be restored.
     pub(super) fn without_backup(&self) -> Refusal {
-        match self.backups.iter().rev().find_map(|backup| backup.manifest.as_ref().err()) {
+        match self.backups.iter().rev().find_map(|backup| backup.checked().err()) {
             Some(damage) => Refusal::Damaged(damage.clone()),
             None if self.backups.is_empty() => Refusal::Damaged("the store has only a change log".to_owned()),
             None => ChoiceError::Bad.into(),
@@ -166,7 +166,7 @@ fn describe_hole(end: Point, next: i64) -> String {
     format!("the change log has a gap between revisions {} and {next}", end.revision)
 }
 
-impl StoredTimeline {
+impl Timeline {
     /// Returns the way to the target, or to the nearest earlier point. Returns `None` if no backup precedes it.
     pub(crate) fn reach(&self, at: Option<RecoveryTarget>) -> Option<Choice<'_>> {
         let mut choice = match at {
@@ -187,7 +187,7 @@ impl StoredTimeline {
                 continue;
             }
 
-            let cause = if other.manifest.is_ok() {
+            let cause = if other.checked().is_ok() {
                 "failed verification"
             } else {
                 "is damaged or archived"
@@ -250,7 +250,9 @@ impl StoredTimeline {
         }
 
         let cause = if jumped {
-            format!("a clock has jumped, and the recorded times around {time} are out of order")
+            format!(
+                "the recorded times around {time} are out of order, as after a paused process or a clock change"
+            )
         } else {
             format!("the recorder was down or delayed at {time}")
         };
@@ -291,8 +293,8 @@ impl StoredTimeline {
     fn describe_lost_end(&self, backup: &Backup, end: Point) -> Option<String> {
         let damage = self
             .after(backup)
-            .filter(|other| other.place.time > end.time || self.revision_of(other) > Some(end.revision))
-            .find_map(|other| other.manifest.as_ref().err());
+            .filter(|other| other.place.time > end.time || other.revision() > Some(end.revision))
+            .find_map(|other| other.checked().err());
         if let Some(damage) = damage {
             return Some(damage.clone());
         }

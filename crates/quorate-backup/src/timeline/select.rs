@@ -4,14 +4,14 @@ use jiff::Timestamp;
 use quorate_plan::{EtcdVersion, version::Minor};
 
 use super::{
-    Choice, Lineage, Point, Selection, StoredTimeline, TimelineId, compat,
+    Choice, Lineage, Point, Selection, Timeline, TimelineId,
     succession::{ancestry, descends_from, get, has_rival, is_current, is_superseded, unrelated},
+    undeclared,
 };
 use crate::layout::{ChoiceError, RecoveryTarget};
 
 /// The reason why nothing is restored. The messages follow the URL of the backup store.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Refusal {
     /// The store has no suitable backup.
     #[error(transparent)]
@@ -39,6 +39,11 @@ pub enum Refusal {
          that timeline"
     )]
     Incomplete(TimelineId),
+    /// An optional restore found no backup, but the snapshot with this URL.
+    #[error(
+        "it has no backup of the cluster, but the snapshot {0}; specify that URL, or another store to start empty"
+    )]
+    Snapshot(String),
     /// Several timelines could be meant. Holds their descriptions.
     #[error(
         "several timelines could be meant; choose one with --timeline or spec.bootstrap.from.timeline: {0}"
@@ -72,8 +77,8 @@ pub enum Refusal {
 ///
 /// # Errors
 /// Returns an error unless exactly one state is meant and the store can reproduce it.
-pub fn select<'t>(
-    timelines: &'t [StoredTimeline],
+pub(crate) fn select<'t>(
+    timelines: &'t [Timeline],
     at: Option<RecoveryTarget>,
     selection: &Selection,
 ) -> Result<Choice<'t>, Refusal> {
@@ -115,7 +120,7 @@ pub fn select<'t>(
     let is_chosen_by_times =
         candidates(timelines, selection).len() > 1 || !descends_from(timelines, head, timeline.id);
     if is_chosen_by_times {
-        choice.notes.push(compat::WARNING.to_owned());
+        choice.notes.push(undeclared::WARNING.to_owned());
     }
 
     if at.is_some()
@@ -132,11 +137,7 @@ pub fn select<'t>(
 }
 
 /// Returns the refusal for a timeline that has no usable backup before the target.
-fn without_base(
-    timelines: &[StoredTimeline],
-    timeline: &StoredTimeline,
-    at: Option<RecoveryTarget>,
-) -> Refusal {
+fn without_base(timelines: &[Timeline], timeline: &Timeline, at: Option<RecoveryTarget>) -> Refusal {
     match at {
         Some(at) => ancestry(timelines, timeline)
             .into_iter()
@@ -153,10 +154,10 @@ fn without_base(
 /// # Errors
 /// Returns an error unless exactly one timeline is meant.
 pub fn route<'t>(
-    timelines: &'t [StoredTimeline],
+    timelines: &'t [Timeline],
     at: Option<RecoveryTarget>,
     selection: &Selection,
-) -> Result<(&'t StoredTimeline, Option<RecoveryTarget>), Refusal> {
+) -> Result<(&'t Timeline, Option<RecoveryTarget>), Refusal> {
     let head = head(timelines, selection)?;
     let location = match at {
         None if head.is_empty() && head.log.marks.is_empty() => branch_point(timelines, head),
@@ -180,18 +181,18 @@ pub fn route<'t>(
 
 /// Returns the last timeline of format 1 that precedes the ancestry of `head` and has a backup for the target.
 fn in_format_1<'t>(
-    timelines: &'t [StoredTimeline],
-    head: &'t StoredTimeline,
+    timelines: &'t [Timeline],
+    head: &'t Timeline,
     target: RecoveryTarget,
-) -> Option<&'t StoredTimeline> {
+) -> Option<&'t Timeline> {
     let oldest = ancestry(timelines, head).pop();
-    std::iter::successors(oldest, |later| compat::predecessor(timelines, later))
+    std::iter::successors(oldest, |later| undeclared::predecessor(timelines, later))
         .skip(1)
         .find(|timeline| timeline.base_point(Some(target)).is_some())
 }
 
 /// Returns the timelines that the request and the declarations leave to choose from.
-fn candidates<'t>(timelines: &'t [StoredTimeline], selection: &Selection) -> Vec<&'t StoredTimeline> {
+fn candidates<'t>(timelines: &'t [Timeline], selection: &Selection) -> Vec<&'t Timeline> {
     if let Some(id) = selection.timeline {
         return get(timelines, id).into_iter().collect();
     }
@@ -217,10 +218,7 @@ fn candidates<'t>(timelines: &'t [StoredTimeline], selection: &Selection) -> Vec
 ///
 /// # Errors
 /// Returns an error unless exactly one history is meant.
-pub fn head<'t>(
-    timelines: &'t [StoredTimeline],
-    selection: &Selection,
-) -> Result<&'t StoredTimeline, Refusal> {
+pub(crate) fn head<'t>(timelines: &'t [Timeline], selection: &Selection) -> Result<&'t Timeline, Refusal> {
     if let Some(id) = selection.timeline {
         return get(timelines, id).ok_or_else(|| Refusal::NoTimeline(id, describe(timelines)));
     }
@@ -238,21 +236,17 @@ pub fn head<'t>(
     Ok(head)
 }
 
-fn supersedes_all(
-    timelines: &[StoredTimeline],
-    head: &StoredTimeline,
-    candidates: &[&StoredTimeline],
-) -> bool {
+fn supersedes_all(timelines: &[Timeline], head: &Timeline, candidates: &[&Timeline]) -> bool {
     candidates
         .iter()
-        .all(|other| other.id == head.id || compat::supersedes(timelines, head, other))
+        .all(|other| other.id == head.id || undeclared::supersedes(timelines, head, other))
 }
 
 /// A timeline, and a target within it.
-type Location<'t> = (&'t StoredTimeline, RecoveryTarget);
+type Location<'t> = (&'t Timeline, RecoveryTarget);
 
 /// Returns the state that a timeline began with, if a restore took it from this store.
-fn branch_point<'t>(timelines: &'t [StoredTimeline], timeline: &StoredTimeline) -> Option<Location<'t>> {
+fn branch_point<'t>(timelines: &'t [Timeline], timeline: &Timeline) -> Option<Location<'t>> {
     let parent = timeline.lineage().parent?;
     let is_rollback = parent.timeline.cluster_id == timeline.id.cluster_id;
     if is_rollback {
@@ -264,8 +258,8 @@ fn branch_point<'t>(timelines: &'t [StoredTimeline], timeline: &StoredTimeline) 
 
 /// Returns the timeline in the ancestry of `head` that the cluster was on at a time.
 fn at_time<'t>(
-    timelines: &'t [StoredTimeline],
-    head: &'t StoredTimeline,
+    timelines: &'t [Timeline],
+    head: &'t Timeline,
     time: Timestamp,
     selection: &Selection,
 ) -> Result<Option<Location<'t>>, Refusal> {
@@ -293,8 +287,8 @@ fn at_time<'t>(
 
 /// Returns the timeline in the ancestry of `head` that a revision belongs to.
 fn at_revision<'t>(
-    timelines: &'t [StoredTimeline],
-    head: &'t StoredTimeline,
+    timelines: &'t [Timeline],
+    head: &'t Timeline,
     mut revision: i64,
 ) -> Result<Option<Location<'t>>, Refusal> {
     let mut timeline = head;
@@ -337,8 +331,8 @@ fn at_revision<'t>(
     Ok(None)
 }
 
-fn describe(timelines: &[StoredTimeline]) -> String {
-    timelines.iter().map(StoredTimeline::summary).collect::<Vec<_>>().join("; ")
+fn describe(timelines: &[Timeline]) -> String {
+    timelines.iter().map(Timeline::summary).collect::<Vec<_>>().join("; ")
 }
 
 /// etcd 3.5 opens the data of a later version without an error, and fails only at the next upgrade.

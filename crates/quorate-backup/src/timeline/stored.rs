@@ -1,86 +1,31 @@
-//! A timeline with the facts that the store has recorded since 08effe3.
+//! What the store has of one timeline.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::{Deref, DerefMut},
-};
+use std::collections::BTreeSet;
 
 use jiff::Timestamp;
-use serde::{Deserialize, Serialize};
 
-use super::{Backup, Declaration, Header, Intent, Timeline};
+use super::{Backup, Branch, Declaration, Header, Intent, Lineage, TimelineId};
 use crate::{
-    layout::BackupLocation,
-    log::{Mark, Revision},
+    layout::{BackupLocation, Manifest},
+    log::{Log, Mark, Revision},
     schedule::is_future,
 };
 
-/// The contents of `timeline.json`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct StoredHeader {
-    #[serde(flatten)]
-    pub header: Header,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub declaration: Option<Declaration>,
-}
-
-/// The fields of `manifest.json` that [`Manifest`](crate::layout::Manifest) lacks.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub struct BackupFacts {
-    /// Whether a second member had the same hash as the member that sent the snapshot.
-    pub confirmed: bool,
-    /// The number of keys just before the snapshot.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub keys: Option<i64>,
-    /// The retention period that this backup applied to the older ones.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub retention: Option<String>,
-    /// When an extra backup expires. Other backups have no such time.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub expires: Option<Timestamp>,
-    /// The end of the change log, if the cluster still had the history from there. The log then has no gap before
-    /// this backup, unless a segment is lost.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) logged: Option<i64>,
-    /// A copy of `timeline.json`, which is written once, and so is the first object that a lifecycle rule archives.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) timeline: Option<StoredHeader>,
-}
-
-/// The contents of `keep.json`, which exempts a backup from retention.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Hold {
-    /// The user's reason.
-    pub reason: Option<String>,
-}
-
-/// What is known of a backup besides its [`Backup`].
-#[derive(Debug, Clone, Default)]
-pub struct BackupDetails {
-    /// The facts in the manifest.
-    pub facts: BackupFacts,
-    /// Whether a part of the backup is in an archive tier.
-    pub archived: bool,
-    /// The exemption from retention.
-    pub hold: Option<Hold>,
-    /// Whether the last `quorate backup verify` found damage in the backup or in the change log after it.
-    pub failed_audit: bool,
-    /// The revision in the manifest, which is known even if the snapshot is damaged.
-    pub(crate) revision: Option<i64>,
-    /// The size of the snapshot after decoding.
-    pub(crate) plain_size: u64,
-}
-
-/// Everything that was loaded of one timeline.
+/// What the store has of one timeline.
 #[derive(Debug, Clone)]
-pub struct StoredTimeline {
-    /// The fields that 08effe3 has.
-    pub timeline: Timeline,
-    /// The declaration, which the timelines of releases up to 08effe3 lack.
+pub struct Timeline {
+    /// The ID of the timeline.
+    pub id: TimelineId,
+    /// The key of the timeline's directory.
+    pub directory: String,
+    /// The header, which a timeline of format 1 lacks.
+    pub header: Option<Header>,
+    /// The backups that were loaded, oldest first. Their revisions give the order, and not their times.
+    pub backups: Vec<Backup>,
+    /// The part of the change log that was loaded.
+    pub log: Log,
+    /// The declaration in effect. It is that of the header, unless the timeline was set aside or named by its URL.
     pub declaration: Option<Declaration>,
-    /// The details of each backup, by its time.
-    pub(crate) details: BTreeMap<Timestamp, BackupDetails>,
     /// The directories of backups that have no manifest.
     pub(crate) unfinished: Vec<BackupLocation>,
     /// The keys of the snapshots and segments in which a restore or an audit has found damage.
@@ -91,18 +36,83 @@ pub struct StoredTimeline {
     pub(crate) loaded: Timestamp,
 }
 
-impl StoredTimeline {
-    /// Returns the details of one of the timeline's backups.
-    pub fn details(&self, backup: &Backup) -> BackupDetails {
-        self.details.get(&backup.place.time).cloned().unwrap_or_default()
+impl Timeline {
+    /// Returns a timeline without backups and without a change log.
+    pub(crate) fn new(id: TimelineId, directory: String, header: Option<Header>) -> Self {
+        Self {
+            id,
+            directory,
+            declaration: header.as_ref().and_then(|header| header.declaration.clone()),
+            header,
+            backups: Vec::new(),
+            log: Log::default(),
+            unfinished: Vec::new(),
+            damaged: BTreeSet::new(),
+            outline: Vec::new(),
+            loaded: Timestamp::MAX,
+        }
     }
 
-    /// Returns the revision of one of the timeline's backups, unless its manifest is unreadable.
-    pub(crate) fn revision_of(&self, backup: &Backup) -> Option<i64> {
-        match &backup.manifest {
-            Ok(manifest) => Some(manifest.revision),
-            Err(_) => self.details.get(&backup.place.time)?.revision,
+    /// Returns the backups that can be restored, oldest first.
+    pub fn usable(&self) -> impl DoubleEndedIterator<Item = (&Backup, &Manifest)> {
+        self.backups.iter().filter_map(|backup| Some((backup, backup.usable()?)))
+    }
+
+    /// Describes where the timeline's data came from.
+    fn origin(&self) -> String {
+        let Some(Header { lineage: Lineage { parent, replaces }, .. }) = self.header else {
+            return "origin unknown".to_owned();
+        };
+
+        let branch = parent.map(|Branch { timeline, revision }| match revision {
+            0 => timeline.to_string(),
+            _ => format!("{timeline} at revision {revision}"),
+        });
+        match (branch, replaces) {
+            (None, None) => "no parent".to_owned(),
+            (None, Some(former)) => format!("replaces {former}"),
+            (Some(branch), None) => format!("copied from {branch}"),
+            (Some(branch), Some(former)) if former.cluster_id == self.id.cluster_id => {
+                format!("branched from {branch}")
+            }
+            (Some(branch), Some(_)) => format!("restored from {branch}"),
         }
+    }
+
+    /// Returns whether the store has no data of this timeline.
+    pub fn is_empty(&self) -> bool {
+        self.backups.is_empty() && self.log.segments.is_empty()
+    }
+
+    pub(super) fn lineage(&self) -> Lineage {
+        self.header.as_ref().map(|header| header.lineage).unwrap_or_default()
+    }
+
+    /// Returns the highest revision that the store has of this timeline.
+    pub(crate) fn highest_revision(&self) -> Option<i64> {
+        let backups = self
+            .backups
+            .iter()
+            .filter_map(|backup| Some(backup.checked().ok()?.highest_revision));
+        backups.chain(self.log.segments.iter().map(|name| name.last)).max()
+    }
+
+    pub(crate) fn started(&self) -> Timestamp {
+        match &self.header {
+            Some(header) => header.started,
+            None => self.backups.first().map_or(Timestamp::MAX, |backup| backup.place.time),
+        }
+    }
+
+    /// Returns the last time at which the timeline's cluster is known to have run.
+    pub(super) fn last_active(&self) -> Timestamp {
+        let backups = self.backups.iter().map(|backup| backup.place.time);
+        let started = self.header.as_ref().map(|header| header.started);
+        backups
+            .chain(self.log.last_time())
+            .chain(started)
+            .max()
+            .unwrap_or(Timestamp::MIN)
     }
 
     /// Puts the backups in the order of the history. Their times decide only between equal revisions, and in a timeline
@@ -117,7 +127,7 @@ impl StoredTimeline {
         let mut revision = None;
         for backup in std::mem::take(&mut self.backups) {
             // A backup with an unreadable manifest stays behind the backup before it.
-            revision = self.revision_of(&backup).or(revision);
+            revision = backup.revision().or(revision);
             let is_past = !is_future(backup.place.time, self.loaded);
             keyed.push(((revision, is_past), backup));
         }
@@ -138,13 +148,13 @@ impl StoredTimeline {
         }
 
         for backup in &mut self.backups {
-            if backup.manifest.is_ok() && keys.contains(&backup.place.snapshot()) {
-                backup.manifest =
-                    Err(format!("the backup of {:.3} is damaged or archived", backup.place.time));
+            if backup.checked().is_ok() && keys.contains(&backup.place.snapshot()) {
+                backup.damage =
+                    Some(format!("the backup of {:.3} is damaged or archived", backup.place.time));
             }
         }
 
-        let log = &mut self.timeline.log;
+        let log = &mut self.log;
         // The name of a segment still shows how far the cluster had come.
         let lost = log.segments.extract_if(.., |name| keys.contains(&name.key()));
         log.marks.extend(lost.map(|name| Mark { revision: name.last, time: name.time }));
@@ -171,7 +181,7 @@ impl StoredTimeline {
 
     /// Returns whether the timeline has data, and not all of its backups are archived.
     pub fn has_online_data(&self) -> bool {
-        let is_archived = !self.backups.is_empty() && self.details.values().all(|details| details.archived);
+        let is_archived = !self.backups.is_empty() && self.backups.iter().all(|backup| backup.archived);
         !self.is_empty() && !is_archived
     }
 
@@ -183,9 +193,9 @@ impl StoredTimeline {
         self.log.marks = vec![Mark { revision, ..Mark::FIRST }];
     }
 
-    pub(crate) fn stored_header(&self) -> Option<StoredHeader> {
-        self.header
-            .map(|header| StoredHeader { header, declaration: self.declaration.clone() })
+    /// Returns the header with the declaration that is in effect.
+    pub(crate) fn effective_header(&self) -> Option<Header> {
+        Some(Header { declaration: self.declaration.clone(), ..self.header.clone()? })
     }
 
     /// Describes what tells the timeline from others: its origin, its time range and its key count.
@@ -196,39 +206,11 @@ impl StoredTimeline {
             _ => "no usable backup".to_owned(),
         };
 
-        let keys = self.usable().next_back().and_then(|(backup, manifest)| {
-            let count = self.details(backup).facts.keys?;
+        let keys = self.usable().next_back().and_then(|(_, manifest)| {
+            let count = manifest.keys?;
             Some(format!(", key count {count} at revision {}", manifest.revision))
         });
 
         format!("{} ({}, {range}{})", self.id, self.declared_origin(), keys.unwrap_or_default())
-    }
-}
-
-impl From<Timeline> for StoredTimeline {
-    fn from(timeline: Timeline) -> Self {
-        Self {
-            timeline,
-            declaration: None,
-            details: BTreeMap::new(),
-            unfinished: Vec::new(),
-            damaged: BTreeSet::new(),
-            outline: Vec::new(),
-            loaded: Timestamp::MAX,
-        }
-    }
-}
-
-impl Deref for StoredTimeline {
-    type Target = Timeline;
-
-    fn deref(&self) -> &Timeline {
-        &self.timeline
-    }
-}
-
-impl DerefMut for StoredTimeline {
-    fn deref_mut(&mut self) -> &mut Timeline {
-        &mut self.timeline
     }
 }

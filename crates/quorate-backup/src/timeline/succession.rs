@@ -2,29 +2,24 @@
 
 use jiff::Timestamp;
 
-use super::{
-    Declaration, Header, Intent, Lineage, Provenance, StoredHeader, StoredTimeline, Superseded, TimelineId,
-};
+use super::{Declaration, Header, Intent, Lineage, Provenance, Superseded, Timeline, TimelineId};
 
-pub(super) fn get(timelines: &[StoredTimeline], id: TimelineId) -> Option<&StoredTimeline> {
+pub(super) fn get(timelines: &[Timeline], id: TimelineId) -> Option<&Timeline> {
     timelines.iter().find(|timeline| timeline.id == id)
 }
 
 /// Returns `head` and the timelines before it: first those that its cluster was on, then those that its data
 /// came from.
-pub(super) fn ancestry<'t>(
-    timelines: &'t [StoredTimeline],
-    head: &'t StoredTimeline,
-) -> Vec<&'t StoredTimeline> {
+pub(super) fn ancestry<'t>(timelines: &'t [Timeline], head: &'t Timeline) -> Vec<&'t Timeline> {
     ancestry_until(timelines, head, |_| false)
 }
 
 fn ancestry_until<'t>(
-    timelines: &'t [StoredTimeline],
-    head: &'t StoredTimeline,
-    is_last: impl Fn(&StoredTimeline) -> bool,
-) -> Vec<&'t StoredTimeline> {
-    let mut ancestors = Vec::<&StoredTimeline>::new();
+    timelines: &'t [Timeline],
+    head: &'t Timeline,
+    is_last: impl Fn(&Timeline) -> bool,
+) -> Vec<&'t Timeline> {
+    let mut ancestors = Vec::<&Timeline>::new();
     let mut pending = vec![head];
     while let Some(timeline) = pending.pop() {
         if ancestors.iter().any(|ancestor| ancestor.id == timeline.id) {
@@ -42,21 +37,21 @@ fn ancestry_until<'t>(
     ancestors
 }
 
-pub(super) fn descends_from(timelines: &[StoredTimeline], head: &StoredTimeline, id: TimelineId) -> bool {
+pub(super) fn descends_from(timelines: &[Timeline], head: &Timeline, id: TimelineId) -> bool {
     ancestry(timelines, head).iter().any(|ancestor| ancestor.id == id)
 }
 
 /// Returns the IDs of the timelines that `head` does not descend from.
-pub fn unrelated(timelines: &[StoredTimeline], head: &StoredTimeline) -> Vec<String> {
+pub(crate) fn unrelated(timelines: &[Timeline], head: &Timeline) -> Vec<String> {
     let others = timelines.iter().filter(|timeline| !descends_from(timelines, head, timeline.id));
     others.map(|timeline| timeline.id.to_string()).collect()
 }
 
-fn stands_alone(timeline: &StoredTimeline) -> bool {
+fn stands_alone(timeline: &Timeline) -> bool {
     timeline.intent().is_some_and(Intent::stands_alone)
 }
 
-fn is_drill(timeline: &StoredTimeline) -> bool {
+fn is_drill(timeline: &Timeline) -> bool {
     timeline.intent() == Some(Intent::Drill)
 }
 
@@ -76,11 +71,11 @@ enum Succession {
 impl Succession {
     /// `former` is the last timeline of the replaced cluster, and `parent` the timeline that the data came from.
     fn new(
-        existing: &[StoredTimeline],
+        existing: &[Timeline],
         intent: Intent,
         supersede: bool,
-        former: Option<&StoredTimeline>,
-        parent: Option<&StoredTimeline>,
+        former: Option<&Timeline>,
+        parent: Option<&Timeline>,
     ) -> Self {
         match (intent, former, parent) {
             (Intent::Drill, ..) => Self::Drill,
@@ -97,7 +92,7 @@ impl Succession {
 }
 
 /// Returns whether `head` descends from `past` and is the original cluster, not a copy.
-fn is_own_past(timelines: &[StoredTimeline], head: &StoredTimeline, past: &StoredTimeline) -> bool {
+fn is_own_past(timelines: &[Timeline], head: &Timeline, past: &Timeline) -> bool {
     let is_copy = ancestry(timelines, head)
         .iter()
         .any(|step| stands_alone(step) && step.lineage().parent.is_some());
@@ -106,11 +101,11 @@ fn is_own_past(timelines: &[StoredTimeline], head: &StoredTimeline, past: &Store
 
 /// Returns the header of the new timeline `id`, given the existing timelines with the ends of their logs.
 pub(crate) fn new_header(
-    existing: &[StoredTimeline],
+    existing: &[Timeline],
     id: TimelineId,
     Provenance { mut lineage, mut intent, supersede }: Provenance,
     started: Timestamp,
-) -> StoredHeader {
+) -> Header {
     if let Some(replaced) = &mut lineage.replaces {
         // A restore knows only the ID of the cluster that it replaces, and not that cluster's last timeline.
         let ids = existing.iter().map(|timeline| timeline.id);
@@ -122,12 +117,12 @@ pub(crate) fn new_header(
     }
 
     let declaration = intent.map(|intent| declare(existing, id, lineage, intent, supersede));
-    StoredHeader { header: Header { started, lineage }, declaration }
+    Header { started, lineage, declaration }
 }
 
 /// Returns the intent of the new timeline `id`, and the histories that it ends.
 fn declare(
-    existing: &[StoredTimeline],
+    existing: &[Timeline],
     id: TimelineId,
     lineage: Lineage,
     intent: Intent,
@@ -162,7 +157,7 @@ fn declare(
 }
 
 /// Returns the timelines that have to become drills, so that a restore uses the timeline `chosen`.
-pub(crate) fn rivals(mut timelines: Vec<StoredTimeline>, chosen: TimelineId) -> Vec<StoredTimeline> {
+pub(crate) fn rivals(mut timelines: Vec<Timeline>, chosen: TimelineId) -> Vec<Timeline> {
     let mut rivals = Vec::new();
     // The declarations of a rival end with it, so the timelines that it has superseded count again.
     while let Some(index) = timelines.iter().position(|other| is_rival(&timelines, other, chosen))
@@ -175,7 +170,7 @@ pub(crate) fn rivals(mut timelines: Vec<StoredTimeline>, chosen: TimelineId) -> 
     rivals
 }
 
-fn is_rival(timelines: &[StoredTimeline], other: &StoredTimeline, chosen: TimelineId) -> bool {
+fn is_rival(timelines: &[Timeline], other: &Timeline, chosen: TimelineId) -> bool {
     if other.id == chosen {
         return false;
     }
@@ -183,12 +178,12 @@ fn is_rival(timelines: &[StoredTimeline], other: &StoredTimeline, chosen: Timeli
     is_current(timelines, other) || declared_ends(other).any(|ended| ended.timeline == chosen)
 }
 
-fn declared_ends(timeline: &StoredTimeline) -> impl Iterator<Item = &Superseded> {
+fn declared_ends(timeline: &Timeline) -> impl Iterator<Item = &Superseded> {
     timeline.declaration.iter().flat_map(|declaration| &declaration.supersedes)
 }
 
 /// Returns whether another timeline has declared the end of this one, and nothing was written to it since.
-pub fn is_superseded(timelines: &[StoredTimeline], timeline: &StoredTimeline) -> bool {
+pub fn is_superseded(timelines: &[Timeline], timeline: &Timeline) -> bool {
     timelines
         .iter()
         .flat_map(declared_ends)
@@ -196,7 +191,7 @@ pub fn is_superseded(timelines: &[StoredTimeline], timeline: &StoredTimeline) ->
 }
 
 /// Returns whether a timeline was written to after its declared end.
-fn has_continued(timeline: &StoredTimeline, ended: &Superseded) -> bool {
+fn has_continued(timeline: &Timeline, ended: &Superseded) -> bool {
     let highest = if ended.stopped {
         // Only a backup counts, because the recorder may still have uploaded its buffer.
         timeline.usable().map(|(_, manifest)| manifest.revision).max()
@@ -207,13 +202,13 @@ fn has_continued(timeline: &StoredTimeline, ended: &Superseded) -> bool {
 }
 
 /// Returns whether a timeline can be meant by a user who has not named it.
-pub(super) fn is_current(timelines: &[StoredTimeline], timeline: &StoredTimeline) -> bool {
+pub(super) fn is_current(timelines: &[Timeline], timeline: &Timeline) -> bool {
     !is_drill(timeline) && !is_superseded(timelines, timeline)
 }
 
 /// Returns whether the user of the cluster on the timeline `own` could mean another history: that of a lost cluster
 /// whose name it has taken, or the later writes of the cluster that it is a copy of.
-pub(super) fn has_rival(timelines: &[StoredTimeline], own: &StoredTimeline) -> bool {
+pub(super) fn has_rival(timelines: &[Timeline], own: &Timeline) -> bool {
     // An ancestor that has not ended is another cluster.
     let mut own_past = ancestry_until(timelines, own, stands_alone);
     own_past.retain(|step| step.id == own.id || !is_current(timelines, step));
@@ -228,7 +223,7 @@ pub(super) fn has_rival(timelines: &[StoredTimeline], own: &StoredTimeline) -> b
 }
 
 /// Returns whether the ancestry of `own` branched off `other` after its last stored revision.
-fn contains_all_of(timelines: &[StoredTimeline], own: &StoredTimeline, other: &StoredTimeline) -> bool {
+fn contains_all_of(timelines: &[Timeline], own: &Timeline, other: &Timeline) -> bool {
     ancestry(timelines, own)
         .into_iter()
         .filter_map(|step| step.lineage().parent)

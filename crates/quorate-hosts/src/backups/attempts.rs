@@ -20,14 +20,14 @@ pub(super) struct Attempt {
 
 impl Attempt {
     /// Counts a start. If the file is unusable, no crash is known.
-    pub fn begin(path: PathBuf) -> Self {
+    pub(crate) fn begin(path: PathBuf) -> Self {
         let crashes: u32 = files::read_yaml(&path).ok().flatten().unwrap_or_default();
         let _ = files::write_yaml(&path, &crashes.saturating_add(1));
         Self { path, crashes }
     }
 
     /// Returns why the backups must wait for [`INTERVAL`] before they start.
-    pub fn suspension(&self) -> Option<String> {
+    pub(crate) fn suspension(&self) -> Option<String> {
         if self.crashes < MAX_CRASHES {
             return None;
         }

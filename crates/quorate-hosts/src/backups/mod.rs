@@ -12,8 +12,7 @@ use quorate_backup::{
     CheckRequest, Checked, EtcdBinaries, Job, LiveCluster, OnProgress, Outcome, Periods, announce_and_check,
     due::is_downgrading,
     layout::Owner,
-    run_job,
-    store::{Store, environment, try_access},
+    store::{Store, environment},
 };
 use quorate_engine::{Clients, observe_world};
 use quorate_etcd::{MemberClient, http::Http};
@@ -106,7 +105,7 @@ async fn take_backup(
     let Voters { first, client, others } = voters(cluster, false).await?;
 
     // Read after the member was chosen, so that the record is not that of a cluster which a restore replaced.
-    let record = cluster.read_stored_record().await?;
+    let record = cluster.read_record().await?;
     let policy = record.spec.backup.as_ref().filter(|policy| policy.store == spec.store);
     let periods = Periods { extra, when_full: policy.and_then(|policy| policy.keep.as_deref()) };
 
@@ -124,12 +123,10 @@ async fn take_backup(
         programs: binaries,
         scratch: work.path(),
         keep: spec.keep.as_deref(),
+        periods,
     };
     let live = LiveCluster { member: &client, others: &others, provenance: record.provenance() };
-    run_job(job, periods, live, on_progress)
-        .await?
-        .proven()
-        .map_err(HostsError::Failed)
+    job.run(live, on_progress).await?.proven().map_err(HostsError::Failed)
 }
 
 /// Returns whether `spec.backup` names another store. The status describes only that store, which alone is checked.
@@ -168,7 +165,7 @@ async fn check_for_repair(
 ) -> Result<(Checked, bool), HostsError> {
     let observed = cluster.observed().await?;
     let expected = observed.backups.and_then(|backups| backups.newest).map(|newest| newest.place);
-    let record = cluster.read_stored_record().await?;
+    let record = cluster.read_record().await?;
     let version = validate::check(&record.name, &record.spec).ok().map(|desired| desired.version);
 
     let checked = match (open(store).await, record.record.cluster_id) {
@@ -186,7 +183,7 @@ async fn check_for_repair(
 
 /// Checks that this process can write the backups of the cluster `name` to a store.
 pub(crate) async fn try_store(name: &str, store: &BackupStore) -> Result<(), HostsError> {
-    Ok(try_access(&open(store).await?, &Owner::named(name)).await?)
+    Ok(open(store).await?.try_access(&Owner::named(name)).await?)
 }
 
 /// Returns the URL of a backup store.

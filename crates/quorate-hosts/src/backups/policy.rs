@@ -13,7 +13,7 @@ use quorate_backup::{
     backlog::BacklogMeter,
     due::{BackupFacts, DueBackup, FailedBackup},
     layout::Owner,
-    record::{Recorder, with_scratch},
+    record::Recorder,
     schedule, supervise,
 };
 use quorate_plan::{
@@ -34,11 +34,7 @@ use super::{
 };
 use crate::{
     error::HostsError,
-    supervisor::{
-        backups::BackupsFile,
-        cluster_dir::ClusterDir,
-        state::{RecordFile, StoredRecord},
-    },
+    supervisor::{backups::BackupsFile, cluster_dir::ClusterDir, state::RecordFile},
 };
 
 /// How often to check whether a backup is due. A timer for the scheduled time would stop while a machine is suspended.
@@ -48,11 +44,21 @@ const REOPEN_INTERVAL: Duration = Duration::from_secs(30);
 /// The delay before retrying a failed read of the spec.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
+/// What the backups take from the status of the last reconcile pass that found the cluster available or asleep.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Settled {
+    generation: Option<i64>,
+    /// See [`BackupFacts::outdated_bytes`].
+    outdated_bytes: Option<i64>,
+}
+
 /// Tells [`Backups::follow`] about the status of a successful reconcile pass.
-pub fn notify(generation: &watch::Sender<Option<i64>>, status: &ClusterStatus) {
+pub(crate) fn notify(sender: &watch::Sender<Settled>, status: &ClusterStatus) {
     let is_settled = status.holds(ConditionType::Available) || status.holds(ConditionType::Asleep);
-    if is_settled && *generation.borrow() != status.observed_generation {
-        generation.send_replace(status.observed_generation);
+    let settled =
+        Settled { generation: status.observed_generation, outdated_bytes: status.outdated_backup_bytes() };
+    if is_settled && *sender.borrow() != settled {
+        sender.send_replace(settled);
     }
 }
 
@@ -63,7 +69,6 @@ struct BackupSettings {
     /// `spec.backup.schedule`, with this cluster's value for each `H`.
     schedule: String,
     policy: BackupPolicy,
-    extra: Option<ExtraBackups>,
     suspended: Option<SuspendReason>,
 }
 
@@ -93,7 +98,7 @@ enum SuspendReason {
 }
 
 /// Runs the backups of one cluster, and publishes their state for its status.
-pub struct Backups<'b, C> {
+pub(crate) struct Backups<'b, C> {
     cluster: &'b C,
     attempts: PathBuf,
     recording: &'b Mutex<Option<Recording>>,
@@ -109,7 +114,7 @@ pub struct Backups<'b, C> {
 }
 
 impl<'b, C: BackupAccess> Backups<'b, C> {
-    pub fn new(
+    pub(crate) fn new(
         cluster: &'b C,
         dir: &ClusterDir,
         recording: &'b Mutex<Option<Recording>>,
@@ -131,9 +136,7 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
 
     /// Applies the backup policy of the current spec until the sender of `generation` is dropped, and then
     /// flushes the change log.
-    ///
-    /// `generation` is the spec generation of the last reconcile pass that found the cluster available or asleep.
-    pub async fn follow(&self, mut generation: watch::Receiver<Option<i64>>) {
+    pub(crate) async fn follow(&self, mut generation: watch::Receiver<Settled>) {
         let mut desired = None;
         loop {
             let next = async {
@@ -169,7 +172,7 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
 
     /// Prepares for the members to stop: ends the schedule, and flushes the change log. The recorder keeps its
     /// watch, for the writes that are acknowledged in the meantime.
-    pub async fn close(&self) {
+    pub(crate) async fn close(&self) {
         self.closed.send_replace(true);
 
         let Some(flusher) = self.flusher.lock().clone() else {
@@ -185,15 +188,14 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
     async fn next_settings(
         &self,
         current: Option<&BackupSettings>,
-        generation: &mut watch::Receiver<Option<i64>>,
+        generation: &mut watch::Receiver<Settled>,
     ) -> Result<Option<BackupSettings>, watch::error::RecvError> {
         loop {
             generation.changed().await?;
+            self.facts.lock().outdated_bytes = generation.borrow().outdated_bytes;
 
             // The reconcile pass already reports an unreadable cluster record.
-            let Ok(StoredRecord { file: RecordFile { name, uid, spec, .. }, added, .. }) =
-                self.cluster.read_stored_record().await
-            else {
+            let Ok(RecordFile { name, uid, spec, .. }) = self.cluster.read_record().await else {
                 sleep(RETRY_INTERVAL).await;
                 generation.has_changed()?;
                 generation.mark_changed();
@@ -201,12 +203,10 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
             };
 
             let suspended = self.suspend_reason(&spec).await;
-            let extra = added.spec.backup.extra_backups.settings();
             let desired = spec.backup.map(|policy| BackupSettings {
                 name,
                 schedule: schedule::spread(&policy.schedule, &uid),
                 policy,
-                extra,
                 suspended,
             });
 
@@ -231,7 +231,7 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
     }
 
     async fn run(&self, desired: Option<&BackupSettings>) -> Infallible {
-        let Some(BackupSettings { name, schedule, policy, extra, suspended }) = desired else {
+        let Some(BackupSettings { name, schedule, policy, suspended }) = desired else {
             return pending().await;
         };
 
@@ -245,7 +245,11 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
         };
 
         let spec = policy.backup_of(name.clone());
-        let extra = if policy.continuous { *extra } else { None };
+        let extra = if policy.continuous {
+            policy.extra_backups.settings()
+        } else {
+            None
+        };
         let run_schedule = async {
             let mut closed = self.closed.subscribe();
             tokio::select! {
@@ -283,8 +287,8 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
         *self.recording.lock() = policy.continuous.then(|| Recording::Fails(reason.clone()));
         *self.check.lock() = Some(StoreCheck {
             expected: newest.map(|backup| backup.place),
-            newest: None,
             problem: Some(reason),
+            ..StoreCheck::default()
         });
 
         sleep(attempts::INTERVAL).await;
@@ -420,7 +424,10 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
                 error!(%error, "scheduled backup failed")
             }
             (DueBackup::Repair, Ok(Outcome { place: location, .. })) => {
-                info!(location, "created and verified a backup, because a restore might have failed");
+                info!(
+                    location,
+                    "created and verified a backup, because the last one was not enough for a restore"
+                );
             }
             (DueBackup::Repair, Err(error)) => {
                 error!(%error, "a restore might fail, and a new backup has failed")
@@ -449,7 +456,7 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
             .flushed_by(&flusher)
             .measured_by(&self.meter);
         // The scratch directory itself exists only while a backup holds its lock.
-        let recorder = with_scratch(recorder, self.cluster.scratch().with_file_name("."));
+        let recorder = recorder.with_scratch(self.cluster.scratch().with_file_name("."));
 
         // The leader is the first to apply a write, and the last member to be stopped.
         let member = async || voters(self.cluster, true).await.map(|voters| voters.client);

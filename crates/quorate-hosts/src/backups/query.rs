@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use super::open;
-use crate::supervisor::state::StoredRecord;
+use crate::supervisor::state::RecordFile;
 
 /// A check of the store in `spec.backup`. A command sends this to the agents.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -21,10 +21,10 @@ pub(crate) struct StoreQuery {
 
 impl StoreQuery {
     /// How long a recovery waits for a store, which may be a hung network share.
-    pub const TIMEOUT: Duration = Duration::from_secs(30);
+    pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
     /// Returns `None` if the cluster has no `spec.backup`, or has never formed.
-    pub fn new(record: &StoredRecord, world: &World) -> Option<Self> {
+    pub(crate) fn new(record: &RecordFile, world: &World) -> Option<Self> {
         let newest = world.backups.as_ref().and_then(|backups| backups.newest.as_ref());
         let request = CheckRequest {
             cluster_id: record.record.cluster_id?,
@@ -40,7 +40,7 @@ impl StoreQuery {
     }
 
     /// Reads the store with the settings of this process.
-    pub async fn run(&self) -> StoreCheck {
+    pub(crate) async fn run(&self) -> StoreCheck {
         match timeout(Self::TIMEOUT, Box::pin(self.read())).await {
             Ok(check) => check,
             Err(_) => StoreCheck::failed(None, &format!("no result within {} s", Self::TIMEOUT.as_secs())),

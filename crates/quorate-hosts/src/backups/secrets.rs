@@ -27,5 +27,5 @@ pub(crate) fn protection(
     } else {
         None
     };
-    Ok(Protection { encoding, secret, credentials })
+    Ok(Protection { encoding, secret, key: None, credentials })
 }

@@ -7,19 +7,12 @@ use quorate_backup::{ClusterCredentials, Protection};
 use quorate_engine::Observed;
 use quorate_plan::{Member, Sides};
 
-use super::{
-    ChangeRequest,
-    admin::{self, Admin},
-    stored_state::Replica,
-};
+use super::{ChangeRequest, admin::Admin, stored_state::Replica};
 use crate::{
     access::ClusterAccess,
     backups::{BackupAccess, secrets::protection},
     error::HostsError,
-    supervisor::{
-        backups::BackupsFile,
-        state::{RecordFile, StoredRecord},
-    },
+    supervisor::{backups::BackupsFile, state::RecordFile},
 };
 
 impl ClusterAccess for Admin {
@@ -27,12 +20,8 @@ impl ClusterAccess for Admin {
         Ok(self.survey().await?.replica.register.cluster)
     }
 
-    async fn read_stored_record(&self) -> Result<StoredRecord, HostsError> {
-        Ok(self.survey().await?.replica.register.stored_record())
-    }
-
     async fn observed(&self) -> Result<Observed, HostsError> {
-        admin::probe(self, &self.survey().await?.replica).await
+        self.probe(&self.survey().await?.replica).await
     }
 
     fn etcd(&self, Member { version, .. }: &Member) -> Result<PathBuf, HostsError> {

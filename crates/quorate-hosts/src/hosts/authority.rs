@@ -36,12 +36,12 @@ pub(super) struct AgentAuthority {
 
 impl AgentAuthority {
     /// Generates a CA and returns its certificate and key as one PEM document.
-    pub fn generate() -> Result<SecretKey> {
+    pub(crate) fn generate() -> Result<SecretKey> {
         let generated = Authority::generate("quorate agents", Timestamp::now(), LIFETIME)?;
         Ok(SecretKey::new([generated.certificate(), generated.key().reveal()].concat()))
     }
 
-    pub fn load(pem: &SecretKey) -> Result<Self> {
+    pub(crate) fn load(pem: &SecretKey) -> Result<Self> {
         let key_start = pem.reveal().find(KEY_HEADER).unwrap_or_default();
         let (certificate, key) = pem.reveal().split_at(key_start);
         let authority = Authority::load(certificate, SecretKey::new(key.trim())).map_err(|error| {
@@ -54,11 +54,11 @@ impl AgentAuthority {
         Ok(Self { authority, certificate: issued })
     }
 
-    pub fn id(&self) -> AuthorityId {
+    pub(crate) fn id(&self) -> AuthorityId {
         self.authority.id().clone()
     }
 
-    pub fn client(&self) -> Result<ClientConfig> {
+    pub(crate) fn client(&self) -> Result<ClientConfig> {
         Ok(tls_config(
             self.authority.certificate(),
             Some((&self.certificate.certificate, &self.certificate.key)),
@@ -66,7 +66,7 @@ impl AgentAuthority {
     }
 
     /// Returns a server configuration that requires a client certificate issued by this CA.
-    pub fn server(&self) -> Result<ServerConfig> {
+    pub(crate) fn server(&self) -> Result<ServerConfig> {
         self.build_server_config()
             .map_err(|error| HostsError::Failed(format!("cannot use agents.pem: {error}")))
     }
@@ -91,7 +91,7 @@ impl AgentAuthority {
     /// Encodes the cluster state for storage in etcd: JSON, a newline, and the HMAC in hex. The signature is
     /// needed because any etcd client can write the key, and the cluster state determines what runs on the
     /// hosts.
-    pub fn sign(&self, state: &StoredState) -> Result<Vec<u8>> {
+    pub(crate) fn sign(&self, state: &StoredState) -> Result<Vec<u8>> {
         let json = serde_json::to_string(state)?;
         let tag: String = hmac::sign(&self.key(), json.as_bytes())
             .as_ref()
@@ -102,7 +102,7 @@ impl AgentAuthority {
     }
 
     /// Decodes a value written by [`Self::sign`]. Returns `None` unless an agent of this cluster signed it.
-    pub fn verify(&self, value: &[u8]) -> Option<StoredState> {
+    pub(crate) fn verify(&self, value: &[u8]) -> Option<StoredState> {
         let (json, hex) = std::str::from_utf8(value).ok()?.split_once('\n')?;
         let tag = (0..hex.len())
             .step_by(2)

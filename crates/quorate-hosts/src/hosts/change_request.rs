@@ -1,10 +1,15 @@
 //! Requests to change a multi-host cluster. The leading agent records a request in the cluster state, and
 //! reconciliation carries it out.
 
+use std::collections::BTreeMap;
+
 use jiff::Timestamp;
 use quorate_api::{
-    EtcdClusterSpec, added,
-    manifest::{Manifest, UserSpecs, hosts},
+    EtcdClusterSpec,
+    manifest::{
+        Manifest, UserSpecs,
+        hosts::{self, HostSettings},
+    },
 };
 use quorate_plan::{MemberName, join::JoinRequest};
 use serde::{Deserialize, Serialize};
@@ -12,13 +17,13 @@ use serde::{Deserialize, Serialize};
 use super::stored_state::{HostEntry, StoredState};
 use crate::{
     error::{HostsError, Result},
-    supervisor::{backups::BackupsFile, spec::follow_extended},
+    supervisor::{backups::BackupsFile, logins::Logins, spec::follow},
 };
 
 /// A request to change the cluster state.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum ChangeRequest {
-    /// Sets the spec, and adds or updates hosts. Hosts that are not listed are kept, and so are the added fields.
+    /// Sets the spec, and adds or updates hosts. Hosts that are not listed are kept.
     Apply(Option<Box<EtcdClusterSpec>>, Vec<HostEntry>),
     /// Replaces the set of users.
     Users(UserSpecs),
@@ -38,17 +43,36 @@ pub enum ChangeRequest {
     Join(JoinRequest),
     /// Records the results of backups.
     Backups(BackupsFile),
+    /// Stops the host's member safely, and keeps it stopped.
+    Drain(String),
+    /// Lets the host's member run again.
+    Undrain(String),
+    /// Applies the fields of the EtcdHosts document.
+    #[expect(missing_docs, reason = "these are the fields of `HostSettings`")]
+    Settings { require_client_certificates: bool, credential_groups: BTreeMap<String, String> },
+    /// Replaces the passwords and file names of the users.
+    Logins(Logins),
 }
 
 impl ChangeRequest {
+    pub(super) fn from_settings(settings: &HostSettings) -> Self {
+        Self::Settings {
+            require_client_certificates: settings.require_client_certificates,
+            credential_groups: settings.credential_groups.clone(),
+        }
+    }
+
     /// Applies the request. On error, `state` may be partly changed and must be discarded.
     pub(super) fn apply(self, state: &mut StoredState, now: Timestamp) -> Result<()> {
         let hosts_before = state.hosts.clone();
+        let extras_before = state.extras.clone();
 
         match self {
             Self::Apply(spec, hosts) => {
-                let spec = spec.map(|spec| (*spec, state.extras.added.clone()));
-                return apply_manifest(state, spec, hosts);
+                put_hosts(state, hosts)?;
+                if let Some(spec) = spec {
+                    accept(state, *spec)?;
+                }
             }
             Self::Users(users) => {
                 if users != state.cluster.users {
@@ -58,7 +82,7 @@ impl ChangeRequest {
             }
             Self::Scale(size) => {
                 let spec = EtcdClusterSpec { size, ..state.cluster.spec.clone() };
-                accept(state, spec, state.extras.added.clone())?;
+                accept(state, spec)?;
             }
             Self::RemoveHost(name) => {
                 leave(state, &name, false)?;
@@ -74,11 +98,20 @@ impl ChangeRequest {
             Self::Rotate => state.rotate = Some(now),
             Self::Join(request) => state.join_request = Some(request),
             Self::Backups(backups) => state.backups = backups,
+            Self::Drain(name) => drain(state, name)?,
+            Self::Undrain(name) => undrain(state, &name)?,
+            Self::Settings { require_client_certificates, credential_groups } => {
+                if require_client_certificates {
+                    state.extras.optional_client_certificates = false;
+                }
+                state.extras.credential_groups = credential_groups;
+            }
+            Self::Logins(logins) => state.set_logins(logins),
         }
 
         state.drop_removed_hosts();
         // Commands wait until the status reflects the latest generation.
-        if state.hosts != hosts_before {
+        if state.hosts != hosts_before || state.extras != extras_before {
             state.cluster.generation += 1;
         }
         Ok(())
@@ -97,35 +130,20 @@ fn request_restart(state: &mut StoredState, name: &MemberName) -> Result<()> {
     Ok(())
 }
 
-/// Adds or updates hosts, and sets the spec and the added fields.
-pub(super) fn apply_manifest(
-    state: &mut StoredState,
-    spec: Option<(EtcdClusterSpec, added::Manifest)>,
-    hosts: Vec<HostEntry>,
-) -> Result<()> {
-    let hosts_before = state.hosts.clone();
+fn put_hosts(state: &mut StoredState, hosts: Vec<HostEntry>) -> Result<()> {
     for host in hosts {
         put_host(state, host)?;
     }
+
     let host_specs: Vec<_> = state.hosts.iter().map(|host| host.spec.clone()).collect();
-    hosts::check(&host_specs).map_err(HostsError::Refused)?;
-
-    if let Some((spec, added)) = spec {
-        accept(state, spec, added)?;
-    }
-
-    state.drop_removed_hosts();
-    if state.hosts != hosts_before {
-        state.cluster.generation += 1;
-    }
-    Ok(())
+    hosts::check(&host_specs).map_err(HostsError::Refused)
 }
 
-fn accept(state: &mut StoredState, spec: EtcdClusterSpec, added: added::Manifest) -> Result<()> {
-    let before = &state.stored_record();
+fn accept(state: &mut StoredState, spec: EtcdClusterSpec) -> Result<()> {
+    let before = &state.cluster;
     let manifest = Manifest { name: before.name.clone(), namespace: None, spec, users: UserSpecs::new() };
     // The command has completed the spec.
-    let spec = follow_extended(before, &manifest, &added, None).map_err(|problems| {
+    let spec = follow(before, &manifest, None).map_err(|problems| {
         HostsError::Refused(problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))
     })?;
 
@@ -140,7 +158,6 @@ fn accept(state: &mut StoredState, spec: EtcdClusterSpec, added: added::Manifest
         state.cluster.generation += 1;
     }
     state.cluster.spec = spec;
-    state.extras.added = added;
 
     if grows {
         check_enough_hosts(state)?;
@@ -200,5 +217,54 @@ fn leave(state: &mut StoredState, name: &str, is_lost: bool) -> Result<()> {
     if state.cluster.record.cluster_id.is_none() {
         state.members.retain(|member| member.agent != agent);
     }
+    Ok(())
+}
+
+fn drain(state: &mut StoredState, name: String) -> Result<()> {
+    if state.is_drained(&name) {
+        return Ok(());
+    }
+
+    check_drain(state, &name)?;
+    set_restart(state, &name, true)?;
+    state.extras.drained.insert(name);
+    Ok(())
+}
+
+fn undrain(state: &mut StoredState, name: &str) -> Result<()> {
+    state.host(name)?;
+
+    let was_drained = state.extras.drained.remove(name);
+    if was_drained {
+        set_restart(state, name, false)?;
+    }
+    Ok(())
+}
+
+/// A drain stops the member as a restart does: the planner moves clients and leadership away first.
+fn set_restart(state: &mut StoredState, host: &str, restart: bool) -> Result<()> {
+    let agent = state.host(host)?.agent.clone();
+    for member in state.members.iter_mut().filter(|member| member.agent == agent) {
+        member.restart = restart;
+    }
+    Ok(())
+}
+
+fn check_drain(state: &StoredState, name: &str) -> Result<()> {
+    let refused = |reason: String| Err(HostsError::Refused(format!("cannot drain host {name}: {reason}")));
+    if state.cluster.record.cluster_id.is_none() {
+        return refused("the cluster has not formed yet".into());
+    }
+
+    let Some(member) = state.member_on(state.host(name)?) else {
+        return Ok(());
+    };
+    if member.by_hand.is_some() {
+        return refused(format!("no agent manages {}, which was started manually", member.name));
+    }
+    if state.cluster.spec.paused {
+        return refused("the cluster is paused; remove spec.paused first".into());
+    }
+
     Ok(())
 }

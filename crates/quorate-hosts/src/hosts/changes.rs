@@ -6,7 +6,7 @@ use std::{
 };
 
 use quorate_api::{
-    EtcdClusterSpec, Tls, added,
+    EtcdClusterSpec, Tls,
     manifest::{
         Manifest, UserSpecs,
         hosts::{HostSettings, HostSpec},
@@ -18,12 +18,14 @@ use serde_json::Value;
 use super::stored_state::StoredState;
 use crate::supervisor::{logins::Logins, state::RecordFile};
 
+/// The most that a manifest may add to the cluster state, which must fit into one request to etcd or to an agent.
+const MAX_STORED_BYTES: usize = 1 << 20;
+
 /// The fields whose values are not printed, because they may hold secrets.
 const HIDDEN: [&str; 3] = ["spec.etcd.extraEnv", "spec.podTemplate", "spec.backup.podTemplate"];
 
 /// One difference between a manifest and its cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Change {
     /// What changes.
     pub text: String,
@@ -58,22 +60,6 @@ pub fn of_spec(before: &RecordFile, spec: &EtcdClusterSpec, users: &UserSpecs) -
 fn spec_fields(spec: &EtcdClusterSpec) -> BTreeMap<String, String> {
     let mut fields = BTreeMap::new();
     flatten("spec", serde_json::to_value(spec).unwrap_or_default(), &mut fields);
-    fields
-}
-
-/// Returns the changes to the added fields.
-pub fn added_field_changes(before: &added::Manifest, added: &added::Manifest) -> Vec<Change> {
-    field_changes(&added_fields(before), &added_fields(added))
-}
-
-/// Returns the added fields that are set, by dotted path.
-pub(super) fn added_fields(added: &added::Manifest) -> BTreeMap<String, String> {
-    let mut fields = BTreeMap::new();
-    if let Ok(Value::Object(parts)) = serde_json::to_value(added) {
-        for (name, part) in parts {
-            flatten(&name, part, &mut fields);
-        }
-    }
     fields
 }
 
@@ -212,7 +198,16 @@ pub fn check_manifest(
     settings: &HostSettings,
     before: Option<&EtcdClusterSpec>,
 ) -> Result<(), String> {
-    // The first release accepted these modes with a warning, and such a cluster must still accept its manifest.
+    let size = serde_json::to_vec(&(&manifest.spec, &manifest.users)).map_or(0, |json| json.len());
+    if size > MAX_STORED_BYTES {
+        return Err(format!(
+            "the spec and the users take {} KiB, but a cluster on hosts stores at most {} KiB",
+            size.div_ceil(1024),
+            MAX_STORED_BYTES / 1024
+        ));
+    }
+
+    // A cluster whose stored spec has such a mode must still accept its manifest.
     let newly_external = Side::ALL.into_iter().find(|side| {
         has_external_ca(&manifest.spec, *side) && !before.is_some_and(|old| has_external_ca(old, *side))
     });

@@ -19,6 +19,7 @@ use quorate_api::manifest::hosts::HostSpec;
 use quorate_etcd::{chain, secured};
 use quorate_pki::SecretKey;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 use tokio::time::{Instant, timeout};
 
 use super::{
@@ -44,6 +45,12 @@ pub(super) enum CallError {
     /// The agent did not respond.
     #[error("cannot reach the agent on {host} at {socket}: {why}")]
     Unreachable { host: String, socket: String, why: String },
+    /// The agent responded with a report that cannot be used, so nothing is known about its host.
+    #[error(
+        "the agent on {host} is too old for this version of Quorate: upgrade it with `quorate up`, or upgrade its \
+         container"
+    )]
+    TooOld { host: String },
     /// The agent responded with an error, or is not the expected agent.
     #[error(transparent)]
     Failed(#[from] HostsError),
@@ -52,7 +59,7 @@ pub(super) enum CallError {
 impl From<CallError> for HostsError {
     fn from(error: CallError) -> Self {
         match error {
-            CallError::Unreachable { .. } => Self::Failed(error.to_string()),
+            CallError::Unreachable { .. } | CallError::TooOld { .. } => Self::Failed(error.to_string()),
             CallError::Failed(error) => error,
         }
     }
@@ -68,7 +75,7 @@ pub(super) struct Agents {
 }
 
 impl Agents {
-    pub fn new(pem: &SecretKey) -> Result<Self> {
+    pub(crate) fn new(pem: &SecretKey) -> Result<Self> {
         let authority = AgentAuthority::load(pem)?;
         let connector = secured(Arc::new(authority.client()?), NAME.try_into().ok().as_ref());
 
@@ -80,7 +87,7 @@ impl Agents {
         Ok(Self { authority, http: http.build(connector), silent: Arc::default() })
     }
 
-    pub async fn request<T: DeserializeOwned>(&self, host: &HostSpec, request: &Request) -> Result<T> {
+    pub(crate) async fn request<T: DeserializeOwned>(&self, host: &HostSpec, request: &Request) -> Result<T> {
         Ok(self.call(host, request).await?)
     }
 
@@ -122,35 +129,35 @@ impl Agents {
     }
 
     /// Uploads the part of a snapshot that starts at `offset`.
-    pub async fn send(&self, host: &HostSpec, offset: u64, part: Vec<u8>) -> Result<()> {
+    pub(crate) async fn send(&self, host: &HostSpec, offset: u64, part: Vec<u8>) -> Result<()> {
         let response = self.post(host, &format!("{PARTS}{offset}"), part, PART_TIMEOUT).await;
         serde_json::from_slice(&response.map_err(|why| unreachable(host, why))?)?
     }
 
     /// Returns whether the last request to a host timed out.
-    pub fn is_silent(&self, host: &HostSpec) -> bool {
+    pub(crate) fn is_silent(&self, host: &HostSpec) -> bool {
         self.silent.lock().contains_key(&socket(host))
     }
 
-    pub async fn order(&self, host: &HostEntry, replica: &Replica, order: Order) -> ReportResult {
+    pub(crate) async fn order(&self, host: &HostEntry, replica: &Replica, order: Order) -> ReportResult {
         let request = Request::Order(host.agent.clone(), Box::new(replica.clone()), order);
         self.request_report(host, &request).await
     }
 
     /// Sends the same order to all hosts concurrently.
-    pub async fn order_all(&self, replica: &Replica, order: Order) -> Vec<ReportResult> {
+    pub(crate) async fn order_all(&self, replica: &Replica, order: Order) -> Vec<ReportResult> {
         let hosts = &replica.register.hosts;
         join_all(hosts.iter().map(|host| self.order(host, replica, order.clone()))).await
     }
 
     /// Requests a report from all hosts without sending them the cluster state.
-    pub async fn reports(&self, state: &StoredState) -> Vec<ReportResult> {
+    pub(crate) async fn reports(&self, state: &StoredState) -> Vec<ReportResult> {
         join_all(state.hosts.iter().map(|host| self.request_report(host, &Request::Report))).await
     }
 
     /// Returns the newest cluster state among `replica` and the copies on its hosts.
     /// A takeover and the start of a member wait for this, so no host gets more than [`BRIEF_WAIT`].
-    pub async fn newest(&self, replica: Replica) -> Replica {
+    pub(crate) async fn newest(&self, replica: Replica) -> Replica {
         let requests = replica.register.hosts.iter().map(|host| self.fetch_replica(&host.spec));
         join_all(requests).await.into_iter().flatten().fold(replica, Replica::merged)
     }
@@ -167,10 +174,19 @@ impl Agents {
         response.ok()?.replica
     }
 
+    /// Sends a request whose response is a [`Report`].
+    pub(crate) async fn call_for_report(
+        &self,
+        host: &HostSpec,
+        request: &Request,
+    ) -> std::result::Result<Report, CallError> {
+        parse_report(host, self.call(host, request).await?)
+    }
+
     /// Sends a request whose response is a [`Report`], and checks the agent ID in the report.
-    pub async fn request_report(&self, host: &HostEntry, request: &Request) -> ReportResult {
+    pub(crate) async fn request_report(&self, host: &HostEntry, request: &Request) -> ReportResult {
         let sent = Timestamp::now();
-        let report: Report = self.call(&host.spec, request).await?;
+        let report = self.call_for_report(&host.spec, request).await?;
         if report.agent != host.agent {
             let name = &host.spec.name;
             let address = host.spec.host();
@@ -231,6 +247,12 @@ impl Agents {
             response
         }
     }
+}
+
+/// Parses a report, unless its agent is too old.
+pub(super) fn parse_report(host: &HostSpec, json: Value) -> std::result::Result<Report, CallError> {
+    let report = Report::from_json(json).map_err(HostsError::from)?;
+    report.ok_or_else(|| CallError::TooOld { host: host.name.clone() })
 }
 
 /// Returns the `HOST:PORT` of a host's agent.

@@ -53,12 +53,12 @@ pub(super) struct Lease {
 }
 
 impl Lease {
-    pub fn is_fallback(&self) -> bool {
+    pub(crate) fn is_fallback(&self) -> bool {
         self.id == 0
     }
 
     /// Returns whether the holder may still act.
-    pub fn is_valid(&self) -> bool {
+    pub(crate) fn is_valid(&self) -> bool {
         boot_time().saturating_sub(self.renewed.get()) < ACT_TIMEOUT
     }
 }
@@ -87,12 +87,12 @@ pub(super) struct Election {
 }
 
 impl Election {
-    pub fn new(cluster: ClusterId) -> Self {
+    pub(crate) fn new(cluster: ClusterId) -> Self {
         Self { cluster, client_config: RefCell::default(), members: RefCell::default() }
     }
 
     /// Updates the endpoints from the cluster state. The member on the agent's own host is tried first.
-    pub fn follow(&self, state: &StoredState, own_id: &AgentId, credentials: Credentials) {
+    pub(crate) fn follow(&self, state: &StoredState, own_id: &AgentId, credentials: Credentials) {
         let mut placed: Vec<_> = state.placed().filter(|(member, _)| member.started).collect();
         placed.sort_by_key(|(member, _)| (member.draining.is_some(), member.agent != *own_id));
         let endpoints = placed
@@ -123,7 +123,7 @@ impl Election {
 
     /// Acquires the leader key unless it has a lease. A key without a lease, such as one copied from another cluster,
     /// counts as free.
-    pub async fn campaign(&self, host: &str) -> Result<Campaign> {
+    pub(crate) async fn campaign(&self, host: &str) -> Result<Campaign> {
         self.call_any(async |member| {
             if let Some(Key { lease, .. }) = member.key(self.cluster, LEADER).await?
                 && lease != 0
@@ -149,13 +149,13 @@ impl Election {
 
     /// Deletes the leader key if it still has this lease. The lease and its other keys stay. Should an agent hold the
     /// key after all, it can no longer write, and the next leader's term fences it.
-    pub async fn evict(&self, lease: i64) -> Result<()> {
+    pub(crate) async fn evict(&self, lease: i64) -> Result<()> {
         self.call_any(async |member| member.delete_if(LEADER, lease).await).await
     }
 
     /// Becomes a fallback leader if etcd is out of space, no agent holds the leader key, and the member at
     /// `own` is the Raft leader.
-    pub async fn become_fallback_leader(&self, own: &Endpoint) -> Option<Lease> {
+    pub(crate) async fn become_fallback_leader(&self, own: &Endpoint) -> Option<Lease> {
         let member = self.members.borrow().iter().find(|client| client.endpoint() == own)?.clone();
         let renewed = Cell::new(boot_time());
         let report = member.report_of_ready().await.ok()?;
@@ -188,7 +188,7 @@ impl Election {
     }
 
     /// Keeps renewing the lease. Returns when leadership is lost.
-    pub async fn hold(&self, lease: &Lease) {
+    pub(crate) async fn hold(&self, lease: &Lease) {
         let mut pause = RENEW_INTERVAL;
         while lease.is_valid() {
             tokio::time::sleep(pause).await;
@@ -207,7 +207,7 @@ impl Election {
 
     /// Confirms with a linearizable read that `lease` holds the leader key or, for a fallback leader, that no agent
     /// holds it.
-    pub async fn confirm(&self, lease: &Lease) -> Result<()> {
+    pub(crate) async fn confirm(&self, lease: &Lease) -> Result<()> {
         let key = self.call_any(async |member| member.key(self.cluster, LEADER).await).await?;
         let holder = key.map_or(0, |key| key.lease);
         if holder != lease.id {
@@ -218,19 +218,19 @@ impl Election {
 
     /// Revokes the lease so that another agent can take over immediately. If the call fails, the lease
     /// expires instead.
-    pub async fn resign(&self, lease: &Lease) {
+    pub(crate) async fn resign(&self, lease: &Lease) {
         let _ = self.call_any(async |member| member.revoke(lease.id).await).await;
     }
 
     /// Reads the signed cluster state from etcd.
-    pub async fn read(&self) -> Result<Option<Vec<u8>>> {
+    pub(crate) async fn read(&self) -> Result<Option<Vec<u8>>> {
         let key = self.call_any(async |member| member.key(self.cluster, STATE_KEY).await).await?;
         Ok(key.map(|key| key.value))
     }
 
     /// Writes the signed cluster state and returns whether etcd stored it. etcd rejects writes while a
     /// NOSPACE or CORRUPT alarm is active.
-    pub async fn write(&self, lease: &Lease, value: &[u8]) -> Result<bool> {
+    pub(crate) async fn write(&self, lease: &Lease, value: &[u8]) -> Result<bool> {
         if lease.is_fallback() {
             return Ok(false);
         }

@@ -31,11 +31,11 @@ pub(super) struct ListenFile {
 }
 
 impl ListenFile {
-    pub fn for_host(host: &HostSpec) -> Self {
+    pub(crate) fn for_host(host: &HostSpec) -> Self {
         Self { port: host.port, addresses: network(host).shared_addresses() }
     }
 
-    pub fn read(dir: &HostDir) -> Result<Self> {
+    pub(crate) fn read(dir: &HostDir) -> Result<Self> {
         let Some(text) = files::read(&dir.listen())? else {
             return Ok(Self::default());
         };
@@ -45,7 +45,7 @@ impl ListenFile {
     }
 
     /// Returns the sockets to bind for a port. Each entry lists alternatives, to be tried in order.
-    pub fn sockets(&self, port: u16) -> Vec<Vec<SocketAddr>> {
+    pub(crate) fn sockets(&self, port: u16) -> Vec<Vec<SocketAddr>> {
         if self.addresses.is_empty() {
             return vec![wildcard_addresses(port).to_vec()];
         }

@@ -35,7 +35,7 @@ mod observe;
 pub mod own_ca;
 mod password;
 mod platform;
-pub mod protocol;
+pub(crate) mod protocol;
 pub(crate) mod share;
 pub mod stored_state;
 #[cfg(test)]

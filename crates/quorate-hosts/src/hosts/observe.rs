@@ -9,7 +9,7 @@ use jiff::{SignedDuration, Timestamp};
 use quorate_engine::Observed;
 use quorate_etcd::{Credentials, OperatorCredentials, OperatorIdentity};
 use quorate_plan::{
-    Blocker, Data, Desired, Draining, Drift, DriftCause, EtcdVersion, Member, PlatformKind, Policy,
+    Blocker, Contents, Data, Desired, Draining, Drift, DriftCause, EtcdVersion, Member, PlatformKind, Policy,
     ProblemKind, Process, Resources, Side, Sides, Snapshot, SnapshotState,
     backups::Backups,
     certificates::{Leaf, Source},
@@ -30,7 +30,7 @@ use super::{
 use crate::{
     error::{HostsError, Result},
     supervisor::{
-        applied::{added_not_applied, not_applied, unusable_schedule},
+        applied::{not_applied, unusable_schedule, unused_drain_policy},
         backups::BackupsFile,
         cluster_dir::ClusterDir,
         network::{Network, Site},
@@ -72,7 +72,7 @@ pub(super) fn observed(
         generation: Some(stored_state.cluster.generation),
         platform: PlatformKind::Hosts,
         record: stored_state.cluster.record.clone(),
-        configurations: stored_state.extras.configurations.clone(),
+        configurations: stored_state.cluster.configurations.clone(),
         user_cas: user_cas(stored_state, &desired),
         desired,
         members: Vec::new(),
@@ -116,7 +116,7 @@ fn backups(state: &StoredState, reports: &[ReportResult]) -> Backups {
         .or(failure)
         .or_else(|| Share::from_reports(state, reports)?.problem());
 
-    Backups { newest, failure, recording: None }.checked(state.cluster.record.cluster_id, None)
+    Backups { access: None, newest, failure, recording: None }.checked(state.cluster.record.cluster_id, None)
 }
 
 fn add_member(
@@ -206,7 +206,7 @@ fn user_cas(state: &StoredState, desired: &Desired) -> BTreeSet<AuthorityId> {
 /// Returns the desired state for the accepted spec.
 pub(super) fn desired(state: &StoredState, reports: &[ReportResult]) -> Result<Desired> {
     let transports: Vec<_> = state.members.iter().map(|member| member.recipe.transport.clone()).collect();
-    let mut desired = effective_spec(&state.cluster, &transports, state.extras.configurations.security)
+    let mut desired = effective_spec(&state.cluster, &transports, state.cluster.configurations.security)
         .map_err(HostsError::Failed)?;
 
     if state.has_manual_members() {
@@ -238,7 +238,7 @@ pub(super) fn desired(state: &StoredState, reports: &[ReportResult]) -> Result<D
     // `up` has already applied spec.bootstrap.
     spec.bootstrap = None;
     desired.report(ProblemKind::Invalid, not_applied(&spec, &ClusterDir::new(AGENT).members(), "on hosts"));
-    desired.report(ProblemKind::Invalid, added_not_applied(&state.added_fields().spec, "on hosts"));
+    desired.report(ProblemKind::Invalid, unused_drain_policy(&spec, "on hosts"));
 
     // `up` implements spec.asleep by stopping the members. Without members, no agent could lead and wake them
     // up.
@@ -254,14 +254,8 @@ fn unmet_requirements(state: &StoredState, reports: &[ReportResult], version: Et
             continue;
         };
 
-        let name = &host.spec.name;
         if !report.versions.contains(&version) {
-            reasons.push(not_installed(version, name));
-        }
-
-        let is_too_old = report.network.is_none();
-        if is_too_old && state.site(&host.spec).network != Network::default() {
-            reasons.push(format!("the agent on {name} is too old for its network settings: upgrade it"));
+            reasons.push(not_installed(version, &host.spec.name));
         }
     }
     reasons
@@ -354,6 +348,12 @@ fn member_from_report(
             reported_data(report, member_report),
             reported_resources(report, *ahead),
         ),
+        // Such an agent carries out orders, so it may have started a member that is not recorded as started.
+        (Err(error @ CallError::TooOld { .. }), _) if !member.started => (
+            Process::Blocked { why: error.to_string(), at: now },
+            Data { started: false, contents: Contents::Unreadable(error.to_string()) },
+            Resources::default(),
+        ),
         _ => {
             let (process, data) = assumed_state(member, name, problem.clone());
             (process, data, Resources::default())
@@ -371,18 +371,18 @@ fn member_from_report(
         None
     };
 
+    let is_agent_too_old = matches!(response, Err(CallError::TooOld { .. }));
     let misplaced = if host.leaving {
         Some(format!("its host {name} is being removed"))
-    } else if member.admission.is_none() {
+    } else if member.admission.is_none() && !is_agent_too_old {
         problem
     } else {
         None
     };
 
-    let network = report.and_then(|report| report.network.as_ref());
-    let (template, drift) = match member_report.and_then(|reported| reported.made.clone()) {
-        Some((template, address)) => (template, drift(&site, address, network)),
-        None => (member.recipe.clone(), None),
+    let (template, drift) = match (report, member_report.and_then(|reported| reported.made.clone())) {
+        (Some(report), Some((template, address))) => (template, drift(&site, address, &report.network)),
+        _ => (member.recipe.clone(), None),
     };
     let mut peer_urls = site.urls(Side::Peer, template.transport.peer.listen).into_iter();
 
@@ -410,11 +410,11 @@ fn member_from_report(
 }
 
 fn reported_data(report: &Report, member: &MemberReport) -> Data {
-    let mut data = Data::from(member.data);
+    let mut data = Data::known(member.data.started, member.data.present);
     if let Some(fault) = &report.data_fault {
         data.contents = fault.clone().into();
     } else if let Some(integrity) = report.integrity {
-        data.contents = quorate_plan::Contents::Inspected(integrity);
+        data.contents = Contents::Inspected(integrity);
     }
     data
 }
@@ -441,9 +441,7 @@ fn assumed_state(member: &MemberEntry, host: &str, problem: Option<String>) -> (
 }
 
 /// Returns how the reported address and network settings of a member differ from the desired `site`.
-fn drift(site: &Site, address: IpAddr, network: Option<&Network>) -> Option<Drift> {
-    // An agent that is too old to report its settings could not change them either.
-    let network = network.unwrap_or(&site.network);
+fn drift(site: &Site, address: IpAddr, network: &Network) -> Option<Drift> {
     let advertised = network.dns_name.clone().unwrap_or_else(|| address.to_string());
 
     if advertised != site.host() {

@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     error::{HostsError, Result},
-    supervisor::tls::{LOOPBACK_NAMES, usages},
+    supervisor::tls::usages,
 };
 
 /// The entries of [`Authorities`], with the private key.
@@ -42,7 +42,7 @@ impl NewCas {
     ///
     /// # Errors
     /// Returns an error if a new CA is invalid, or if the cluster cannot change its CAs now.
-    pub fn from_access(
+    pub(crate) fn from_access(
         access: &Access,
         state: &StoredState,
         now: Timestamp,
@@ -74,14 +74,6 @@ impl NewCas {
     /// Returns whether no CA changes.
     pub fn is_empty(&self) -> bool {
         self.0 == Sides::default()
-    }
-
-    /// Returns whether a new CA may not certify the loopback names, which agents up to 7304d5e always ask for.
-    pub(super) fn forbids_loopback(&self) -> bool {
-        Side::ALL
-            .into_iter()
-            .filter_map(|side| Authorities::of(self.0.get(side).as_ref()?).certificates().pop())
-            .any(|ca| LOOPBACK_NAMES.iter().any(|name| !may_certify(&ca, name)))
     }
 
     /// Describes the replacements.

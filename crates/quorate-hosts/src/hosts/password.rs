@@ -32,7 +32,7 @@ impl StoredState {
             .hosts
             .iter()
             .any(|host| host.leaving || self.host_of(&host.agent).is_none());
-        // An earlier release removed the host, and did not record the CA.
+        // A stored state may list a removed host without the CA that it had.
         let is_unknown = self.extras.passwords.leaked_agent_ca.is_none() && !self.extras.removed.is_empty();
 
         if leaves || is_unknown {

@@ -20,12 +20,12 @@ use quorate_pki::Password;
 use quorate_pki::{Authorities, Entries};
 use quorate_plan::{
     Admission, Change, ClusterId, Member, MemberName, MemberTemplate, Side, Step, TrialError, World,
-    auth::AuthStore,
+    auth::{AuthStore, UserState},
     backups::{Recording, StoreCheck},
     configuration::{ConfigurationRecord, MemberConfig},
     hosts::{self, Host},
     join::Join,
-    status::{MAX_AGE, Status, unobserved, with_age},
+    status::{ClusterStatus, MAX_AGE, unobserved, with_age},
     transport::AuthorityId,
     version::Minor,
 };
@@ -35,10 +35,9 @@ use super::{
     change_request::ChangeRequest,
     client::{Agents, CallError, ReportResult},
     election::{Election, Lease},
-    extras::Amendment,
     observe,
     own_ca::NewCas,
-    protocol::{Order, Report, Request, Trial},
+    protocol::{Order, Report, Trial},
     stored_state::{AgentId, MemberEntry, Replica, StoredState},
 };
 use crate::{
@@ -76,7 +75,7 @@ pub(super) struct HostsPlatform {
     /// The number of consecutive observations in which this agent was unreachable at its host's address.
     unreachable_count: Cell<u32>,
     requested: Notify,
-    status: RefCell<Option<Status>>,
+    status: RefCell<Option<ClusterStatus>>,
     /// When the last reconcile pass ended.
     pub passed_at: Cell<Instant>,
     pub recording: Mutex<Option<Recording>>,
@@ -85,7 +84,7 @@ pub(super) struct HostsPlatform {
 }
 
 impl HostsPlatform {
-    pub fn new(
+    pub(crate) fn new(
         own_id: AgentId,
         agents: Rc<Agents>,
         replica: Replica,
@@ -114,12 +113,12 @@ impl HostsPlatform {
         }
     }
 
-    pub fn replica(&self) -> Rc<Replica> {
+    pub(crate) fn replica(&self) -> Rc<Replica> {
         Rc::clone(&self.replica.borrow())
     }
 
     /// Returns the published status, as unobserved if it is too old.
-    pub fn status(&self) -> Option<Status> {
+    pub(crate) fn status(&self) -> Option<ClusterStatus> {
         let status = self.status.borrow().clone()?;
         let age = self.passed_at.get().elapsed();
         if age <= MAX_AGE {
@@ -127,28 +126,21 @@ impl HostsPlatform {
         }
 
         let reason = with_age("the leading agent is waiting for a step to finish; check its log", age);
-        Some(Status {
-            released: unobserved(Some(&status), &reason, Timestamp::now()),
-            added: status.added.unobserved(),
-        })
+        Some(unobserved(Some(&status), &reason, Timestamp::now()))
     }
 
     /// Returns whether this agent may still act as the leader.
-    pub fn is_leader(&self) -> bool {
+    pub(crate) fn is_leader(&self) -> bool {
         !self.fenced.get()
             && self.unreachable_count.get() < MAX_UNREACHABLE_OBSERVATIONS
             && self.elected.as_ref().is_none_or(|(_, lease)| lease.is_valid())
     }
 
-    pub async fn request_change(&self, change: ChangeRequest) -> Result<StoredState> {
+    pub(crate) async fn request_change(&self, change: ChangeRequest) -> Result<StoredState> {
         self.request(|state| change.apply(state, Timestamp::now())).await
     }
 
-    pub async fn amend(&self, amendment: Amendment) -> Result<StoredState> {
-        self.request(|state| amendment.apply(state)).await
-    }
-
-    pub async fn rotate_password(&self, replaced: &str) -> Result<StoredState> {
+    pub(crate) async fn rotate_password(&self, replaced: &str) -> Result<StoredState> {
         let agent_ca = self.agents.authority.id();
         self.change(|replica| replica.rotate_password(replaced, Password::generate(), &agent_ca))
             .await?;
@@ -156,7 +148,7 @@ impl HostsPlatform {
         Ok(self.replica().register.clone())
     }
 
-    pub async fn replace_cas(&self, cas: &NewCas) -> Result<StoredState> {
+    pub(crate) async fn replace_cas(&self, cas: &NewCas) -> Result<StoredState> {
         self.change(|replica| replica.replace_cas(cas, Timestamp::now())).await?;
         self.requested.notify_one();
         Ok(self.replica().register.clone())
@@ -225,18 +217,11 @@ impl HostsPlatform {
         self.order_with_report(name, order).await.map(drop)
     }
 
-    /// Returns the report with which the agent responds. An agent that is too old for a trial passes it.
+    /// Returns the report with which the agent responds.
     async fn order_with_report(&self, name: &MemberName, order: Order) -> Result<Report> {
         let replica = self.replica();
         let placed = replica.register.placed().find(|(member, _)| member.name == *name);
         let (_, host) = placed.ok_or_else(|| HostsError::NotFound(format!("member {name} has no host")))?;
-
-        if matches!(order, Order::Try(_)) {
-            let (report, _) = self.agents.request_report(host, &Request::Report).await?;
-            if !report.runs_trials {
-                return Ok(report);
-            }
-        }
 
         let (report, _) = self.agents.order(host, &replica, order).await?;
         Ok(report)
@@ -513,7 +498,7 @@ impl Platform for &HostsPlatform {
 
     async fn record_configurations(&self, configurations: &ConfigurationRecord) -> Result<()> {
         self.change(|replica| {
-            replica.register.extras.configurations.clone_from(configurations);
+            replica.register.cluster.configurations.clone_from(configurations);
             Ok(())
         })
         .await
@@ -545,13 +530,15 @@ impl Platform for &HostsPlatform {
 
     /// The next pass stores the users in the cluster state, and the agents then write the files.
     fn distribute_credentials(&self, store: &Arc<AuthStore>, world: &World) {
+        let state = &self.replica().register;
+        let has_credentials = |user: &str| state.user_files.users.get(user) == Some(&UserState::Ready);
         self.user_files
-            .replace(Some(UserFiles::new(store, world, self.replica().register.logins().clone())));
+            .replace(Some(UserFiles::new(store, world, state.logins().clone(), has_credentials)));
     }
 
     /// Keeps the status in memory, where commands query it. Storing it in etcd would cost a write on every
     /// pass.
-    async fn publish(&self, status: &Status) -> Result<()> {
+    async fn publish(&self, status: &ClusterStatus) -> Result<()> {
         self.status.replace(Some(status.clone()));
         Ok(())
     }

@@ -1,28 +1,39 @@
 //! The agent protocol: JSON in `POST` requests over mutual TLS. Every response is a serialized `Result`.
+//!
+//! An upgrade does not reach all agents and commands at once, so they also work with peers of [`OLDEST_PROTOCOL`].
 
-use std::{ops::Deref, time::Duration};
+use std::time::Duration;
 
 use jiff::Timestamp;
-use quorate_api::{BackupStore, added};
+use quorate_api::{BackupStore, EtcdClusterSpec};
 use quorate_etcd::PATIENCE;
 use quorate_plan::{
     Contents, EtcdVersion, MemberName, MemberTemplate, Process, Side, Sides, Snapshot,
     certificates::Leaf,
-    compat::Data,
-    status::{OptionalPart, Status},
+    status::{ClusterStatus, OptionalPart},
     transport::AuthorityId,
     version::Minor,
 };
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::{
     change_request::ChangeRequest,
-    extras::Amendment,
     logs::MemberLog,
     own_ca::NewCas,
-    stored_state::{AgentId, Replica},
+    stored_state::{AgentId, HostEntry, Replica},
 };
-use crate::{backups::query::StoreQuery, supervisor::network::Network};
+use crate::{
+    backups::query::StoreQuery,
+    supervisor::{added_format::Added, network::Network},
+};
+
+/// The protocol number in this program's reports.
+const PROTOCOL: u32 = 2;
+/// The oldest protocol whose reports are used.
+const OLDEST_PROTOCOL: u32 = 1;
+/// The flags that are true in every report of protocol 1. A peer of that protocol uses a feature only with its flag.
+const FLAGS: [&str; 4] = ["rotates_password", "runs_trials", "tracks_configurations", "tries_stores"];
 
 /// The path of a [`Request`].
 pub(super) const REQUESTS: &str = "/v1";
@@ -41,21 +52,20 @@ pub(super) enum Request {
     /// An order that only the agent with this ID carries out. The agent keeps the cluster state, and rejects
     /// a state from a superseded leader. Returns a [`Report`].
     Order(AgentId, Box<Replica>, Order),
-    /// A change request for the leading agent. Returns the updated cluster state.
+    /// A change request for the leading agent. Returns the updated cluster state. A spec in this request lacks the
+    /// [`Added`] fields, which keep their values.
     Wish(ChangeRequest),
-    /// Like [`Self::Wish`], for changes that the first release does not know.
+    /// The other form of a change request. See [`Self::for_change`].
     Amend(Amendment),
-    /// Returns the added fields as the agent would store them, which shows whether it knows them all. An agent up to
-    /// 08effe3 does not know this request.
-    EchoFields(Box<added::Manifest>),
+    /// Returns these fields. A command of protocol 1 checks with it that the agent knows them.
+    EchoFields(Box<Added>),
     /// Asks the leading agent to replace the admin password with this fingerprint. Returns the updated cluster state.
     RotatePassword(String),
-    /// Asks the leading agent to replace the CAs with the user's. Returns the updated cluster state. An agent up to 08effe3
-    /// does not know this request.
+    /// Asks the leading agent to replace the CAs with the user's. Returns the updated cluster state.
     ReplaceCas(NewCas),
     /// Returns the etcd flags of the agent's member, if it has been admitted.
     Flags(MemberName),
-    /// Returns the end of a log of the agent's member. The first release does not know this request.
+    /// Returns the end of a log of the agent's member.
     Log(MemberLog),
     /// Starts or stops listening temporarily on etcd's ports. Returns the ports that are already in use.
     Listen(bool),
@@ -65,11 +75,9 @@ pub(super) enum Request {
     Down(bool),
     /// Deletes all data and leaves the cluster.
     Wipe,
-    /// Tries a new member, and waits for the result. Only an agent that reports [`Report::tracks_configurations`] knows
-    /// this request.
+    /// Tries a new member, and waits for the result.
     TryFirstMember(Box<MemberTemplate>),
-    /// Fails if the agent cannot write the backups of the cluster with this name to a store. Only an agent that reports
-    /// [`Report::tries_stores`] knows this request.
+    /// Fails if the agent cannot write the backups of the cluster with this name to a store.
     TryStore(String, Box<BackupStore>),
     /// Creates the snapshot for [`Self::Seed`] from the member's data directory. Returns the revision.
     Salvage(MemberName),
@@ -82,6 +90,35 @@ pub(super) enum Request {
     Seed(SeedOrder),
 }
 
+/// The body of [`Request::Amend`].
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) enum Amendment {
+    /// [`ChangeRequest::Apply`] with a complete spec.
+    Apply { spec: Box<EtcdClusterSpec>, hosts: Vec<HostEntry>, added: Box<Added> },
+    #[serde(untagged)]
+    Other(ChangeRequest),
+}
+
+impl From<Amendment> for ChangeRequest {
+    fn from(amendment: Amendment) -> Self {
+        match amendment {
+            Amendment::Apply { mut spec, hosts, added } => {
+                added.merge_into(&mut spec);
+                Self::Apply(Some(spec), hosts)
+            }
+            Amendment::Other(change) => change,
+        }
+    }
+}
+
+/// Completes the spec in a [`Request::Wish`] with the [`Added`] fields of the `accepted` spec.
+pub(super) fn complete_wish(mut change: ChangeRequest, accepted: &EtcdClusterSpec) -> ChangeRequest {
+    if let ChangeRequest::Apply(Some(spec), _) = &mut change {
+        Added::split_off(&mut accepted.clone()).merge_into(spec);
+    }
+    change
+}
+
 /// An instruction from the leading agent, sent along with the cluster state.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) enum Order {
@@ -89,7 +126,7 @@ pub(super) enum Order {
     Follow,
     /// Apply the cluster state, and fail if it cannot be written to disk.
     Keep,
-    /// Like [`Self::Keep`], and respond once the users' files are written. An agent up to 2b27563 does not know this order.
+    /// Like [`Self::Keep`], and respond once the users' files are written.
     WriteCredentials,
     /// Start the member for the first time.
     Start(MemberName),
@@ -99,7 +136,7 @@ pub(super) enum Order {
     Recreate(MemberName, Box<MemberTemplate>),
     /// Start taking the snapshot that precedes a minor version change.
     Snapshot(MemberName, Minor),
-    /// Fail if a change would fail. Only an agent that reports [`Report::runs_trials`] knows this order.
+    /// Fail if a change would fail.
     Try(Box<Trial>),
 }
 
@@ -122,12 +159,25 @@ pub(super) struct SeedOrder {
     pub peer_url: String,
     pub token: String,
     pub seen: Option<i64>,
-    /// Releases up to 08effe3 neither send nor read this field.
-    #[serde(default)]
     pub clients: quorate_backup::ClientAccess,
 }
 
 impl Request {
+    /// Wraps a change request in the only form in which an agent of protocol 1 accepts it.
+    pub(super) fn for_change(change: ChangeRequest) -> Self {
+        match change {
+            ChangeRequest::Apply(Some(mut spec), hosts) => {
+                let added = Box::new(Added::split_off(&mut spec));
+                Self::Amend(Amendment::Apply { spec, hosts, added })
+            }
+            ChangeRequest::Drain(_)
+            | ChangeRequest::Undrain(_)
+            | ChangeRequest::Settings { .. }
+            | ChangeRequest::Logins(_) => Self::Amend(Amendment::Other(change)),
+            _ => Self::Wish(change),
+        }
+    }
+
     /// Returns whether the request goes to all hosts and may arrive late or twice, so that the caller can go on without a
     /// host that is down.
     pub(super) fn is_broadcast(&self) -> bool {
@@ -170,76 +220,99 @@ impl Request {
 pub(super) struct AgentView {
     pub replica: Option<Replica>,
     /// The cluster status, if this is the leading agent.
-    pub status: Option<Status>,
+    pub status: Option<ClusterStatus>,
     /// Why the agent's last campaign for leadership failed.
     pub unelected: Option<String>,
 }
 
-/// A [`HostReport`] with the fields that the first release lacks.
+/// An agent's report on its host. It is sent with [`Self::to_json`] and read with [`Self::from_json`].
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Report {
-    #[serde(flatten)]
-    pub host: HostReport,
-    /// The network settings of the host's member. `None` if the agent is too old to know such settings.
-    #[serde(default)]
-    pub network: Option<Network>,
-    /// Whether the agent knows [`Request::RotatePassword`].
-    #[serde(default)]
-    pub rotates_password: bool,
+    /// The ID of the reporting agent.
+    pub agent: AgentId,
+    /// The current time on the host. All timestamps in the report come from the host's clock.
+    pub now: Timestamp,
+    /// The problem that prevents the agent from managing a member, if any.
+    pub trouble: Option<String>,
+    /// The installed etcd versions.
+    pub versions: Vec<EtcdVersion>,
+    /// The host's member, once its directory has been created.
+    pub member: Option<MemberReport>,
+    /// The certificates in use on the host.
+    pub leaves: Sides<Vec<Leaf>>,
+    /// The snapshots taken before minor version changes.
+    pub snapshots: Vec<Snapshot>,
+    /// The network settings of the host's member.
+    pub network: Network,
     /// When the member's etcd last exited, if the kernel killed it for lack of memory.
-    #[serde(default)]
     pub oom_killed: Option<Timestamp>,
     /// The capacity of the disk that holds the member's data.
-    #[serde(default)]
     pub space: Option<quorate_plan::Space>,
     /// What the member's process is waiting for.
-    #[serde(default)]
     pub stall: Option<quorate_plan::Stall>,
     /// The failures of the agent's optional parts.
-    #[serde(default)]
     pub failures: Vec<(OptionalPart, String)>,
     /// What is wrong with the data that [`MemberReport::data`] counts as present.
-    #[serde(default)]
     pub data_fault: Option<DataFault>,
-    /// What the inspection of a crash-looping member's data found. An agent up to 2b27563 inspects nothing.
-    #[serde(default)]
+    /// What the inspection of a crash-looping member's data found.
     pub integrity: Option<quorate_plan::evidence::Integrity>,
-    /// The revision in the database of a member that is not running. An agent up to a7114d8 sends none.
-    #[serde(default)]
+    /// The revision in the database of a member that is not running.
     pub database_revision: Option<i64>,
     /// Why the host's certificates cannot be read or renewed.
-    #[serde(default)]
     pub certificate_faults: Sides<Option<String>>,
-    /// Whether the agent knows [`Order::Try`], and respects the name constraints of a CA.
-    #[serde(default)]
-    pub runs_trials: bool,
     /// In the response to [`Order::Try`], whether the trial was [skipped](quorate_plan::TrialError::Skipped).
     #[serde(default)]
     pub has_skipped_trial: bool,
-    /// Whether the agent knows [`Request::TryFirstMember`], and takes edits and repairs members without a leader.
-    #[serde(default)]
-    pub tracks_configurations: bool,
-    /// Whether the agent knows [`Request::TryStore`].
-    #[serde(default)]
-    pub tries_stores: bool,
     /// Whether the agent knows [`Request::Examine`] and [`Request::CheckStore`].
     #[serde(default)]
     pub reads_for_recovery: bool,
     /// The generation of the agent's spec, if no leader has committed that spec.
-    #[serde(default)]
     pub uncommitted_generation: Option<i64>,
     /// Whether `quorate down` keeps the member stopped.
-    #[serde(default)]
     pub is_down: bool,
     /// The random ID of the agent's process. Unlike the agent ID, a clone of the disk does not share it.
-    #[serde(default)]
-    pub instance: Option<String>,
+    pub instance: String,
     /// The path of a backup store in a directory, and the ID that the host reads there.
-    #[serde(default)]
     pub store_id: Option<(String, String)>,
 }
 
-/// The [`Contents`] that agents up to 7304d5e do not distinguish from intact data.
+impl Report {
+    /// Returns the report with its protocol number and the [`FLAGS`].
+    pub(crate) fn to_json(&self) -> serde_json::Result<Value> {
+        let mut json = serde_json::to_value(self)?;
+        if let Value::Object(fields) = &mut json {
+            fields.insert("protocol".to_owned(), PROTOCOL.into());
+            fields.extend(FLAGS.map(|flag| (flag.to_owned(), true.into())));
+        }
+        Ok(json)
+    }
+
+    /// Parses a report. Returns `None` if the agent is too old, because what it omits would pass for a finding.
+    pub(crate) fn from_json(json: Value) -> serde_json::Result<Option<Self>> {
+        if protocol_of(&json) < OLDEST_PROTOCOL.into() {
+            return Ok(None);
+        }
+        serde_json::from_value(json).map(Some)
+    }
+}
+
+/// Returns the protocol of a report. A report of protocol 1 has no number, and is recognized by its flags.
+fn protocol_of(report: &Value) -> u64 {
+    let has_all_flags = FLAGS.iter().all(|flag| report.get(flag) == Some(&Value::Bool(true)));
+    match report.get("protocol").and_then(Value::as_u64) {
+        Some(number) => number,
+        None if has_all_flags => 1,
+        None => 0,
+    }
+}
+
+/// The part of a report that every protocol has.
+#[derive(Debug, Deserialize)]
+pub(super) struct Identity {
+    pub agent: AgentId,
+}
+
+/// The [`Contents`] that [`Data`] cannot express.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) enum DataFault {
     Unreadable(String),
@@ -247,7 +320,7 @@ pub(super) enum DataFault {
 }
 
 impl DataFault {
-    pub fn from_contents(contents: Contents) -> Option<Self> {
+    pub(crate) fn from_contents(contents: Contents) -> Option<Self> {
         match contents {
             Contents::Unreadable(error) => Some(Self::Unreadable(error)),
             Contents::Truncated => Some(Self::Truncated),
@@ -265,37 +338,25 @@ impl From<DataFault> for Contents {
     }
 }
 
-impl Deref for Report {
-    type Target = HostReport;
-
-    fn deref(&self) -> &HostReport {
-        &self.host
-    }
+/// The state of a member's data directory. [`Report::data_fault`] and [`Report::integrity`] add the details.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Data {
+    /// Whether etcd was ever started on the directory.
+    pub started: bool,
+    /// Whether the directory contains both a write-ahead log and a database. Unreadable data counts as present.
+    pub present: bool,
 }
 
-/// An agent's report on its host.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct HostReport {
-    /// The ID of the reporting agent.
-    pub agent: AgentId,
-    /// The current time on the host. All timestamps in the report come from the host's clock.
-    pub now: Timestamp,
-    /// The problem that prevents the agent from managing a member, if any.
-    pub trouble: Option<String>,
-    /// The installed etcd versions.
-    pub versions: Vec<EtcdVersion>,
-    /// The host's member, once its directory has been created.
-    pub member: Option<MemberReport>,
-    /// The certificates in use on the host.
-    pub leaves: Sides<Vec<Leaf>>,
-    /// The snapshots taken before minor version changes.
-    pub snapshots: Vec<Snapshot>,
+impl From<&quorate_plan::Data> for Data {
+    fn from(data: &quorate_plan::Data) -> Self {
+        let is_usable = matches!(data.contents, Contents::Present | Contents::Inspected(_));
+        Self { started: data.started, present: is_usable || data.is_unreadable() }
+    }
 }
 
 /// An agent's report on its member.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-#[expect(missing_docs, reason = "the field names are self-explanatory")]
-pub struct MemberReport {
+pub(super) struct MemberReport {
     pub name: MemberName,
     /// The member's template and advertised address. `None` if its directory cannot be read.
     pub made: Option<(MemberTemplate, std::net::IpAddr)>,

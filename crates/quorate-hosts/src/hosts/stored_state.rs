@@ -1,6 +1,7 @@
 //! The stored state: everything that is recorded about a multi-host cluster, and the rules
 //! for choosing between two copies.
 
+mod format;
 mod uncommitted;
 
 use std::{
@@ -9,16 +10,11 @@ use std::{
 };
 
 use jiff::Timestamp;
-use quorate_api::{
-    added,
-    manifest::hosts::{DEFAULT_PORT, HostSpec, is_dns_name},
-};
-use quorate_backup::timeline::Provenance;
+use quorate_api::manifest::hosts::{DEFAULT_PORT, HostSpec, is_dns_name};
 use quorate_pki::{Authorities, Entries, Password, create_authority};
 use quorate_plan::{
     Admission, MemberName, MemberTemplate, Policy, Side, Sides,
     auth::UserState,
-    configuration::ConfigurationRecord,
     join::JoinRequest,
     transport::{AuthorityId, Listen},
 };
@@ -30,6 +26,7 @@ use crate::{
     supervisor::{
         Names,
         backups::BackupsFile,
+        is_default,
         logins::Logins,
         network::{Network, Site},
         state::{Ports, RecordFile},
@@ -37,7 +34,7 @@ use crate::{
     },
 };
 
-/// The format version that this release writes.
+/// The format version that this program writes.
 pub(super) const FORMAT: u32 = 1;
 
 /// Returns etcd's ports on a host with this [`HostSpec::port`].
@@ -96,7 +93,7 @@ impl Stamp {
 
 /// The cluster state. Any etcd client can read it, so it contains no unencrypted secrets.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[serde(from = "format::StateJson", into = "format::StateJson")]
 pub struct StoredState {
     /// The format version.
     pub format: u32,
@@ -121,12 +118,10 @@ pub struct StoredState {
     pub backups: BackupsFile,
     /// The users whose credential files every agent maintains.
     pub(super) user_files: UserFiles,
-    #[serde(default, skip_serializing_if = "Extras::is_default")]
     pub(crate) extras: Extras,
 }
 
-/// The parts of the cluster state that the first release lacks. An agent of that release ignores these fields, so
-/// none of them may matter until its feature is used.
+/// The optional parts of the cluster state. They are stored in the object `extras`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Extras {
@@ -136,8 +131,8 @@ pub(crate) struct Extras {
     pub removed: BTreeSet<String>,
     /// The CAs that the user provided.
     pub own_cas: BTreeSet<AuthorityId>,
-    /// The last request to replace the CAs with the user's. An agent up to 08effe3 drops this field.
-    #[serde(skip_serializing_if = "added::is_default")]
+    /// The last request to replace the CAs with the user's.
+    #[serde(skip_serializing_if = "is_default")]
     pub ca_replacements: Sides<Option<CaReplacement>>,
     /// The names in the server certificates of adopted members, which clients may rely on.
     pub server_names: BTreeSet<String>,
@@ -150,21 +145,12 @@ pub(crate) struct Extras {
     /// The passwords and file names of the users.
     #[serde(skip_serializing_if = "Logins::is_empty")]
     pub logins: Logins,
-    #[serde(skip_serializing_if = "PasswordHistory::is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     pub passwords: PasswordHistory,
     /// Whether the last restore replaced members that all had `serverOnly` on an affected etcd version.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub replaced_exposed_members: bool,
-    /// Where the restored data came from. An agent up to 08effe3 drops this field.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub lineage: Option<Provenance>,
-    /// The added fields that were accepted with the spec.
-    #[serde(skip_serializing_if = "added::is_default")]
-    pub added: added::Manifest,
-    /// The known-good configuration, and what is known about the candidate. An agent up to a7114d8 drops this field.
-    #[serde(skip_serializing_if = "added::is_default")]
-    pub configurations: ConfigurationRecord,
-    #[serde(skip_serializing_if = "added::is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     pub(super) uncommitted: Uncommitted,
 }
 
@@ -174,12 +160,6 @@ pub(crate) struct CaReplacement {
     pub issuer: AuthorityId,
     pub retiring: BTreeSet<AuthorityId>,
     pub since: Timestamp,
-}
-
-impl Extras {
-    pub fn is_default(&self) -> bool {
-        *self == Self::default()
-    }
 }
 
 /// The part of the cluster state that concerns rotations of the admin password.
@@ -196,11 +176,7 @@ pub(crate) struct PasswordHistory {
 }
 
 impl PasswordHistory {
-    fn is_default(&self) -> bool {
-        *self == Self::default()
-    }
-
-    pub fn was_rotated(&self) -> bool {
+    pub(crate) fn was_rotated(&self) -> bool {
         !self.fingerprints.is_empty()
     }
 }
@@ -367,7 +343,6 @@ impl StoredState {
 
         for HostEntry { spec, .. } in removed {
             self.extras.drained.remove(&spec.name);
-            self.extras.added.hosts.remove(&spec.name);
             self.extras.removed.insert(spec.name);
         }
     }
@@ -420,7 +395,7 @@ impl Replica {
     }
 
     fn is_user_pending(&self, user: &str) -> bool {
-        let password = self.register.logins().password(user, self.password.as_ref());
+        let password = self.register.logins().own_password(user, self.password.as_ref());
         if password.is_some_and(|password| password.is_too_long()) {
             return false;
         }

@@ -5,7 +5,7 @@ use quorate_api::{EtcdClusterSpec, PinnedDefaults, manifest::Manifest};
 use quorate_backup::timeline::Lineage;
 use quorate_pki::Authorities;
 use quorate_plan::{
-    Admission, ClusterId, MemberName, MemberTemplate, Process, Side, compat::Data, version::DEFAULT_VERSION,
+    Admission, ClusterId, MemberName, MemberTemplate, Process, Side, version::DEFAULT_VERSION,
 };
 use quorate_util::yaml;
 use serde_json::json;
@@ -14,17 +14,35 @@ use super::{
     ChangeRequest, HostsError,
     authority::AgentAuthority,
     observe::observed,
-    protocol::{HostReport, MemberReport, Report},
+    protocol::{Data, MemberReport, Report},
     stored_state::{AgentId, HostEntry, MemberEntry, Replica, Stamp, StoredState},
 };
-use crate::supervisor::state::{RecordFile, Restore, StoredRecord};
+use crate::supervisor::{
+    network::Network,
+    state::{RecordFile, Restore},
+};
 
 mod passwords;
+mod protocol;
 mod requests;
 mod uncommitted;
 
 fn host(spec: &str, agent: &str) -> HostEntry {
     HostEntry { spec: spec.parse().unwrap(), agent: AgentId(agent.into()), leaving: false }
+}
+
+/// Returns the report of an agent without a member, as protocol 1 has it.
+fn report_json(agent: &str) -> serde_json::Value {
+    json!({
+        "agent": agent, "now": Timestamp::now(), "versions": [], "leaves": { "peer": [], "client": [] }, "snapshots": [],
+        "network": Network::default(), "failures": [], "certificate_faults": { "peer": null, "client": null },
+        "is_down": false, "instance": "i",
+        "rotates_password": true, "runs_trials": true, "tracks_configurations": true, "tries_stores": true,
+    })
+}
+
+fn report(agent: &str) -> Report {
+    Report::from_json(report_json(agent)).unwrap().unwrap()
 }
 
 /// Returns a cluster state with three hosts. Each agent and member is named after its host.
@@ -72,11 +90,11 @@ fn a_restore_or_a_later_leader_supersedes_any_number_of_writes() {
 }
 
 #[test]
-fn the_lineage_survives_another_message_and_an_agent_that_drops_it() {
+fn the_lineage_is_read_from_its_field_or_else_from_the_message() {
     let lineage = Lineage { parent: "ab-2@7".parse().ok(), replaces: "ab".parse().ok() };
     let mut state = stored_state();
     let message = "restored: /b. parent: timeline ab-2 at revision 7. replaces: timeline ab".to_owned();
-    (state.cluster.restored, state.extras.lineage) =
+    (state.cluster.restored, state.cluster.lineage) =
         (Some(Restore { revision: 9, message }), Some(lineage.into()));
     for (field, value) in
         [("/cluster/restored/message", json!(uuid::Uuid::new_v4().to_string())), ("/extras", json!({}))]
@@ -86,7 +104,7 @@ fn the_lineage_survives_another_message_and_an_agent_that_drops_it() {
         assert_eq!(
             serde_json::from_value::<StoredState>(stored)
                 .unwrap()
-                .stored_record()
+                .cluster
                 .provenance()
                 .lineage,
             lineage,
@@ -96,14 +114,12 @@ fn the_lineage_survives_another_message_and_an_agent_that_drops_it() {
 }
 
 #[test]
-fn a_stored_record_has_the_bytes_and_the_values_of_the_released_one() {
+fn a_record_keeps_text_that_looks_like_other_types() {
     let mut file = stored_state().cluster;
     file.users = ["123", "y", "null", "1e3"].map(|name| (name.to_owned(), Vec::new())).into();
     file.spec.pod_template = Some(json!({ "on": "no", "1": 1.5 }));
     file.record.cluster_id = Some(ClusterId(0x1234_5678_9012_3456));
-    let (text, stored) = (yaml::to_string(&file).unwrap(), StoredRecord::from(file));
-    assert_eq!(yaml::to_string(&stored).unwrap(), text);
-    assert_eq!(yaml::from_str::<StoredRecord>(&text).unwrap(), stored);
+    assert_eq!(yaml::from_str::<RecordFile>(&yaml::to_string(&file).unwrap()).unwrap(), file);
 }
 
 #[test]
@@ -160,19 +176,15 @@ fn a_host_is_identified_by_its_agent_id() {
 fn unreachable_members_are_not_lost_and_timestamps_use_the_local_clock() {
     let (now, ahead) = (Timestamp::now(), SignedDuration::from_mins(40));
     let data = Data { started: true, present: true };
-    let report = HostReport {
-        agent: AgentId("a".into()),
+    let report = Report {
         now: now + ahead,
-        trouble: None,
-        versions: Vec::new(),
         member: Some(MemberReport {
             name: MemberName("a".into()),
             made: None,
             process: Process::Running { since: now + ahead },
             data,
         }),
-        leaves: Default::default(),
-        snapshots: Vec::new(),
+        ..report("a")
     };
     let silent = || {
         Err(super::client::CallError::Unreachable {
@@ -181,47 +193,13 @@ fn unreachable_members_are_not_lost_and_timestamps_use_the_local_clock() {
             why: "timed out".into(),
         })
     };
-    let seen = observed(
-        &stored_state().into(),
-        &[
-            Ok((
-                Report {
-                    host: report,
-                    network: None,
-                    rotates_password: false,
-                    oom_killed: None,
-                    space: None,
-                    stall: None,
-                    failures: Vec::new(),
-                    data_fault: None,
-                    integrity: None,
-                    database_revision: None,
-                    certificate_faults: Default::default(),
-                    runs_trials: false,
-                    has_skipped_trial: false,
-                    tracks_configurations: false,
-                    tries_stores: false,
-                    reads_for_recovery: false,
-                    uncommitted_generation: None,
-                    is_down: false,
-                    instance: None,
-                    store_id: None,
-                },
-                ahead,
-            )),
-            silent(),
-            silent(),
-        ],
-        Default::default(),
-        now,
-    )
-    .unwrap();
+    let seen =
+        observed(&stored_state().into(), &[Ok((report, ahead)), silent(), silent()], Default::default(), now)
+            .unwrap();
     assert_eq!(seen.members[0].process, Process::Running { since: now });
-    assert!(
-        seen.members
-            .iter()
-            .all(|member| member.running() && member.data == data.into() && member.misplaced.is_none())
-    );
+    assert!(seen.members.iter().all(|member| member.running()
+        && member.data == quorate_plan::Data::known(true, true)
+        && member.misplaced.is_none()));
     assert_eq!(seen.members[2].peer_url, "http://[fd00::3]:2380");
     assert!(
         seen.desired

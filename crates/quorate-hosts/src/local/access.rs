@@ -4,36 +4,29 @@ use std::path::PathBuf;
 
 use quorate_backup::{ClusterCredentials, Protection};
 use quorate_engine::Observed;
+use quorate_pki::Password;
 use quorate_plan::{Member, Side, Sides};
 use quorate_util::files;
 
-use super::{ProcessPlatform, manifest, probe};
+use super::{ProcessPlatform, manifest};
 use crate::{
     access::ClusterAccess,
     backups::{BackupAccess, secrets::protection},
     error::HostsError,
     supervisor::{
-        Members,
-        backups::BackupsFile,
-        binaries::Binaries,
-        cluster_dir::ClusterDir,
-        state::{RecordFile, StoredRecord},
+        Members, backups::BackupsFile, binaries::Binaries, cluster_dir::ClusterDir, state::RecordFile,
         tls::read_password,
     },
 };
 
 impl ClusterAccess for ClusterDir {
     async fn read_record(&self) -> Result<RecordFile, HostsError> {
-        Ok(self.read_stored_record().await?.file)
-    }
-
-    async fn read_stored_record(&self) -> Result<StoredRecord, HostsError> {
         let missing = || HostsError::NotFound(format!("no cluster found in {}", self.root().display()));
         files::read_yaml(&self.record())?.ok_or_else(missing)
     }
 
     async fn observed(&self) -> Result<Observed, HostsError> {
-        Ok(probe(&ProcessPlatform::new(self.clone(), Binaries::default(), 0))?)
+        Ok(ProcessPlatform::new(self.clone(), Binaries::default(), 0).probe()?)
     }
 
     fn etcd(&self, Member { name, version, .. }: &Member) -> Result<PathBuf, HostsError> {
@@ -59,13 +52,18 @@ impl ClusterAccess for ClusterDir {
 
 impl BackupAccess for ClusterDir {
     async fn protection(&self) -> Result<Protection, HostsError> {
-        let record =
-            manifest::for_backups(self, self.read_stored_record().await?).map_err(HostsError::Refused)?;
+        let record = manifest::for_backups(self, self.read_record().await?).map_err(HostsError::Refused)?;
 
-        protection(&record, record.uid.clone(), || {
+        let protection = protection(&record, record.uid.clone(), || {
             let read = |side| ClusterCredentials::read_authorities(&self.authorities(side));
             let authorities = Sides { peer: read(Side::Peer)?, client: read(Side::Client)? };
             Ok(ClusterCredentials { authorities, password: read_password(self)? })
-        })
+        })?;
+
+        let path = self.digest_key();
+        if protection.encoding.encrypts() {
+            files::create_private_for_owner(&path, Password::generate().reveal())?;
+        }
+        Ok(Protection { key: files::read(&path)?, ..protection })
     }
 }

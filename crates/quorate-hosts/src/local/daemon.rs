@@ -74,7 +74,7 @@ pub async fn run(
     let published = files::read_yaml(&dir.status()).ok().flatten();
     let mut engine = Engine::new(platform, test_timers::apply(Policy::default()), metrics, published);
     let backups = Backups::new(&dir, &dir, &recording, &check, engine.platform().backlog.clone());
-    let (backup_generation, generation) = watch::channel(None);
+    let (backup_generation, generation) = watch::channel(policy::Settled::default());
 
     let members = async {
         // The driver is dropped only after the members have stopped, because that ends the change log.
@@ -125,13 +125,13 @@ async fn publish_stopped(mut engine: Engine<ProcessPlatform>) -> Result<(), Proc
         again: RETRY_INTERVAL,
     };
     let status = plan::status::describe(&world, &stopped, generation, engine.status(), Timestamp::now());
-    engine.publish(status.into()).await
+    engine.publish(status).await
 }
 
 struct LocalDriver<'d> {
     lock: &'d mut Lock,
     health: Arc<Health>,
-    backup_generation: watch::Sender<Option<i64>>,
+    backup_generation: watch::Sender<policy::Settled>,
     /// Whether the last successful pass found the cluster available, with a member that takes clients.
     available: bool,
     /// Whether the manifest stopped the backups in that pass.
@@ -158,7 +158,7 @@ impl LocalDriver<'_> {
         let has_changed = self.stops_backups != stops_backups;
         self.stops_backups = stops_backups;
         self.backup_generation
-            .send_if_modified(|generation| has_changed && generation.is_some());
+            .send_if_modified(|generation| has_changed && *generation != policy::Settled::default());
     }
 }
 
@@ -196,7 +196,7 @@ impl Driver<ProcessPlatform> for LocalDriver<'_> {
 
         heartbeat::beat(platform.dir());
         let status = match result {
-            Ok(pass) => &pass.status.released,
+            Ok(pass) => &pass.status,
             Err(status) => status,
         };
         (self.show)(Update::Status(status));

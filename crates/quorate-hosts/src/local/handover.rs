@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use quorate_util::files::{self, FileError};
 
 use super::restore;
-use crate::supervisor::{Members, ProcessError, cluster_dir::ClusterDir};
+use crate::supervisor::{Members, ProcessError, cluster_dir::ClusterDir, own_files::has_committed_restore};
 
 /// A request to the running `up` to switch to loaded data.
 #[derive(Debug)]
@@ -45,7 +45,7 @@ impl<'a> Handover<'a> {
             return Ok(Answer::Refused(reason));
         }
 
-        let is_pending = files::exists(&self.0.restore_request())? || files::exists(&self.0.restored())?;
+        let is_pending = files::exists(&self.0.restore_request())? || has_committed_restore(self.0)?;
         if is_pending {
             Ok(Answer::Pending)
         } else {

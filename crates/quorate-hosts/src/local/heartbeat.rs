@@ -15,7 +15,7 @@ pub(crate) fn beat(dir: &ClusterDir) {
     let _ = fs::File::create(dir.heartbeat());
 }
 
-/// Returns the time since the last reconcile pass. Releases up to 7304d5e do not record it.
+/// Returns the time since the last reconcile pass.
 pub fn age(dir: &ClusterDir) -> Option<Duration> {
     let modified = files::metadata(&dir.heartbeat()).ok()??.modified().ok()?;
     // A clock that was set back must not make an old status look new.

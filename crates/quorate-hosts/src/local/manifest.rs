@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use parking_lot::Mutex;
 use quorate_api::{
-    EtcdClusterSpec, EtcdUserSpec, PinnedDefaults, added, known_good_defaults,
+    EtcdClusterSpec, EtcdUserSpec, PinnedDefaults, known_good_defaults,
     manifest::{self, Manifest, ManifestError},
     validate::Problem,
 };
@@ -20,8 +20,8 @@ use crate::supervisor::{
     logins::Logins,
     observe::readable_members,
     requests,
-    spec::{effective_spec, follow_extended, follow_keeping},
-    state::{RecordFile, StoredRecord},
+    spec::{effective_spec, follow},
+    state::RecordFile,
     tls,
 };
 
@@ -31,7 +31,7 @@ pub(super) struct Accepted {
     /// The reasons why the manifest was rejected, or why the passwords of some users were.
     pub(super) problems: Vec<String>,
     /// The cluster record to write, if the manifest has a new spec or new users.
-    pub(super) renewed: Option<StoredRecord>,
+    pub(super) renewed: Option<RecordFile>,
     /// The logins of the users, unless the manifest was rejected.
     pub(super) logins: Option<Logins<Password>>,
     /// Why nothing may be written to a backup store: the rejected manifest asks for other encryption than the
@@ -43,7 +43,6 @@ pub(super) struct Accepted {
 #[derive(Debug)]
 struct Parsed {
     manifest: Manifest,
-    added: added::Manifest,
     users: BTreeMap<String, EtcdUserSpec>,
 }
 
@@ -61,9 +60,9 @@ impl ParseCache {
             return Ok(Arc::clone(parsed));
         }
 
-        let (manifest, added) = manifest::read_extended(text)?;
+        let manifest = manifest::read(text)?;
         let users = manifest::read_users(text, &manifest.name)?;
-        let parsed = Arc::new(Parsed { manifest, added, users });
+        let parsed = Arc::new(Parsed { manifest, users });
         *last = Some((text.to_owned(), Arc::clone(&parsed)));
         Ok(parsed)
     }
@@ -71,7 +70,7 @@ impl ParseCache {
 
 /// Reads and checks the manifest. An invalid edit changes nothing: the last accepted spec stays in effect,
 /// and the problems are reported in the `SpecApplied` condition.
-pub(super) fn accept(dir: &ClusterDir, record: &StoredRecord, cache: &ParseCache) -> Accepted {
+pub(super) fn accept(dir: &ClusterDir, record: &RecordFile, cache: &ParseCache) -> Accepted {
     let path = dir.manifest();
     let (text, problems) = match files::read(&path) {
         Ok(Some(text)) => match check_manifest(&text, record, kept_defaults(dir, record), cache) {
@@ -117,20 +116,12 @@ fn recipients(spec: &EtcdClusterSpec) -> Option<&[String]> {
 
 /// Returns the cluster record with the manifest's spec, which `up` may not have accepted yet, or else why no backup
 /// may be written.
-pub(super) fn for_backups(dir: &ClusterDir, record: StoredRecord) -> Result<StoredRecord, String> {
+pub(super) fn for_backups(dir: &ClusterDir, record: RecordFile) -> Result<RecordFile, String> {
     let Accepted { renewed, stops_backups, .. } = accept(dir, &record, &ParseCache::default());
     if let Some(reason) = stops_backups {
         return Err(reason);
     }
     Ok(renewed.unwrap_or(record))
-}
-
-/// Returns the added fields of the manifest, which `up` may not have accepted yet, or else the accepted ones.
-pub(super) fn added_fields(dir: &ClusterDir) -> Result<added::Manifest, FileError> {
-    let Some(record) = files::read_yaml(&dir.record())? else {
-        return Ok(added::Manifest::default());
-    };
-    Ok(accept(dir, &record, &ParseCache::default()).renewed.unwrap_or(record).added)
 }
 
 /// Returns the desired state of a local cluster, including the problems of its manifest.
@@ -171,21 +162,20 @@ pub(super) fn desired(
 
 fn check_manifest(
     text: &str,
-    record: &StoredRecord,
+    record: &RecordFile,
     kept: Option<PinnedDefaults>,
     cache: &ParseCache,
 ) -> Result<Accepted, Vec<String>> {
     let parsed = cache.parse(text).map_err(|error| vec![format!("cluster.yaml: {error}")])?;
-    let Parsed { manifest, added, users } = &*parsed;
-    let spec = follow_extended(record, manifest, added, kept)
+    let Parsed { manifest, users } = &*parsed;
+    let spec = follow(record, manifest, kept)
         .map_err(|problems| Vec::from_iter(problems.iter().map(ToString::to_string)))?;
 
-    let has_changed = spec != record.spec || manifest.users != record.users || *added != record.added;
+    let has_changed = spec != record.spec || manifest.users != record.users;
     let renewed = has_changed.then(|| {
         let users = manifest.users.clone();
         let generation = record.generation + 1;
-        let file = RecordFile { spec, users, generation, ..record.file.clone() };
-        StoredRecord { file, added: added.clone(), ..record.clone() }
+        RecordFile { spec, users, generation, ..record.clone() }
     });
 
     let (logins, unreadable) = Logins::from_users(users);
@@ -211,23 +201,22 @@ pub(super) fn store_logins(dir: &ClusterDir, logins: &Logins<Password>) -> Resul
     Ok(true)
 }
 
-/// Like [`follow`](crate::supervisor::spec::follow), for the local cluster in `dir`. Omitted fields keep the values that its members have.
+/// Validates a manifest as an update of the local cluster in `dir`, and returns the spec to accept. Omitted fields keep
+/// the values that the members have.
 ///
 /// # Errors
 /// Returns all problems with the manifest and with the change.
-#[expect(clippy::disallowed_methods, reason = "omitted fields then keep their accepted values")]
 pub fn follow_in(
     dir: &ClusterDir,
     record: &RecordFile,
     manifest: &Manifest,
 ) -> Result<EtcdClusterSpec, Vec<Problem>> {
-    let stored = files::read_yaml::<StoredRecord>(&dir.record()).ok().flatten();
-    follow_keeping(record, manifest, stored.and_then(|stored| kept_defaults(dir, &stored)))
+    follow(record, manifest, kept_defaults(dir, record))
 }
 
 /// Returns the [`known_good_defaults`] of a local cluster.
 #[expect(clippy::disallowed_methods, reason = "omitted fields then keep their accepted values")]
-fn kept_defaults(dir: &ClusterDir, record: &StoredRecord) -> Option<PinnedDefaults> {
+fn kept_defaults(dir: &ClusterDir, record: &RecordFile) -> Option<PinnedDefaults> {
     let members = readable_members(dir).ok()?;
     let started = members.iter().map(|(_, file)| file).filter(|file| file.started);
     known_good_defaults(
@@ -263,8 +252,7 @@ mod tests {
         let file = directory.path().join("password");
         let (cache, text) =
             (ParseCache::default(), with_user(&format!("password: {{file: {}}}", file.display())));
-        let record =
-            RecordFile::new(&manifest::read(&text).unwrap(), PinnedDefaults::of_new_cluster()).into();
+        let record = RecordFile::new(&manifest::read(&text).unwrap(), PinnedDefaults::of_new_cluster());
         let logins = |password: &str| {
             std::fs::write(&file, password).unwrap();
             check_manifest(&text, &record, None, &cache).unwrap().logins.unwrap()
@@ -276,8 +264,7 @@ mod tests {
     #[test]
     fn an_unreadable_password_does_not_reject_the_rest_of_the_manifest() {
         let text = with_user("password: {file: /missing}");
-        let record =
-            RecordFile::new(&manifest::read(&text).unwrap(), PinnedDefaults::of_new_cluster()).into();
+        let record = RecordFile::new(&manifest::read(&text).unwrap(), PinnedDefaults::of_new_cluster());
         let accepted =
             check_manifest(&text.replace("size: 3", "size: 5"), &record, None, &ParseCache::default())
                 .unwrap();
@@ -288,7 +275,7 @@ mod tests {
             accepted.problems
         );
         let admin = Password::generate();
-        assert_eq!(accepted.logins.unwrap().sealed(Some(&admin)).password("app", Some(&admin)), None);
+        assert_eq!(accepted.logins.unwrap().sealed(Some(&admin)).own_password("app", Some(&admin)), None);
     }
 
     #[test]

@@ -29,7 +29,6 @@ use std::{
 
 use jiff::Timestamp;
 use parking_lot::Mutex;
-use quorate_api::cluster::requires_initial_check;
 use quorate_backup::backlog::BacklogMeter;
 use quorate_engine::{Observed, Platform};
 use quorate_pki::{Authorities, Password, create_authority};
@@ -40,11 +39,11 @@ use quorate_plan::{
     backups::{Backups, Recording, StoreCheck},
     configuration::{self, ConfigurationRecord, MemberConfig},
     join::Join,
-    status::Status,
+    status::ClusterStatus,
     transport::{AuthorityId, Listen},
     version::Minor,
 };
-use quorate_util::files::{FileError, read_yaml, write_yaml};
+use quorate_util::files::{FileError, read_yaml, write_private_yaml, write_yaml};
 
 use self::manifest::{Accepted, ParseCache};
 use crate::supervisor::{
@@ -55,7 +54,7 @@ use crate::supervisor::{
     logins::Logins,
     observe::{Fingerprint, readable_members},
     preparation,
-    state::StoredRecord,
+    state::RecordFile,
     tls::{self, TlsError},
 };
 
@@ -79,8 +78,6 @@ pub struct ProcessPlatform {
     /// Whether the manifest stopped the backups at the last observation.
     pub(crate) stops_backups: AtomicBool,
     failures: Failures,
-    /// The users' passwords at the last observation, for the released `Platform` trait.
-    pub(crate) user_passwords: Mutex<BTreeMap<String, Password>>,
 }
 
 impl ProcessPlatform {
@@ -99,7 +96,6 @@ impl ProcessPlatform {
             backlog: BacklogMeter::default(),
             stops_backups: AtomicBool::default(),
             failures: Failures::default(),
-            user_passwords: Mutex::default(),
         }
     }
 
@@ -118,7 +114,18 @@ impl ProcessPlatform {
         &self.dir
     }
 
-    fn record_file(&self) -> Result<StoredRecord, ProcessError> {
+    /// Observes the cluster once, for commands that may run alongside `up`. Does not write anything.
+    ///
+    /// # Errors
+    /// Returns an error if a file is unreadable or corrupt.
+    pub fn probe(&self) -> Result<Observed, ProcessError> {
+        let record = self.record_file()?;
+        let mut accepted = manifest::accept(&self.dir, &record, &self.parse_cache);
+        let record = accepted.renewed.take().unwrap_or(record);
+        self.observe_with(record, accepted)
+    }
+
+    fn record_file(&self) -> Result<RecordFile, ProcessError> {
         let path = self.dir.record();
         read_yaml(&path)?.ok_or_else(|| ProcessError::RecordMissing(path.display().to_string()))
     }
@@ -127,11 +134,11 @@ impl ProcessPlatform {
     fn edit_record(&self, edit: impl FnOnce(&mut Record)) -> Result<(), ProcessError> {
         let mut file = self.record_file()?;
         edit(&mut file.record);
-        Ok(write_yaml(&self.dir.record(), &file)?)
+        Ok(write_private_yaml(&self.dir.record(), &file)?)
     }
 
     /// Stores the manifest's logins. Returns the cluster record to write, if the manifest changes anything.
-    fn accept_manifest(&self, record: &StoredRecord) -> Result<Option<StoredRecord>, ProcessError> {
+    fn accept_manifest(&self, record: &RecordFile) -> Result<Option<RecordFile>, ProcessError> {
         let Accepted { mut renewed, logins, .. } = manifest::accept(&self.dir, record, &self.parse_cache);
 
         if let Some(logins) = logins {
@@ -145,7 +152,7 @@ impl ProcessPlatform {
     }
 
     /// Generates the admin password if the cluster needs one.
-    fn ensure_admin_password(&self, record: &StoredRecord) -> Result<(), ProcessError> {
+    fn ensure_admin_password(&self, record: &RecordFile) -> Result<(), ProcessError> {
         if record.spec.auth.is_none() && record.users.is_empty() {
             return Ok(());
         }
@@ -163,22 +170,21 @@ impl ProcessPlatform {
         Ok(())
     }
 
-    fn observe_with(&self, record: StoredRecord, accepted: Accepted) -> Result<Observed, ProcessError> {
+    fn observe_with(&self, record: RecordFile, accepted: Accepted) -> Result<Observed, ProcessError> {
         let Accepted { mut problems, stops_backups, .. } = accepted;
-        problems.extend(applied::added_not_applied(&record.added.spec, "in local mode"));
-        let StoredRecord { file: record, configurations, .. } = record;
+        problems.extend(applied::unused_drain_policy(&record.spec, "in local mode"));
         self.stops_backups.store(stops_backups.is_some(), Ordering::Relaxed);
 
         let desired = manifest::desired(
             &self.dir,
             &record,
-            configurations.security,
+            record.configurations.security,
             &self.members.binaries.lock(),
             problems,
         )?;
         let assumed = configuration::assumed(
             &desired,
-            &configurations,
+            &record.configurations,
             observe::assumed_transport(&self.dir, &desired)?,
         );
         let (members, endpoints) = observe::members(&self.members, &assumed, Timestamp::now())?;
@@ -186,11 +192,10 @@ impl ProcessPlatform {
 
         let BackupsFile { newest, failure, .. } = BackupsFile::read(&self.dir);
         let failure = stops_backups.or_else(|| applied::unusable_schedule(&record.spec)).or(failure);
-        let backups = Backups { newest, failure, recording: self.recording.lock().clone() };
+        let backups = Backups { access: None, newest, failure, recording: self.recording.lock().clone() };
         let backups = backups.checked(record.record.cluster_id, self.check.lock().as_ref());
 
         let user_passwords = self.read_user_passwords().unwrap_or_default();
-        self.user_passwords.lock().clone_from(&user_passwords);
         let replaced_exposed_members = record.restored.is_some()
             && desired.server_only
             && restore::replaced_exposed_members(&self.dir).unwrap_or_default();
@@ -203,7 +208,7 @@ impl ProcessPlatform {
             generation: Some(record.generation),
             desired,
             record: record.record,
-            configurations,
+            configurations: record.configurations,
             members,
             certificates,
             credentials: self.members.credentials()?,
@@ -234,17 +239,6 @@ impl ProcessPlatform {
     }
 }
 
-/// Observes the cluster once, for commands that may run alongside `up`. Does not write anything.
-///
-/// # Errors
-/// Returns an error if a file is unreadable or corrupt.
-pub fn probe(platform: &ProcessPlatform) -> Result<Observed, ProcessError> {
-    let record = platform.record_file()?;
-    let mut accepted = manifest::accept(&platform.dir, &record, &platform.parse_cache);
-    let record = accepted.renewed.take().unwrap_or(record);
-    platform.observe_with(record, accepted)
-}
-
 impl Platform for ProcessPlatform {
     type Error = ProcessError;
 
@@ -270,7 +264,7 @@ impl Platform for ProcessPlatform {
         self.members.stop_stalled_joiners().await?;
 
         if let Some(renewed) = renewed {
-            write_yaml(&self.dir.record(), &renewed)?;
+            write_private_yaml(&self.dir.record(), &renewed)?;
         }
         Ok(warnings)
     }
@@ -321,7 +315,7 @@ impl Platform for ProcessPlatform {
     }
 
     async fn start(&self, name: &MemberName, check: bool) -> Result<(), ProcessError> {
-        let is_required = requires_initial_check(&self.record_file()?.spec);
+        let is_required = self.record_file()?.spec.requires_initial_check();
         self.members.start(name, InitialCheck { has_quorum: check, is_required })
     }
 
@@ -380,7 +374,7 @@ impl Platform for ProcessPlatform {
     }
 
     async fn add_authority(&self, side: Side) -> Result<(), ProcessError> {
-        let cluster = self.record_file()?.file.name;
+        let cluster = self.record_file()?.name;
         let existing = tls::read_authorities(&self.dir, side)?;
         let entries = create_authority(&existing, &cluster, side, &self.members.policy, Timestamp::now())
             .map_err(TlsError::from)?;
@@ -404,8 +398,8 @@ impl Platform for ProcessPlatform {
     }
 
     async fn record_configurations(&self, configurations: &ConfigurationRecord) -> Result<(), ProcessError> {
-        let record = StoredRecord { configurations: configurations.clone(), ..self.record_file()? };
-        Ok(write_yaml(&self.dir.record(), &record)?)
+        let record = RecordFile { configurations: configurations.clone(), ..self.record_file()? };
+        Ok(write_private_yaml(&self.dir.record(), &record)?)
     }
 
     async fn record_join(&self, join: &Join) -> Result<(), ProcessError> {
@@ -428,13 +422,13 @@ impl Platform for ProcessPlatform {
             return;
         };
 
-        let files = tls::UserFiles::new(store, world, logins);
+        let files = tls::UserFiles::new(store, world, logins, |user| tls::has_user_files(&self.dir, user));
         if let Some(work) = self.members.distribute_credentials(&files) {
             work();
         }
     }
 
-    async fn publish(&self, status: &Status) -> Result<(), ProcessError> {
+    async fn publish(&self, status: &ClusterStatus) -> Result<(), ProcessError> {
         Ok(write_yaml(&self.dir.status(), status)?)
     }
 

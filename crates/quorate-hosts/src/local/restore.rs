@@ -33,7 +33,7 @@ use quorate_util::files::{self, FileError};
 
 use super::{
     ProcessPlatform,
-    manifest::{Accepted, added_fields, desired},
+    manifest::{Accepted, desired},
 };
 use crate::supervisor::{
     Members, ProcessError,
@@ -41,9 +41,9 @@ use crate::supervisor::{
     cluster_dir::ClusterDir,
     first_member,
     observe::readable_members,
-    ports, preparation,
+    own_files, ports, preparation,
     spec::tls_sources,
-    state::{MemberFile, RecordFile, Restore, StoredRecord},
+    state::{MemberFile, RecordFile, Restore},
     tls,
     work_dir::{self, WorkDir},
 };
@@ -84,24 +84,6 @@ pub enum LoadError {
     Data(#[from] RestoreError),
 }
 
-/// Restores the first member of a new cluster into a work directory, for [`switch`]. This does not affect the
-/// existing members, and needs no lock on the cluster directory.
-///
-/// # Errors
-/// Returns an error if the member cannot be created or its data is unusable.
-pub async fn load(
-    dir: &ClusterDir,
-    record: &RecordFile,
-    request: Request<'_>,
-    on_progress: OnProgress<'_>,
-) -> Result<(WorkDir, Restored), LoadError> {
-    let world = observe_with_spec(dir, record).await?;
-    let seed = try_seed(dir, &world, &request.binaries)
-        .await
-        .map_err(|error| LoadError::Blocked(error.to_string()))?;
-    load_with(dir, record, &seed, request, on_progress).await
-}
-
 /// Finds the configuration with which a restored member serves on this machine.
 pub(crate) async fn try_seed(
     dir: &ClusterDir,
@@ -117,8 +99,9 @@ pub(crate) async fn try_seed(
     .await
 }
 
-/// Like [`load`], with a configuration that has passed its trial.
-pub(crate) async fn load_with(
+/// Restores the first member of a new cluster into a work directory, for [`switch`]. This does not affect the
+/// existing members, and needs no lock on the cluster directory. `seed` must have passed its trial.
+pub(crate) async fn load(
     dir: &ClusterDir,
     record: &RecordFile,
     seed: &Seed,
@@ -142,16 +125,14 @@ pub(crate) async fn load_with(
     let target = quorate_backup::Seed { name: &name, peer_url: &peer_url, token: &token, folder: &path };
     let seen = seen.max(record.restored.as_ref().map(|restored| restored.revision));
     let clients = Box::pin(with_former_members(client_access(dir, record)?, dir));
-    let (mut restored, parent) = origin
-        .restore_with_parent(&executables, &target, seen, clients, on_progress)
-        .await?;
+    let (mut restored, parent) = origin.restore(&executables, &target, seen, clients, on_progress).await?;
 
     restored.notes.extend(seed.note());
     restored.notes.extend(credentials.as_ref().map(ClusterCredentials::note));
     restored.notes.extend(Lineage::replacing(record.record.cluster_id));
 
     let lineage = Provenance::for_restore(parent, record.record.cluster_id);
-    engine.platform().record_seed(&name, &token, &restored, Some(lineage), record)?;
+    engine.platform().record_seed(&name, &token, &restored, lineage, record)?;
     Ok((work, restored))
 }
 
@@ -159,14 +140,15 @@ pub(crate) async fn load_with(
 fn client_access(dir: &ClusterDir, record: &RecordFile) -> Result<ClientAccess, ProcessError> {
     let recorded = stored_configurations(dir)?.security;
     let desired = desired(dir, record, recorded, &Binaries::default(), Vec::new())?;
-    let admin = if desired.needs_password() {
+    let requires_auth = security::requires_auth(&desired, recorded);
+    let admin = if desired.needs_password() || (requires_auth && !desired.knows_clients()) {
         Some(tls::ensure_password(dir)?)
     } else {
         tls::read_password(dir)?
     };
 
     let access = ClientAccess::new(&desired, admin);
-    if !security::requires_auth(&desired, recorded) {
+    if !requires_auth {
         return Ok(access);
     }
 
@@ -194,13 +176,13 @@ async fn with_former_members(mut clients: ClientAccess, dir: &ClusterDir) -> Cli
 /// # Errors
 /// Returns an error if a file is unreadable or corrupt.
 pub async fn observe(dir: &ClusterDir) -> Result<World, ProcessError> {
-    let observed = super::probe(&ProcessPlatform::new(dir.clone(), Binaries::default(), 0))?;
+    let observed = ProcessPlatform::new(dir.clone(), Binaries::default(), 0).probe()?;
     Ok(observe_world(observed, &mut Clients::new(Arc::default()), Policy::default(), None).await)
 }
 
 /// Like [`observe`], with the spec in `record`. A cluster that is too damaged to observe has no members.
 pub(crate) async fn observe_with_spec(dir: &ClusterDir, record: &RecordFile) -> Result<World, ProcessError> {
-    let record = StoredRecord { configurations: stored_configurations(dir)?, ..record.clone().into() };
+    let record = RecordFile { configurations: stored_configurations(dir)?, ..record.clone() };
 
     let observe_in = |dir| {
         ProcessPlatform::new(dir, Binaries::default(), 0).observe_with(record.clone(), Accepted::default())
@@ -210,7 +192,7 @@ pub(crate) async fn observe_with_spec(dir: &ClusterDir, record: &RecordFile) -> 
 }
 
 fn stored_configurations(dir: &ClusterDir) -> Result<ConfigurationRecord, FileError> {
-    let stored = files::read_yaml::<StoredRecord>(&dir.record())?;
+    let stored = files::read_yaml::<RecordFile>(&dir.record())?;
     Ok(stored.map(|stored| stored.configurations).unwrap_or_default())
 }
 
@@ -348,10 +330,7 @@ async fn reserve_seed(engine: &mut Engine<ProcessPlatform>, seed: &Seed) -> Resu
 
 /// Prepares a work directory in which the seed member is created as if for a new cluster. Member serials
 /// continue from the existing cluster, and the CAs are shared with it.
-///
-/// # Errors
-/// Returns an error if another restore of this cluster is in progress, or if a file operation fails.
-pub fn prepare(dir: &ClusterDir, record: &RecordFile) -> Result<(WorkDir, ClusterDir), ProcessError> {
+fn prepare(dir: &ClusterDir, record: &RecordFile) -> Result<(WorkDir, ClusterDir), ProcessError> {
     let work = WorkDir::begin(dir.restoring())?;
     let fresh = ClusterDir::new(work.path());
     for path in [dir.tls(), fresh.members()] {
@@ -359,11 +338,11 @@ pub fn prepare(dir: &ClusterDir, record: &RecordFile) -> Result<(WorkDir, Cluste
     }
     symlink("../tls", fresh.tls()).map_err(|error| FileError::io("creating", &fresh.tls(), error))?;
 
-    let mut seed_record = record.clone();
+    let mut seed_record =
+        RecordFile { lineage: None, configurations: ConfigurationRecord::default(), ..record.clone() };
     seed_record.record.cluster_id = None;
     keep_plaintext(dir, &mut seed_record)?;
-    let stored = StoredRecord { added: added_fields(dir)?, ..seed_record.into() };
-    files::write_yaml(&fresh.record(), &stored)?;
+    files::write_private_yaml(&fresh.record(), &seed_record)?;
 
     Ok((work, fresh))
 }
@@ -406,7 +385,7 @@ impl ProcessPlatform {
         name: &MemberName,
         token: &str,
         restored: &Restored,
-        lineage: Option<Provenance>,
+        lineage: Provenance,
         accepted: &RecordFile,
     ) -> Result<(), ProcessError> {
         let (_, peer_url) = self.place(name)?;
@@ -424,10 +403,12 @@ impl ProcessPlatform {
         let stored = self.record_file()?;
         let file = RecordFile {
             restored: Some(Restore { revision: restored.revision, message: restored.message() }),
-            record: Record { cluster_id: Some(restored.cluster_id), ..stored.record.clone() },
+            record: Record { cluster_id: Some(restored.cluster_id), ..stored.record },
+            lineage: Some(lineage),
+            configurations: stored.configurations,
             ..accepted.clone()
         };
-        Ok(files::write_yaml(&self.dir.record(), &StoredRecord { file, lineage, ..stored })?)
+        Ok(files::write_private_yaml(&self.dir.record(), &file)?)
     }
 }
 
@@ -440,22 +421,17 @@ impl ProcessPlatform {
 /// the next [`finish`] completes the restore.
 pub async fn switch(members: &Members, prepared: &Path) -> Result<Option<PathBuf>, ProcessError> {
     preparation::check_restore(members, prepared).await?;
+    finish(&members.dir)?;
+    let restored = members.dir.restored();
+    if files::exists(&restored)? {
+        // An empty directory is left if the last step of a restore is interrupted.
+        fs::remove_dir(&restored).map_err(|_| ProcessError::InTheWay(vec![restored.clone()]))?;
+    }
 
     members.stop_all().await?;
-    files::rename(prepared, &members.dir.restored())?;
+    files::rename(prepared, &restored)?;
     members.forget_all();
     Ok(finish(&members.dir)?)
-}
-
-/// Commits the prepared restore and moves it into place. Call this only while no member is running and no
-/// other process manages the directory.
-///
-/// # Errors
-/// Returns an error if a file operation fails. Either nothing has changed, or the next [`finish`] completes
-/// the restore.
-pub fn commit(dir: &ClusterDir) -> Result<Option<PathBuf>, FileError> {
-    files::rename(&dir.restoring(), &dir.restored())?;
-    finish(dir)
 }
 
 /// Completes a committed restore from wherever it was interrupted. Returns the new location of the previous
@@ -465,7 +441,7 @@ pub fn commit(dir: &ClusterDir) -> Result<Option<PathBuf>, FileError> {
 /// Returns an error if a file operation fails.
 pub fn finish(dir: &ClusterDir) -> Result<Option<PathBuf>, FileError> {
     let restored = dir.restored();
-    if !files::exists(&restored)? {
+    if !own_files::has_committed_restore(dir)? {
         return Ok(None);
     }
 
@@ -487,7 +463,7 @@ pub fn finish(dir: &ClusterDir) -> Result<Option<PathBuf>, FileError> {
     files::remove(&dir.status())?;
 
     let retained = retain_former_data(dir, &former)?;
-    files::remove_dir(&restored)?;
+    own_files::remove_committed_restore(dir)?;
     Ok(retained)
 }
 
@@ -497,7 +473,7 @@ fn retain_former_data(dir: &ClusterDir, former: &Path) -> Result<Option<PathBuf>
         return Ok(None);
     }
 
-    let time = format!("{:.3}", Timestamp::now()).replace(':', "-");
+    let time = Timestamp::now().strftime(own_files::REPLACED_AT).to_string();
     let path = dir.replaced().join(time);
     fs::create_dir_all(dir.replaced()).map_err(|error| FileError::io("creating", &path, error))?;
     files::rename(former, &path)?;
@@ -532,6 +508,7 @@ mod tests {
             old.iter().for_each(|path| write(path, "old"));
             let new = ["restored/members/demo-b/member.yaml", "restored/record.yaml"];
             new.iter().for_each(|path| write(path, "new"));
+            symlink("../tls", dir.path().join("restored/tls")).unwrap();
             for path in ["restored/former", "replaced"] {
                 fs::create_dir_all(dir.path().join(path)).unwrap();
             }

@@ -8,7 +8,9 @@ use quorate_plan::{Record, Side};
 use quorate_util::files::{self, FileError};
 
 use super::restore;
-use crate::supervisor::{ProcessError, cluster_dir::ClusterDir, observe, state::RecordFile, tls, work_dir};
+use crate::supervisor::{
+    ProcessError, cluster_dir::ClusterDir, observe, own_files, state::RecordFile, tls, work_dir,
+};
 
 /// Creates the directory and the cluster record if they do not exist. A record that has not allocated a
 /// member name yet is recreated from the manifest, so that corrections to the manifest take effect.
@@ -16,15 +18,7 @@ use crate::supervisor::{ProcessError, cluster_dir::ClusterDir, observe, state::R
 /// # Errors
 /// Returns an error if a file operation fails, if the directory has members but no record, or if its members
 /// are running in another directory.
-pub fn prepare(dir: &ClusterDir, manifest: &Manifest) -> Result<RecordFile, ProcessError> {
-    prepare_with(dir, manifest, PinnedDefaults::of_new_cluster())
-}
-
-/// Like [`prepare`], with the given defaults for a new cluster.
-///
-/// # Errors
-/// See [`prepare`].
-pub fn prepare_with(
+pub fn prepare(
     dir: &ClusterDir,
     manifest: &Manifest,
     defaults: PinnedDefaults,
@@ -39,6 +33,14 @@ pub fn prepare_with(
     for name in &names {
         observe::refuse_copy(name, &dir.member(name))?;
     }
+    // Earlier releases left these files readable by everyone, although they hold `extraEnv` and passwords.
+    for path in names
+        .iter()
+        .map(|name| dir.member(name).file())
+        .chain([dir.record(), dir.manifest()])
+    {
+        files::hide_from_others(&path);
+    }
 
     let has_members = !names.is_empty();
     if let Some(record) = existing
@@ -51,7 +53,7 @@ pub fn prepare_with(
     }
 
     let record = RecordFile::new(manifest, defaults);
-    files::write_yaml(&dir.record(), &record)?;
+    files::write_private_yaml(&dir.record(), &record)?;
     Ok(record)
 }
 
@@ -71,14 +73,13 @@ pub fn record_join(
     for (side, entries) in authorities {
         tls::change_authorities(dir, *side, entries)?;
     }
-    files::write_yaml(&dir.record(), record)
+    files::write_private_yaml(&dir.record(), record)
 }
 
-/// Deletes the member directories that a crash left partly created or partly deleted. Their names start with
-/// a dot.
+/// Deletes the member directories that a crash left partly created or partly deleted.
 pub(super) fn remove_partial_dirs(dir: &ClusterDir) -> Result<(), FileError> {
     let path = dir.members();
-    for name in files::names(&path)?.iter().filter(|name| name.starts_with('.')) {
+    for name in files::names(&path)?.iter().filter(|name| own_files::is_partial_member(name)) {
         // The disk of a replaced member may have failed, which must not hold up the other members.
         if let Err(error) = files::remove_dir(&path.join(name)) {
             tracing::warn!(%error, "failed to delete the directory of a former member");
@@ -87,17 +88,20 @@ pub(super) fn remove_partial_dirs(dir: &ClusterDir) -> Result<(), FileError> {
     Ok(())
 }
 
-/// Deletes the cluster's data, certificates and records. The manifest and the admin credentials are kept.
+/// Deletes the cluster's data, certificates and records. The manifest, the admin credentials and the user's files are kept.
 /// Call this only while no member is running.
 ///
 /// # Errors
 /// Returns an error if a file operation fails.
 pub fn wipe(dir: &ClusterDir) -> Result<(), FileError> {
-    let restores = [dir.restoring(), dir.restore_request(), dir.restored(), dir.replaced(), dir.verifying()];
-    for path in restores.into_iter().chain([dir.members(), dir.snapshots(), dir.tls()]) {
+    for path in
+        [dir.restoring(), dir.restore_request(), dir.verifying(), work_dir::for_backups(&dir.verifying())]
+    {
         files::remove_dir(&path)?;
     }
-    files::remove_dir(&work_dir::for_backups(&dir.verifying()))?;
+    own_files::remove_data(dir)?;
+    own_files::remove_snapshots(dir)?;
+    tls::remove_certificates(dir)?;
     tls::remove_users(dir, |_| true)?;
 
     // The record is deleted last, because it identifies the cluster of any remaining members.
@@ -106,6 +110,7 @@ pub fn wipe(dir: &ClusterDir) -> Result<(), FileError> {
         dir.heartbeat(),
         dir.backups(),
         dir.backup_attempts(),
+        dir.digest_key(),
         dir.logins(),
         dir.down_request(),
         dir.record(),

@@ -6,7 +6,7 @@ use quorate_backup::{Origin, announce, layout::Owner, store::Store};
 use quorate_plan::ClusterId;
 use tokio::time::timeout;
 
-use crate::{backups::open, hosts::HostsError, supervisor::state::StoredRecord};
+use crate::{backups::open, hosts::HostsError, supervisor::state::RecordFile};
 
 /// How long the command waits for the stores. A cluster that starts from a backup is down in the meantime.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -14,13 +14,13 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// The record of a restored cluster, and the stores that are to learn of it.
 #[derive(Debug, Clone)]
 pub struct Announcement {
-    record: Box<StoredRecord>,
+    record: Box<RecordFile>,
     source: Option<Store>,
 }
 
 impl Announcement {
     /// Prepares the announcement to the store in `spec.backup`, and to the store of `source`.
-    pub(super) fn new(record: StoredRecord, source: Option<&Origin>) -> Self {
+    pub(super) fn new(record: RecordFile, source: Option<&Origin>) -> Self {
         let source = if let Some(Origin::Backup(store, found, _)) = source {
             Some(store.above(&found.location))
         } else {
@@ -31,7 +31,7 @@ impl Announcement {
 
     /// Leaves the store in `spec.backup` to the reconciler, whose next check tells it of the restore.
     pub(super) fn skip_own_store(&mut self) {
-        self.record.file.spec.backup = None;
+        self.record.spec.backup = None;
     }
 
     /// Writes to the stores. Returns a note for the user if that fails, because the restore itself has succeeded.
@@ -52,10 +52,25 @@ impl Announcement {
     /// Writes to the source even if the cluster's own store fails.
     async fn send_to_stores(&self, cluster_id: ClusterId) -> Result<(), HostsError> {
         let own_result = self.send_to_own_store(cluster_id).await;
-        if let Some(store) = &self.source {
+        if let Some(store) = &self.source
+            && self.may_write_to(store).await?
+        {
             self.send_to(store, cluster_id).await?;
         }
         own_result
+    }
+
+    /// Returns whether the replaced cluster has backed up to a store, or the user has passed `--supersede`. Otherwise the
+    /// store is that of another cluster, even if its name is the same.
+    async fn may_write_to(&self, store: &Store) -> Result<bool, HostsError> {
+        let provenance = self.record.provenance();
+        match provenance.lineage.replaces {
+            _ if provenance.supersede => Ok(true),
+            Some(former) => {
+                Ok(store.has_cluster(&Owner::named(&self.record.name), former.cluster_id).await?)
+            }
+            None => Ok(false),
+        }
     }
 
     async fn send_to_own_store(&self, cluster_id: ClusterId) -> Result<(), HostsError> {

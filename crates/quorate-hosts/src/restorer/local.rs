@@ -26,11 +26,7 @@ use crate::{
     backups::query::StoreQuery,
     local::{handover::Handover, restore},
     supervisor::{
-        Members, ProcessError,
-        binaries::Binaries,
-        cluster_dir::ClusterDir,
-        state::{RecordFile, StoredRecord},
-        survivor,
+        Members, ProcessError, binaries::Binaries, cluster_dir::ClusterDir, state::RecordFile, survivor,
         work_dir::WorkDir,
     },
 };
@@ -126,7 +122,7 @@ impl Cluster<'_> {
     }
 
     async fn check_store(&self, world: &World) -> Option<StoreCheck> {
-        match self.dir.read_stored_record().await {
+        match self.dir.read_record().await {
             Ok(record) => Some(StoreQuery::new(&record, world)?.run().await),
             Err(error) => Some(StoreCheck::failed(None, &error)),
         }
@@ -231,15 +227,15 @@ impl Cluster<'_> {
             seen: last_revision(self.dir),
         };
         let (work, restored) =
-            Box::pin(restore::load_with(self.dir, self.record, &seed, request, on_progress)).await?;
+            Box::pin(restore::load(self.dir, self.record, &seed, request, on_progress)).await?;
 
         let path = ClusterDir::new(work.path()).record();
         let mut record = files::read_yaml(&path)?
             .ok_or_else(|| ProcessError::RecordMissing(path.display().to_string()))?;
         let previous =
-            files::read_yaml::<StoredRecord>(&self.dir.record())?.and_then(|old| old.provenance().intent);
+            files::read_yaml::<RecordFile>(&self.dir.record())?.and_then(|old| old.provenance().intent);
         let announcement = purpose.declare(&mut record, previous, Some(origin));
-        files::write_yaml(&path, &record)?;
+        files::write_private_yaml(&path, &record)?;
 
         Ok(Loaded { work, restored, announcement })
     }

@@ -19,7 +19,7 @@ use quorate_plan::{
 };
 use quorate_util::files::FileError;
 
-pub use self::announcement::Announcement;
+pub(crate) use self::announcement::Announcement;
 use crate::{
     hosts::HostsError,
     local::restore::LoadError,
@@ -27,7 +27,7 @@ use crate::{
         ProcessError,
         binaries::{Binaries, BinaryError},
         first_member,
-        state::{RecordFile, StoredRecord},
+        state::RecordFile,
     },
 };
 
@@ -46,7 +46,7 @@ impl Purpose {
     /// Adds the intent to the record of the restored cluster. `previous` is the intent of the restore before.
     fn declare(
         self,
-        record: &mut StoredRecord,
+        record: &mut RecordFile,
         previous: Option<Intent>,
         origin: Option<&Origin>,
     ) -> Announcement {
@@ -57,7 +57,7 @@ impl Purpose {
                 (requested.or(default), requested, origin)
             }
             Self::Bootstrap => {
-                let drill = record.added.spec.bootstrap.from.drill;
+                let drill = record.spec.source().is_some_and(|from| from.drill);
                 let intent = Intent::for_bootstrap(drill, record.spec.backs_up_to_source());
                 (Some(intent), None, None)
             }

@@ -24,7 +24,7 @@ use super::{Announcement, Purpose, Result, expected_version, load_until_switch, 
 use crate::{
     backups::query::StoreQuery,
     hosts::{
-        admin::{self, Admin, History, losses},
+        admin::{Admin, History, losses},
         stored_state::{HostEntry, Replica},
     },
     supervisor::{binaries::Binaries, work_dir::WorkDir},
@@ -67,9 +67,16 @@ impl<'a> Cluster<'a> {
         Self { admin, replica, etcd, first_observation: OnceCell::new(), has_uploaded: Cell::new(false) }
     }
 
-    /// Returns the cluster as the command first observed it.
+    /// Returns the cluster as the command first observed it. Fails if an agent is too old, because its member would
+    /// count as lost.
     async fn world(&self) -> Result<&World> {
-        let observe = async || Box::pin(admin::observe(self.admin, &self.replica)).await.map(Box::new);
+        let observe = async || {
+            let (world, check) = tokio::join!(
+                Box::pin(self.admin.observe(&self.replica)),
+                self.admin.check_agents(&self.replica.register.hosts)
+            );
+            check.and(world).map(Box::new)
+        };
         Ok(self.first_observation.get_or_try_init(observe).await?)
     }
 
@@ -108,7 +115,7 @@ impl<'a> Cluster<'a> {
             .filter_map(|name| state.placed().find(|(member, _)| member.name == *name));
         let survivors = join_all(placed.map(|(member, host)| self.survivor(&member.name, host)));
         let check = async {
-            let query = StoreQuery::new(&state.stored_record(), world)?;
+            let query = StoreQuery::new(&state.cluster, world)?;
             Some(self.admin.query_store(state, &query).await)
         };
         let (survivors, check) = tokio::join!(survivors, Box::pin(check));
@@ -153,7 +160,7 @@ impl<'a> Cluster<'a> {
             // The planner knows only lost members as a reason to recover, and not a change of addresses.
             Data::Survivor(..) => {
                 let world = if is_loaded {
-                    admin::observe(self.admin, &self.replica).await?
+                    self.admin.observe(&self.replica).await?
                 } else {
                     self.world().await?.clone()
                 };
@@ -178,17 +185,15 @@ impl<'a> Cluster<'a> {
             tokio::join!(Box::pin(self.create_seed(data, on_progress)), self.has_own_store());
         let (host, mut replica, restored) = seed?;
 
-        let mut record = replica.register.stored_record();
-        let previous = self.replica.register.extras.lineage.and_then(|old| old.intent);
+        let previous = self.replica.register.cluster.lineage.and_then(|old| old.intent);
         let origin = match data {
             Data::Backup(origin) => Some(origin),
             Data::Survivor(..) => None,
         };
-        let mut announcement = purpose.declare(&mut record, previous, origin);
+        let mut announcement = purpose.declare(&mut replica.register.cluster, previous, origin);
         if !has_own_store {
             announcement.skip_own_store();
         }
-        replica.register.extras.lineage = record.lineage;
 
         Ok(Loaded { host, replica, restored, announcement })
     }
@@ -225,7 +230,7 @@ impl<'a> Cluster<'a> {
                 let (host, seed, mut history) = self.upload_backup(&mut replica, origin, on_progress).await?;
 
                 // The cluster may have kept serving.
-                let world = Box::new(Box::pin(admin::observe(admin, &replica)).await?);
+                let world = Box::new(Box::pin(admin.observe(&replica)).await?);
                 history.seen = history.seen.max(highest_revision(&world));
                 (host, seed, history, world)
             }
@@ -247,8 +252,8 @@ impl<'a> Cluster<'a> {
         let (host, seed, binaries) = self.choose(replica).await?;
 
         let work = WorkDir::begin(admin.folder.scratch())?;
-        let (Fetched { file, mut notes, newest }, parent, raft_index) =
-            origin.fetch_with_parent(&binaries, work.path(), on_progress).await?;
+        let Fetched { file, mut notes, newest, parent, raft_index } =
+            origin.fetch(&binaries, work.path(), on_progress).await?;
 
         if replica.register.cluster.record.cluster_id.is_none()
             && let Some(credentials) = origin.credentials(&replica.register.cluster.name).await?

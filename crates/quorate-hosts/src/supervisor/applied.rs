@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
-use quorate_api::{BackupPolicy, EtcdClusterSpec, Tls, added};
+use quorate_api::{BackupPolicy, EtcdClusterSpec, Tls};
 use quorate_backup::schedule;
 use quorate_plan::Side;
 
 /// Returns one message for each field that is set but not applied. `here` names the platform, such as "in
 /// local mode".
-pub fn not_applied(spec: &EtcdClusterSpec, members: &Path, here: &str) -> Vec<String> {
+pub(crate) fn not_applied(spec: &EtcdClusterSpec, members: &Path, here: &str) -> Vec<String> {
     let EtcdClusterSpec {
         size: _,
         version: _,
@@ -18,6 +18,7 @@ pub fn not_applied(spec: &EtcdClusterSpec, members: &Path, here: &str) -> Vec<St
         pod_template,
         services,
         deletion_policy,
+        drain_policy: _,
         etcd: _,
         tls,
         backup,
@@ -81,10 +82,9 @@ pub fn not_applied(spec: &EtcdClusterSpec, members: &Path, here: &str) -> Vec<St
         .collect()
 }
 
-/// Like [`not_applied`], for the added fields.
-pub(crate) fn added_not_applied(added: &added::ClusterSpec, here: &str) -> Option<String> {
-    added
-        .replaces_on_drain()
+/// Returns the message for `spec.drainPolicy`. Unlike the fields in [`not_applied`], it does not stall a local cluster.
+pub(crate) fn unused_drain_policy(spec: &EtcdClusterSpec, here: &str) -> Option<String> {
+    spec.replaces_on_drain()
         .then(|| format!("spec.drainPolicy is not applied {here}: nodes exist only on Kubernetes"))
 }
 

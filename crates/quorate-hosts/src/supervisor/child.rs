@@ -31,7 +31,7 @@ const MAX_CLOCK_DRIFT: SignedDuration = SignedDuration::from_mins(1);
 /// Identifies a process uniquely, even across PID reuse and reboots.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct ProcessId {
+pub(crate) struct ProcessId {
     /// The process ID.
     pub pid: i32,
     /// The start time in clock ticks since boot: field 22 of `/proc/<pid>/stat`.
@@ -44,7 +44,7 @@ pub struct ProcessId {
 
 impl ProcessId {
     /// Identifies a process that was just started or found. Returns `None` if no running process has this PID.
-    pub fn from_pid(pid: i32, since: Timestamp) -> Result<Option<Self>, FileError> {
+    pub(crate) fn from_pid(pid: i32, since: Timestamp) -> Result<Option<Self>, FileError> {
         let Some(start_ticks) = start_ticks(pid)? else {
             return Ok(None);
         };
@@ -52,13 +52,13 @@ impl ProcessId {
     }
 
     /// Returns a placeholder for a process that exited before it could be identified.
-    pub fn exited(pid: i32, since: Timestamp) -> Self {
+    pub(crate) fn exited(pid: i32, since: Timestamp) -> Self {
         Self { pid, start_ticks: 0, boot: String::new(), since }
     }
 
     /// Returns the start time according to the current clock. If the clock has been set back since the start,
     /// the recorded time is too late, and the time is derived from the monotonic ticks instead.
-    pub fn started(&self, now: Timestamp) -> Timestamp {
+    pub(crate) fn started(&self, now: Timestamp) -> Timestamp {
         let start = Duration::from_millis(self.start_ticks.saturating_mul(1000 / TICKS_PER_SECOND));
         let age = uptime().unwrap_or_default().saturating_sub(start);
         let Ok(from_ticks) = now.checked_sub(age) else {
@@ -74,7 +74,7 @@ impl ProcessId {
     }
 
     /// Returns `false` only if the process is proven to have exited. A zombie has exited.
-    pub fn is_alive(&self) -> bool {
+    pub(crate) fn is_alive(&self) -> bool {
         !matches!(self.exists(), Ok(false))
     }
 
@@ -96,7 +96,7 @@ impl ProcessId {
     ///
     /// # Errors
     /// Returns an error if the signal cannot be sent for any other reason.
-    pub fn signal(&self, signal: Signal) -> io::Result<()> {
+    pub(crate) fn signal(&self, signal: Signal) -> io::Result<()> {
         let Some(pid) = Pid::from_raw(self.pid) else {
             return Ok(());
         };
@@ -128,14 +128,14 @@ impl ProcessId {
 
 /// Finds a member's process by its name and working directory, regardless of who started it. This recovers a
 /// process after a crash between starting it and recording its PID.
-pub fn find(name: &MemberName, dir: &Path) -> Result<Option<ProcessId>, FileError> {
+pub(crate) fn find(name: &MemberName, dir: &Path) -> Result<Option<ProcessId>, FileError> {
     Ok(with_name(name)?.into_iter().find(|process| has_working_dir(process.pid, dir)))
 }
 
 /// Finds a process for the same member in another directory, which means that one directory is a copy of the
 /// other.
 #[expect(clippy::disallowed_methods, reason = "the path is only displayed")]
-pub fn find_elsewhere(name: &MemberName, dir: &Path) -> Result<Option<(i32, PathBuf)>, FileError> {
+pub(crate) fn find_elsewhere(name: &MemberName, dir: &Path) -> Result<Option<(i32, PathBuf)>, FileError> {
     for ProcessId { pid, .. } in with_name(name)? {
         if runs_outside(pid, dir)? {
             return Ok(Some((pid, fs::read_link(working_dir(pid)).unwrap_or(working_dir(pid)))));
@@ -151,7 +151,7 @@ fn runs_outside(pid: i32, dir: &Path) -> Result<bool, FileError> {
 }
 
 /// Returns whether this directory is the working directory of the process, even under a different path.
-pub fn has_working_dir(pid: i32, dir: &Path) -> bool {
+pub(crate) fn has_working_dir(pid: i32, dir: &Path) -> bool {
     match (identity(fs::metadata(dir)), identity(fs::metadata(working_dir(pid)))) {
         (Some(expected), Some(found)) => expected == found,
         // The kernel knows the path even if the disk has failed.
@@ -160,7 +160,7 @@ pub fn has_working_dir(pid: i32, dir: &Path) -> bool {
 }
 
 /// Returns the running processes whose `--data-dir` is inside a directory.
-pub fn on_data_below(dir: &Path) -> Result<Vec<ProcessId>, FileError> {
+pub(crate) fn on_data_below(dir: &Path) -> Result<Vec<ProcessId>, FileError> {
     let flag = format!("--data-dir={}/", dir.display());
     with_argument(move |argument| argument.starts_with(flag.as_bytes()))
 }

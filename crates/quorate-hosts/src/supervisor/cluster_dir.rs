@@ -78,6 +78,11 @@ impl ClusterDir {
         self.root.join("backups.attempts")
     }
 
+    /// Returns the path of the random key that masks the digests in encrypted backups.
+    pub(crate) fn digest_key(&self) -> PathBuf {
+        self.root.join("backups.key")
+    }
+
     /// Returns the work directory for the trial of a first member.
     pub(crate) fn trial_dir(&self) -> PathBuf {
         self.root.join(".trial")
@@ -94,7 +99,7 @@ impl ClusterDir {
     }
 
     /// Returns the directory with restored data that the running `up` is asked to switch to.
-    pub fn restore_request(&self) -> PathBuf {
+    pub(crate) fn restore_request(&self) -> PathBuf {
         self.root.join("restore.request")
     }
 
@@ -151,6 +156,9 @@ pub struct MemberDir {
 }
 
 impl MemberDir {
+    /// The name of etcd's log file.
+    pub(crate) const LOG: &str = "etcd.log";
+
     /// Returns the path of the directory.
     pub fn root(&self) -> &Path {
         &self.root
@@ -178,7 +186,7 @@ impl MemberDir {
 
     /// Returns the path of etcd's log, which etcd rotates.
     pub fn log(&self) -> PathBuf {
-        self.root.join("etcd.log")
+        self.root.join(Self::LOG)
     }
 
     /// Returns the path of etcd's standard error, which has panics and output from before the log is opened.
@@ -207,7 +215,7 @@ impl MemberDir {
     }
 
     /// Returns `false` only if the data directory is proven to lack the member's Raft state.
-    pub fn data_present(&self) -> bool {
+    pub(crate) fn data_present(&self) -> bool {
         quorate_member::data_present(&self.data())
     }
 }

@@ -20,6 +20,9 @@ pub enum ProcessError {
          restore the file from a copy, or keep this directory and restore a backup into another one"
     )]
     RecordMissing(String),
+    /// Files of the user have names that Quorate needs.
+    #[error("Quorate did not create {}, and would overwrite or delete it; move it away", list(.0))]
+    InTheWay(Vec<PathBuf>),
     /// The member's directory or `member.yaml` does not exist.
     #[error("member {0} does not exist in this directory")]
     NoSuchMember(MemberName),
@@ -56,4 +59,8 @@ pub enum ProcessError {
     /// A member's process could not be signaled.
     #[error("cannot stop member {0}: {1}")]
     NotStopped(MemberName, #[source] std::io::Error),
+}
+
+fn list(paths: &[PathBuf]) -> String {
+    Vec::from_iter(paths.iter().map(|path| path.display().to_string())).join(", ")
 }

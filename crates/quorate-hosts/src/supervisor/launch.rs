@@ -82,7 +82,7 @@ impl Members {
         let file = new_member_file(name, ports, template);
 
         fs::create_dir_all(&fresh).map_err(|error| FileError::io("creating", &fresh, error))?;
-        files::write_yaml(&fresh.join("member.yaml"), &file)?;
+        files::write_private_yaml(&fresh.join("member.yaml"), &file)?;
         Ok(files::rename(&fresh, member_dir.root())?)
     }
 
@@ -136,13 +136,13 @@ impl Members {
         // Recorded before the start, so that whatever happens next, an empty data directory counts as lost
         // data.
         file.started = true;
-        files::write_yaml(&dir.file(), &file)?;
+        files::write_private_yaml(&dir.file(), &file)?;
 
         if let Err(source) = self.spawn(command, &dir, &file, stderr) {
             if first_start {
                 // etcd never ran, so it cannot have voted or acknowledged a write.
                 file.started = false;
-                files::write_yaml(&dir.file(), &file)?;
+                files::write_private_yaml(&dir.file(), &file)?;
             }
             return Err(refuse(format!("cannot run {}: {source}", binary.display())));
         }
@@ -443,7 +443,8 @@ fn arguments(
         addresses: &addresses(file, site, admission),
         certificates: &tls::certificate_files(member_dir, file),
         data_dir: &member_dir.data().display().to_string(),
-        log_file: Some(&member_dir.log().display().to_string()),
+        // etcd reads this flag as a list of URLs, so the path is relative to its working directory.
+        log_file: Some(MemberDir::LOG),
         first_start,
         initial_check,
     });

@@ -155,22 +155,22 @@ impl Logins {
         Ok(files::read_yaml(&dir.logins())?.unwrap_or_default())
     }
 
-    /// Returns the password of a user that has `spec.password`, unless it was sealed with another admin password.
-    pub(crate) fn password(&self, user: &str, admin: Option<&Password>) -> Option<Password> {
-        let login = self.0.get(user).filter(|login| login.logs_in)?;
-        let admin = admin?;
-
-        match &login.password {
-            Some(Sealed(sealed)) => unseal(admin.reveal(), user, sealed).as_deref().map(Password::new),
-            None => Some(admin.of_user(user)),
-        }
+    /// Returns whether a user has `spec.password.file`.
+    pub(crate) fn has_own_password(&self, user: &str) -> bool {
+        self.0.get(user).is_some_and(|login| login.password.is_some())
     }
 
-    /// Returns the [password](Self::password) of each user for which it is known.
+    /// Returns a user's own password, unless it was sealed with another admin password.
+    pub(crate) fn own_password(&self, user: &str, admin: Option<&Password>) -> Option<Password> {
+        let Sealed(sealed) = self.0.get(user)?.password.as_ref()?;
+        unseal(admin?.reveal(), user, sealed).as_deref().map(Password::new)
+    }
+
+    /// Returns the [own password](Self::own_password) of each user for which it is known.
     pub(crate) fn passwords(&self, admin: Option<&Password>) -> BTreeMap<String, Password> {
         self.0
             .keys()
-            .filter_map(|user| Some((user.clone(), self.password(user, admin)?)))
+            .filter_map(|user| Some((user.clone(), self.own_password(user, admin)?)))
             .collect()
     }
 
@@ -188,10 +188,12 @@ impl Logins {
     /// Adds the password marks to the desired users.
     pub(crate) fn mark(&self, users: &mut Option<Users>, admin: Option<&Password>) {
         for (user, desired) in users.iter_mut().flatten().filter(|(user, _)| self.logs_in(user)) {
-            let mark = admin
-                .zip(self.password(user, admin))
-                .map(|(admin, password)| admin.mark(user, &password));
-            desired.push(mark.unwrap_or_else(Permission::unknown_password));
+            let own = self.own_password(user, admin);
+            let is_readable = own.is_some() || !self.has_own_password(user);
+            desired.push(match admin {
+                Some(admin) if is_readable => admin.mark(user, own.as_ref()),
+                _ => Permission::unknown_password(),
+            });
         }
     }
 

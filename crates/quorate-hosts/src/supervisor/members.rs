@@ -90,7 +90,7 @@ impl Members {
     ) -> Result<(), ProcessError> {
         let (dir, mut file) = self.member(name)?;
         edit(&mut file);
-        Ok(files::write_yaml(&dir.file(), &file)?)
+        Ok(files::write_private_yaml(&dir.file(), &file)?)
     }
 
     /// Starts a member's process. On failure, records the reason for the status.
@@ -186,7 +186,7 @@ impl Members {
     ///
     /// # Errors
     /// Returns an error if a process cannot be stopped.
-    pub async fn stop_known(&self) -> Result<(), ProcessError> {
+    pub(crate) async fn stop_known(&self) -> Result<(), ProcessError> {
         #[expect(clippy::disallowed_methods, reason = "the leader only determines the order")]
         let leader = files::read_yaml::<ClusterStatus>(&self.dir.status())
             .ok()

@@ -6,9 +6,10 @@
 
 #![deny(clippy::disallowed_methods)]
 
+pub(crate) mod added_format;
 #[expect(clippy::disallowed_methods, reason = "an address that is not found is only left out")]
 pub(crate) mod addresses;
-pub mod applied;
+pub(crate) mod applied;
 pub mod backups;
 #[expect(clippy::disallowed_methods, reason = "a binary that cannot be inspected cannot be run either")]
 pub mod binaries;
@@ -25,11 +26,12 @@ pub mod logins;
 mod members;
 pub(crate) mod network;
 pub(crate) mod observe;
+pub mod own_files;
 pub(crate) mod ports;
 pub(crate) mod preparation;
 mod process_state;
 pub mod requests;
-pub mod spec;
+pub(crate) mod spec;
 pub mod state;
 pub(crate) mod survivor;
 pub mod tls;
@@ -37,3 +39,8 @@ pub mod work_dir;
 
 pub(crate) use self::{certificates::Names, launch::InitialCheck, preparation::required_space};
 pub use self::{error::ProcessError, failures::Failures, members::Members};
+
+/// Returns whether a field has its default value, and so is omitted from a file.
+pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}

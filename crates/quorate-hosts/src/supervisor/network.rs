@@ -31,7 +31,7 @@ pub(crate) struct Network {
 
 impl Network {
     /// Reads a member's settings. A damaged file is an error, because the defaults would expose the member.
-    pub fn read(member: &MemberDir) -> Result<Self, FileError> {
+    pub(crate) fn read(member: &MemberDir) -> Result<Self, FileError> {
         let path = Self::path(member);
         let Some(text) = files::read(&path)? else {
             return Ok(Self::default());
@@ -39,7 +39,7 @@ impl Network {
         serde_json::from_str(&text).map_err(|error| FileError::Invalid(path, error.to_string()))
     }
 
-    pub fn write(&self, member: &MemberDir) -> Result<(), FileError> {
+    pub(crate) fn write(&self, member: &MemberDir) -> Result<(), FileError> {
         let path = Self::path(member);
         if *self == Self::default() {
             return files::remove(&path);
@@ -55,7 +55,7 @@ impl Network {
     }
 
     /// Returns the addresses for metrics and for the agent: those that accept both peers and clients.
-    pub fn shared_addresses(&self) -> BTreeSet<IpAddr> {
+    pub(crate) fn shared_addresses(&self) -> BTreeSet<IpAddr> {
         let Sides { peer, client } = &self.listen;
         if peer.is_empty() || client.is_empty() {
             peer | client
@@ -73,26 +73,26 @@ pub(crate) struct Site {
 }
 
 impl Site {
-    pub fn for_member(member_dir: &MemberDir, file: &MemberFile) -> Result<Self, FileError> {
+    pub(crate) fn for_member(member_dir: &MemberDir, file: &MemberFile) -> Result<Self, FileError> {
         Ok(Self { ports: file.ports, network: Network::read(member_dir)? })
     }
 
     /// Returns the DNS name or the IP address in the member's URLs.
-    pub fn host(&self) -> String {
+    pub(crate) fn host(&self) -> String {
         self.network.dns_name.clone().unwrap_or_else(|| self.ports.host().to_string())
     }
 
     /// Returns the advertised peer or client URLs, with the `http` URL first.
-    pub fn urls(&self, side: Side, listen: Listen) -> Vec<String> {
+    pub(crate) fn urls(&self, side: Side, listen: Listen) -> Vec<String> {
         self.ports.urls(side, listen).iter().map(|url| self.with_name(url)).collect()
     }
 
-    pub fn metrics_url(&self) -> String {
+    pub(crate) fn metrics_url(&self) -> String {
         self.with_name(&self.ports.metrics_url())
     }
 
     /// Returns the endpoint for querying a member with this transport, preferring TLS.
-    pub fn endpoint(&self, transport: &Transport) -> Endpoint {
+    pub(crate) fn endpoint(&self, transport: &Transport) -> Endpoint {
         let Endpoint { client_url, peer_url, .. } = self.ports.endpoint(transport);
         Endpoint {
             client_url: self.with_name(&client_url),
@@ -106,19 +106,19 @@ impl Site {
     }
 
     /// Returns the value of `--listen-peer-urls` or `--listen-client-urls`.
-    pub fn listen_urls(&self, side: Side, listen: Listen) -> String {
+    pub(crate) fn listen_urls(&self, side: Side, listen: Listen) -> String {
         let bound = self.bound(self.network.listen.get(side));
         Vec::from_iter(bound.into_iter().flat_map(|ports| ports.urls(side, listen))).join(",")
     }
 
     /// Returns the value of `--listen-metrics-urls`.
-    pub fn listen_metrics_urls(&self) -> String {
+    pub(crate) fn listen_metrics_urls(&self) -> String {
         let bound = self.bound(&self.network.shared_addresses());
         Vec::from_iter(bound.into_iter().map(Ports::metrics_url)).join(",")
     }
 
     /// Returns every socket that a member with this transport binds.
-    pub fn sockets(&self, transport: &Transport) -> Vec<SocketAddr> {
+    pub(crate) fn sockets(&self, transport: &Transport) -> Vec<SocketAddr> {
         let mut sockets = Vec::new();
         for side in Side::ALL {
             for scheme in [Scheme::Http, Scheme::Https] {

@@ -72,7 +72,10 @@ impl Members {
         let has_first_start_failed = process_state.record_exit(&file.name, &member_dir, now, has_data);
         if has_first_start_failed && file.started {
             // Without this write, the member is replaced instead of being started again.
-            match files::write_yaml(&member_dir.file(), &MemberFile { started: false, ..file.clone() }) {
+            match files::write_private_yaml(
+                &member_dir.file(),
+                &MemberFile { started: false, ..file.clone() },
+            ) {
                 Ok(()) => file.started = false,
                 Err(error) => {
                     tracing::warn!(member = %file.name, %error, "failed to record a failed first start");

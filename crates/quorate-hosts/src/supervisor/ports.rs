@@ -20,7 +20,7 @@ const BLOCKS: u16 = 200;
 /// the peers of a removed member keep dialing it for a while.
 ///
 /// Returns `None` if all blocks are taken.
-pub fn choose(base: u16, serial: u64, secured: Sides<bool>, taken: &[Ports]) -> Option<Ports> {
+pub(crate) fn choose(base: u16, serial: u64, secured: Sides<bool>, taken: &[Ports]) -> Option<Ports> {
     let first = block(serial);
     (0..BLOCKS)
         .map(|n| (first + n) % BLOCKS)
@@ -40,7 +40,7 @@ pub fn choose(base: u16, serial: u64, secured: Sides<bool>, taken: &[Ports]) -> 
 }
 
 /// Returns the `base` for which [`choose`] tries this client port first.
-pub fn base(client: u16, serial: u64) -> Option<u16> {
+pub(crate) fn base(client: u16, serial: u64) -> Option<u16> {
     client.checked_sub(block(serial) * STRIDE)
 }
 
@@ -52,7 +52,7 @@ fn block(serial: u64) -> u16 {
 ///
 /// # Errors
 /// Returns a message that names the port in use and tells the user what to do.
-pub fn check(site: &Site, transport: &Transport, own: &[SocketAddr]) -> Result<(), String> {
+pub(crate) fn check(site: &Site, transport: &Transport, own: &[SocketAddr]) -> Result<(), String> {
     for socket in site.sockets(transport) {
         // The process releases its port, but the address must still exist.
         let is_own = own.iter().any(|own| overlaps(*own, socket));

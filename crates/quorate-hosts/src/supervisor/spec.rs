@@ -1,7 +1,7 @@
 //! Validates a manifest as an update of the accepted spec, and converts that spec to the desired state.
 
 use quorate_api::{
-    EtcdClusterSpec, PinnedDefaults, Tls, added, defaults_among,
+    EtcdClusterSpec, PinnedDefaults, Tls, defaults_among,
     manifest::Manifest,
     permissions,
     validate::{self, Problem},
@@ -13,7 +13,7 @@ use quorate_plan::{
     security::{Listeners, tls_source},
 };
 
-use super::state::{RecordFile, StoredRecord};
+use super::state::RecordFile;
 
 /// Converts the spec in a cluster record to the desired state, given the transports of the existing members.
 pub(crate) fn effective_spec(
@@ -62,16 +62,12 @@ pub(crate) fn tls_sources(
 /// Validates a manifest as an update of the last accepted spec, and returns the spec to accept.
 ///
 /// Until the cluster has formed, any change is allowed, because the update rules only protect data. After
-/// that, fields that the manifest omits keep their accepted values.
+/// that, fields that the manifest omits get the values in `kept`, because the accepted ones may not have reached the
+/// members. Without `kept`, they keep their accepted values.
 ///
 /// # Errors
 /// Returns all problems with the manifest and with the change.
-pub fn follow(record: &RecordFile, manifest: &Manifest) -> Result<EtcdClusterSpec, Vec<Problem>> {
-    follow_keeping(record, manifest, None)
-}
-
-/// Like [`follow`]. Omitted fields get the values in `kept`, because the accepted ones may not have reached the members.
-pub(crate) fn follow_keeping(
+pub(crate) fn follow(
     record: &RecordFile,
     manifest: &Manifest,
     kept: Option<PinnedDefaults>,
@@ -90,21 +86,6 @@ pub(crate) fn follow_keeping(
     if let Err(more) = validate::check(&manifest.name, &spec) {
         problems.extend(more);
     }
-
-    if problems.is_empty() { Ok(spec) } else { Err(problems) }
-}
-
-/// Like [`follow_keeping`], but also validates the added fields of the manifest.
-pub(crate) fn follow_extended(
-    record: &StoredRecord,
-    manifest: &Manifest,
-    added: &added::Manifest,
-    kept: Option<PinnedDefaults>,
-) -> Result<EtcdClusterSpec, Vec<Problem>> {
-    let spec = follow_keeping(record, manifest, kept)?;
-
-    let has_formed = record.record.cluster_id.is_some();
-    let problems = validate::added::check_manifest(&spec, added, has_formed.then_some(&record.added));
 
     if problems.is_empty() { Ok(spec) } else { Err(problems) }
 }
@@ -128,6 +109,8 @@ mod tests {
             users: [].into(),
             restored: None,
             record: Record { cluster_id: formed.then_some(ClusterId(1)), ..Record::default() },
+            lineage: None,
+            configurations: Default::default(),
         };
         for (formed, version, expected) in [
             (true, "", "3.5.35"),
@@ -138,7 +121,7 @@ mod tests {
             let text = format!(
                 "apiVersion: quorate.dev/v1alpha1\nkind: EtcdCluster\nmetadata: {{name: demo}}\nspec: {{size: 3{version}}}"
             );
-            let followed = follow(&record(formed), &manifest::read(&text).unwrap()).unwrap();
+            let followed = follow(&record(formed), &manifest::read(&text).unwrap(), None).unwrap();
             assert_eq!(followed.version.as_deref(), Some(expected), "{version:?}");
         }
     }

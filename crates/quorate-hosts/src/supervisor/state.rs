@@ -1,16 +1,13 @@
 //! The formats of the files in a cluster directory.
 
-use std::{
-    net::{IpAddr, Ipv4Addr, SocketAddr},
-    ops::{Deref, DerefMut},
-};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use jiff::Timestamp;
 use quorate_api::{
-    EtcdClusterSpec, PinnedDefaults, added,
+    EtcdClusterSpec, PinnedDefaults,
     manifest::{Manifest, UserSpecs},
 };
-use quorate_backup::{compat::lineage_in_message, timeline::Provenance};
+use quorate_backup::timeline::{Lineage, Provenance};
 use quorate_etcd::Endpoint;
 use quorate_plan::{
     Admission, EtcdOptions, EtcdVersion, MemberName, MemberTemplate, Record, Scheme, Side, Sides, Transport,
@@ -18,64 +15,9 @@ use quorate_plan::{
 };
 use serde::{Deserialize, Serialize};
 
+use super::{added_format, is_default};
+
 /// The cluster record, `record.yaml`: the facts that cannot be observed again, and the last accepted spec.
-///
-/// Whatever rewrites the file must read it as this type, because [`RecordFile`] lacks the newer fields.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-#[non_exhaustive]
-pub struct StoredRecord {
-    /// The fields that 08effe3 has.
-    #[serde(flatten)]
-    pub file: RecordFile,
-    /// The added fields that were accepted with the spec.
-    #[serde(default, skip_serializing_if = "added::is_default")]
-    pub added: added::Manifest,
-    /// Where the restored data came from. Use [`Self::provenance`] to read it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) lineage: Option<Provenance>,
-    /// The known-good configuration, and what is known about the candidate.
-    #[serde(default, skip_serializing_if = "added::is_default")]
-    pub(crate) configurations: ConfigurationRecord,
-}
-
-impl StoredRecord {
-    /// Returns where the cluster's data came from.
-    pub fn provenance(&self) -> Provenance {
-        match (self.lineage, &self.restored) {
-            (Some(provenance), _) => provenance,
-            (None, Some(restore)) => lineage_in_message(&restore.message).into(),
-            (None, None) => Provenance::default(),
-        }
-    }
-}
-
-impl From<RecordFile> for StoredRecord {
-    fn from(file: RecordFile) -> Self {
-        Self {
-            file,
-            added: added::Manifest::default(),
-            lineage: None,
-            configurations: ConfigurationRecord::default(),
-        }
-    }
-}
-
-impl Deref for StoredRecord {
-    type Target = RecordFile;
-
-    fn deref(&self) -> &RecordFile {
-        &self.file
-    }
-}
-
-impl DerefMut for StoredRecord {
-    fn deref_mut(&mut self) -> &mut RecordFile {
-        &mut self.file
-    }
-}
-
-/// The released fields of the cluster record. New fields go into [`StoredRecord`].
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RecordFile {
@@ -86,6 +28,7 @@ pub struct RecordFile {
     /// Increases with every accepted change, like `metadata.generation` on Kubernetes.
     pub generation: i64,
     /// The last accepted spec. It stays in effect while the manifest is invalid.
+    #[serde(flatten, with = "added_format")]
     pub spec: EtcdClusterSpec,
     /// The users that were accepted with the spec.
     #[serde(default, skip_serializing_if = "UserSpecs::is_empty")]
@@ -96,6 +39,12 @@ pub struct RecordFile {
     /// Whether the cluster has formed, and which member names have been allocated.
     #[serde(flatten)]
     pub record: Record,
+    /// Where the restored data came from. Use [`Self::provenance`] to read it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lineage: Option<Provenance>,
+    /// The known-good configuration, and what is known about the candidate.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub configurations: ConfigurationRecord,
 }
 
 impl RecordFile {
@@ -115,6 +64,17 @@ impl RecordFile {
             users: manifest.users.clone(),
             restored: None,
             record: Record::default(),
+            lineage: None,
+            configurations: ConfigurationRecord::default(),
+        }
+    }
+
+    /// Returns where the cluster's data came from. A record without `lineage` has it in the message of its restore.
+    pub fn provenance(&self) -> Provenance {
+        match (self.lineage, &self.restored) {
+            (Some(provenance), _) => provenance,
+            (None, Some(restore)) => Lineage::from_message(&restore.message).into(),
+            (None, None) => Provenance::default(),
         }
     }
 }

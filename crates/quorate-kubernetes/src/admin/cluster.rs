@@ -2,11 +2,11 @@
 
 use kube::core::Object;
 use quorate_api::BackupPolicy;
-use quorate_plan::status::Status;
+use quorate_plan::status::ClusterStatus;
 use serde_json::Value;
 
 /// An EtcdCluster with an untyped spec, so that its status is readable even if the spec is invalid.
-pub type Cluster = Object<Value, Status>;
+pub type Cluster = Object<Value, ClusterStatus>;
 
 /// Returns the cluster's `spec.backup`, if it is present and valid.
 pub fn backup_policy(cluster: &Cluster) -> Option<BackupPolicy> {

@@ -8,7 +8,7 @@ use std::{
 use hyper::StatusCode;
 use k8s_openapi::api::core::v1::Pod;
 use kube::{Api, ResourceExt, client::UpgradeConnectionError::ProtocolSwitch};
-use quorate_etcd::{Credentials, Endpoint, MemberClient, chain, http::Http, patient, tls_config};
+use quorate_etcd::{Credentials, Endpoint, MemberClient, chain, http::Http, tls_config};
 use quorate_pki::{Password, SecretKey};
 use quorate_plan::{Scheme, status::Role};
 use tokio::{
@@ -126,7 +126,7 @@ impl Server {
 
             let address = forwarder.listen(&member.name, port, listeners).await?;
             let url = format!("{}://{address}", Scheme::of(&member.client_url).name());
-            clients.push(patient(MemberClient::new(Endpoint::at(&url), http.clone(), None)));
+            clients.push(MemberClient::new(Endpoint::at(&url), http.clone(), None).patient());
         }
 
         match last_error {

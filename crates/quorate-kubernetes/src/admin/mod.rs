@@ -4,7 +4,6 @@
 //! They only talk to the API server, because the Pod network is usually not reachable from a workstation.
 
 mod cluster;
-mod compat;
 mod connect;
 mod error;
 pub mod export;
@@ -13,12 +12,12 @@ mod forward;
 mod operator;
 pub mod replace_data;
 mod restart;
+mod restore_status;
 mod server;
 mod store_pod;
 
 pub use self::{
     cluster::{Cluster, backup_policy, has_empty_dirs},
-    compat::added_status,
     connect::Connection,
     error::AdminError,
     forward::Forwarder,

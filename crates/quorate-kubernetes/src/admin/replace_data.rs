@@ -13,8 +13,8 @@ use quorate_plan::{
 
 use super::{
     cluster::{Cluster, has_empty_dirs},
-    compat,
     error::AdminError,
+    restore_status::restore_status,
 };
 
 /// Returns the members that the planner counts as survivors, or only the member `named`. The backup store is not read.
@@ -22,8 +22,8 @@ use super::{
 /// # Errors
 /// Returns an error if the cluster must not be recovered, or if the named member is not a survivor.
 pub fn remains(cluster: &Cluster, named: Option<&str>) -> Result<Remains<BackupSource>, AdminError> {
-    let status = cluster.status.clone().unwrap_or_default().released;
-    let LossesStatus { survivors: published, lost } = check_recovery(cluster, &status, named)?;
+    let status = cluster.status.clone().unwrap_or_default();
+    let LossesStatus { survivors: published, lost } = check_recovery(cluster, &status)?;
 
     let names = published.iter().map(|member| member.name.clone()).collect();
     let Losses { survivors: names, lost } = narrow(Losses { survivors: names, lost }, named)?;
@@ -57,11 +57,7 @@ fn survivor(name: MemberName, revision: Option<i64>, status: &ClusterStatus) -> 
 
 /// Returns the losses, unless the status already shows a recovery to be wrong. The status can be out of date, so the
 /// operator makes the final decision.
-fn check_recovery(
-    cluster: &Cluster,
-    status: &ClusterStatus,
-    named: Option<&str>,
-) -> Result<LossesStatus, AdminError> {
+fn check_recovery(cluster: &Cluster, status: &ClusterStatus) -> Result<LossesStatus, AdminError> {
     let name = cluster.name_any();
     let refusal = |reason: &str| AdminError::Refused(format!("cannot recover EtcdCluster {name}: {reason}"));
 
@@ -83,8 +79,8 @@ fn check_recovery(
         ));
     }
 
-    if let Some(losses) = compat::added_status(cluster).losses.or_else(|| compat::losses(status, named)) {
-        return Ok(losses);
+    if let Some(losses) = &status.losses {
+        return Ok(losses.clone());
     }
 
     let message = status
@@ -114,7 +110,7 @@ pub enum Stage {
 /// Returns an error if the request was withdrawn or canceled.
 pub fn stage(asked: &str, before: &Cluster, now: &Cluster) -> Result<Stage, AdminError> {
     let name = now.name_any();
-    let restore = compat::restore_status(asked, before, now);
+    let restore = restore_status(asked, before, now);
     let is_settled = now.status.as_ref().is_some_and(|status| {
         let has_new_data = status.cluster_id != restore.replaces;
         has_new_data && (status.members_are_ready() || status.holds(ConditionType::Asleep))
@@ -142,12 +138,10 @@ mod tests {
     use super::*;
     use crate::labels;
 
-    /// Returns a cluster without quorum and with a restore request, in which only the member `a` responds.
-    fn cluster(reason: &str, decision: Option<Value>) -> Cluster {
-        let mut annotations = json!({ labels::REPLACE_DATA: r#"{"asked":"now","from":{"store":{}}}"# });
-        if let Some(decision) = decision {
-            annotations[labels::DECISION] = decision.to_string().into();
-        }
+    /// Returns a cluster without quorum and with a restore request, in which only the member `a` responds. Its
+    /// status has `value` in `field`.
+    fn cluster(field: &str, value: Value) -> Cluster {
+        let annotations = json!({ labels::REPLACE_DATA: r#"{"asked":"now","from":{"store":{}}}"# });
         let lost = json!({
             "type": "QuorumLost", "status": "True", "reason": "MajorityDataLost", "message": "", "lastTransitionTime": "",
         });
@@ -156,8 +150,8 @@ mod tests {
             "spec": {"size": 3},
             "status": {
                 "members": [{"name": "a", "raftIndex": 20}, {"name": "b"}, {"name": "c"}],
-                "operation": {"kind": "Restore", "reason": reason},
                 "conditions": [lost],
+                field: value,
             },
         }))
         .unwrap()
@@ -169,66 +163,47 @@ mod tests {
     }
 
     #[test]
-    fn survivors_and_revisions_come_from_the_published_decision() {
-        let with = |survivors| {
-            cluster("", Some(json!({"operation": "Restore", "losses": {"survivors": survivors}})))
-        };
-        let both = with(json!({"a": 7, "b": null}));
+    fn survivors_and_revisions_come_from_the_status() {
+        let with = |survivors| cluster("losses", json!({"survivors": survivors}));
+        let both = with(json!([{"name": "a", "revision": 7}, {"name": "b"}]));
         assert!(
             candidates(&both, None)
                 .unwrap_err()
                 .ends_with("one of a (revision 7), b (revision unknown)")
         );
         assert_eq!(
-            candidates(&with(json!({"a": 7, "b": 8})), None).unwrap(),
+            candidates(&with(json!([{"name": "a", "revision": 7}, {"name": "b", "revision": 8}])), None)
+                .unwrap(),
             ["a (revision 7)", "b (revision 8)"]
         );
         assert_eq!(candidates(&both, Some("b")).unwrap(), ["b (revision unknown)"]);
         assert!(candidates(&both, Some("c")).unwrap_err().contains("no member with that name"));
-        assert_eq!(candidates(&with(json!({"b": null})), None).unwrap(), ["b (revision unknown)"]);
+        assert_eq!(candidates(&with(json!([{"name": "b"}])), None).unwrap(), ["b (revision unknown)"]);
         assert!(
-            candidates(&with(json!({"b": null, "c": null})), None)
+            candidates(&with(json!([{"name": "b"}, {"name": "c"}])), None)
                 .unwrap_err()
                 .ends_with("one of b, c")
         );
     }
 
     #[test]
-    fn an_older_operator_is_understood_through_its_status() {
-        let old = cluster("demo-d cannot start: the restore is refused: no backup", None);
-        assert_eq!(candidates(&old, None).unwrap(), ["a (raft index 20)"]);
-        assert_eq!(candidates(&old, Some("c")).unwrap(), ["c (revision unknown)"]);
-        assert!(matches!(stage("now", &old, &old).unwrap(), Stage::Refused(_)));
+    fn survivors_are_not_guessed_if_the_status_has_no_losses() {
+        let error = candidates(&cluster("losses", Value::Null), None).unwrap_err();
+        assert!(error.contains("a quorum may still have its data"), "{error}");
     }
 
     #[test]
     fn a_refusal_does_not_depend_on_the_text_of_the_status() {
-        let refused = cluster("x", Some(json!({"operation": "Restore", "restoreRefused": "y"})));
+        let refused = cluster("restore", json!({"asked": "now", "phase": "Refused", "message": "y"}));
         assert_eq!(stage("now", &refused, &refused).unwrap(), Stage::Refused("y".into()));
-        let running = cluster("the restore is refused: ", Some(json!({"operation": "Restore"})));
+        let running = cluster("operation", json!({"kind": "Restore", "reason": "the restore is refused: "}));
         assert_eq!(stage("now", &running, &running).unwrap(), Stage::InProgress);
     }
 
     #[test]
-    fn the_losses_in_the_status_count_unless_an_older_operator_has_taken_over() {
-        let with_status = |annotation| {
-            let mut cluster = cluster("", annotation);
-            let added =
-                json!({"decision": {"rule": "r"}, "losses": {"survivors": [{"name": "c", "revision": 9}]}});
-            cluster.status.as_mut().unwrap().added = serde_json::from_value(added).unwrap();
-            candidates(&cluster, None).unwrap()
-        };
-        assert_eq!(with_status(None), ["c (revision 9)"]);
-        let newer = json!({"rule": "r", "operation": "Restore", "losses": {"survivors": {"b": 12}}});
-        assert_eq!(with_status(Some(newer)), ["b (revision 12)"]);
-    }
-
-    #[test]
     fn a_command_follows_only_its_own_request() {
-        let mut now = cluster("", None);
         let restore = json!({"asked": "earlier", "phase": "Withdrawn", "message": "no backup"});
-        now.status.as_mut().unwrap().added =
-            serde_json::from_value(json!({"decision": {}, "restore": restore})).unwrap();
+        let now = cluster("restore", restore);
         assert_eq!(stage("now", &now, &now).unwrap(), Stage::InProgress);
         assert!(stage("earlier", &now, &now).unwrap_err().to_string().starts_with("no backup"));
         assert!(stage("replaced", &now, &now).unwrap_err().to_string().contains("was canceled"));

@@ -6,14 +6,13 @@ use std::{
 };
 
 use kube::ResourceExt;
-use quorate_api::{EtcdCluster, KIND, added};
+use quorate_api::{EtcdCluster, KIND};
 use quorate_plan::{MemberName, status::ClusterStatus};
 
 use super::writes::ApiWriter;
 use crate::{
     cache::{
         cached::{ClusterView, MemberView, PodView, PvcView},
-        pod_resources::PodResources,
         store::{Key, Store, View},
     },
     error::KubernetesError,
@@ -36,7 +35,7 @@ pub(crate) fn cluster_fingerprint(view: &ClusterView) -> u64 {
 
 /// The objects of one EtcdCluster, identified by name and UID.
 #[derive(Clone)]
-pub struct ClusterObjects {
+pub(crate) struct ClusterObjects {
     /// The API writer, which also holds the caches.
     pub writer: ApiWriter,
     /// The namespace of the EtcdCluster.
@@ -49,20 +48,20 @@ pub struct ClusterObjects {
 
 impl ClusterObjects {
     /// Creates a handle for the cluster with this key and UID.
-    pub fn new(writer: ApiWriter, key: &Key, uid: String) -> Self {
+    pub(crate) fn new(writer: ApiWriter, key: &Key, uid: String) -> Self {
         let Key { namespace, name } = key.clone();
         Self { writer, namespace, name, uid }
     }
 
     /// Returns the cached EtcdCluster, even if it cannot be parsed. Fails if it no longer exists.
-    pub fn view(&self) -> Result<Arc<ClusterView>, KubernetesError> {
+    pub(crate) fn view(&self) -> Result<Arc<ClusterView>, KubernetesError> {
         let view = self.writer.stores.clusters.get(&self.namespace, &self.name);
         view.filter(|view| view.identity.uid == self.uid)
             .ok_or_else(|| KubernetesError::Gone(self.name.clone()))
     }
 
     /// Returns the published status, even if one of the EtcdMembers cannot be parsed.
-    pub fn status(&self) -> Option<ClusterStatus> {
+    pub(crate) fn status(&self) -> Option<ClusterStatus> {
         self.view().ok()?.object.as_ref().ok()?.status.clone()
     }
 
@@ -71,7 +70,7 @@ impl ClusterObjects {
     /// # Errors
     /// Returns an error if the EtcdCluster is deleted or being deleted, or if it or one of its EtcdMembers
     /// cannot be parsed.
-    pub fn cluster(&self) -> Result<Arc<EtcdCluster>, KubernetesError> {
+    pub(crate) fn cluster(&self) -> Result<Arc<EtcdCluster>, KubernetesError> {
         let view = self.view()?;
         if view.identity.deleting {
             return Err(KubernetesError::Gone(self.name.clone()));
@@ -114,13 +113,8 @@ impl ClusterObjects {
             .collect()
     }
 
-    /// Returns the added fields of the EtcdCluster.
-    pub(crate) fn added(&self) -> added::Cluster {
-        self.writer.stores.clusters.added(&Key::new(&self.namespace, &self.name))
-    }
-
     /// Returns the members that were created for this cluster UID and are not being deleted.
-    pub fn members(&self) -> Vec<Arc<MemberView>> {
+    pub(crate) fn members(&self) -> Vec<Arc<MemberView>> {
         let mut members = self.writer.stores.members_of(&self.namespace, &self.name);
         members.retain(|member| member.object.spec.cluster_uid == self.uid && !member.identity.deleting);
         members
@@ -129,7 +123,7 @@ impl ClusterObjects {
     /// Returns the ownerless members of a previous cluster with this name, which
     /// `kubectl delete --cascade=orphan` leaves behind. Members that still have an owner are excluded because
     /// they are about to be garbage collected.
-    pub fn orphaned_members(&self) -> Vec<Arc<MemberView>> {
+    pub(crate) fn orphaned_members(&self) -> Vec<Arc<MemberView>> {
         let mut members = self.writer.stores.members_of(&self.namespace, &self.name);
         members.retain(|member| {
             let spec = &member.object.spec;
@@ -145,27 +139,22 @@ impl ClusterObjects {
     }
 
     /// Returns the member with this name.
-    pub fn member(&self, name: &MemberName) -> Option<Arc<MemberView>> {
+    pub(crate) fn member(&self, name: &MemberName) -> Option<Arc<MemberView>> {
         self.members().into_iter().find(|member| member.identity.name == name.0)
     }
 
     /// Returns the member with this name, or an error if it does not exist.
-    pub fn existing_member(&self, name: &MemberName) -> Result<Arc<MemberView>, KubernetesError> {
+    pub(crate) fn existing_member(&self, name: &MemberName) -> Result<Arc<MemberView>, KubernetesError> {
         self.member(name).ok_or_else(|| KubernetesError::NoSuchMember(name.clone()))
     }
 
     /// Returns the Pod of a member.
-    pub fn pod(&self, member: &str) -> Option<Arc<PodView>> {
+    pub(crate) fn pod(&self, member: &str) -> Option<Arc<PodView>> {
         self.writer.stores.pods.get(&self.namespace, member)
     }
 
-    /// Returns the state of a Pod's CPU and memory.
-    pub(crate) fn pod_resources(&self, pod: &PodView) -> PodResources {
-        self.writer.stores.pods.added(&pod.identity.key())
-    }
-
     /// Returns the PVC of a member.
-    pub fn pvc(&self, member: &str) -> Option<Arc<PvcView>> {
+    pub(crate) fn pvc(&self, member: &str) -> Option<Arc<PvcView>> {
         self.writer.stores.claims.get(&self.namespace, member)
     }
 
@@ -175,7 +164,7 @@ impl ClusterObjects {
     }
 
     /// Returns the PVCs labeled with this cluster's name, including those left by a previous cluster.
-    pub fn pvcs(&self) -> Vec<Arc<PvcView>> {
+    pub(crate) fn pvcs(&self) -> Vec<Arc<PvcView>> {
         self.writer.stores.claims.of_cluster(&self.namespace, &self.name)
     }
 }

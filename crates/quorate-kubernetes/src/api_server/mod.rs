@@ -1,7 +1,7 @@
 //! Access to the API server: the client, all writes, and a handle for the objects of one cluster.
 
 pub mod client;
-pub mod cluster;
+pub(crate) mod cluster;
 pub(crate) mod patch;
 pub(crate) mod terminating_namespaces;
-pub mod writes;
+pub(crate) mod writes;

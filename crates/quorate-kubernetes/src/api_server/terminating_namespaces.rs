@@ -9,22 +9,22 @@ use parking_lot::Mutex;
 
 /// How long a namespace is skipped after a rejected create. Its objects are deleted in the meantime, and a
 /// new namespace with the same name is not delayed for long.
-pub const SKIP_DURATION: Duration = Duration::from_secs(10);
+pub(crate) const SKIP_DURATION: Duration = Duration::from_secs(10);
 
 /// The time of the last rejected create in each terminating namespace.
 #[derive(Debug, Default)]
-pub struct TerminatingNamespaces(Mutex<BTreeMap<String, Instant>>);
+pub(crate) struct TerminatingNamespaces(Mutex<BTreeMap<String, Instant>>);
 
 impl TerminatingNamespaces {
     /// Records that a create was rejected because the namespace is terminating.
-    pub fn refused(&self, namespace: &str) {
+    pub(crate) fn refused(&self, namespace: &str) {
         let mut rejections = self.0.lock();
         rejections.retain(|_, at| at.elapsed() < SKIP_DURATION);
         rejections.insert(namespace.to_owned(), Instant::now());
     }
 
     /// Returns the remaining backoff for a namespace, if any.
-    pub fn backoff(&self, namespace: &str) -> Option<Duration> {
+    pub(crate) fn backoff(&self, namespace: &str) -> Option<Duration> {
         let rejections = self.0.lock();
         let remaining = SKIP_DURATION.saturating_sub(rejections.get(namespace)?.elapsed());
         if remaining.is_zero() { None } else { Some(remaining) }

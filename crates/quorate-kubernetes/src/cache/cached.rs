@@ -17,13 +17,15 @@ use tracing::warn;
 use super::{
     managed_fields::{owned_field_count, owns_requested_size},
     partial_types::{ContainerStatus, PersistentVolumeClaim, Pod, PodStatus},
+    pod_readiness::obstructed_since,
+    pod_resources::PodResources,
     store::{Identity, View},
 };
 use crate::labels;
 
 /// The cached part of a Pod.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct PodView {
+pub(crate) struct PodView {
     /// The Pod's name, UID and resourceVersion.
     pub identity: Identity,
     /// The UID of the Pod's controller.
@@ -56,12 +58,20 @@ pub struct PodView {
     pub in_service_since: Option<Timestamp>,
     /// The etcd container, or the first init container that is stuck.
     pub container: ContainerView,
+    /// The CPU and memory of the containers.
+    pub(crate) resources: PodResources,
+    /// Whether the kubelet evicted the Pod for lack of memory or disk space.
+    pub evicted: bool,
+    /// Since when something other than the operator's readiness gate has kept the Pod unready.
+    pub obstructed_since: Option<Timestamp>,
+    /// When the Pod was bound to a node.
+    pub scheduled: Option<Timestamp>,
 }
 
 /// A Pod's `Ready` condition. It decides whether Services send clients to the Pod, and whether a
 /// PodDisruptionBudget counts the Pod as healthy.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Readiness {
+pub(crate) struct Readiness {
     /// Whether the Pod is ready.
     pub is: bool,
     /// When the condition last changed, in whole seconds.
@@ -72,7 +82,7 @@ pub struct Readiness {
 
 /// The state of a container.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ContainerView {
+pub(crate) struct ContainerView {
     /// The start time, if the container is running.
     pub running: Option<Timestamp>,
     /// The reason and message, if the container is waiting.
@@ -92,7 +102,7 @@ impl ContainerView {
 
 /// The termination of a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Termination {
+pub(crate) struct Termination {
     /// When the container exited.
     pub at: Option<Timestamp>,
     /// The exit code.
@@ -105,7 +115,7 @@ pub struct Termination {
 
 impl PodView {
     /// Returns whether all containers have exited and will not be restarted.
-    pub fn has_terminated(&self) -> bool {
+    pub(crate) fn has_terminated(&self) -> bool {
         self.phase == "Failed" || self.phase == "Succeeded"
     }
 
@@ -114,6 +124,7 @@ impl PodView {
         let annotation = |name: &str| pod.annotations().get(name).cloned();
         let condition = |kind: &str| pod.status.conditions.iter().find(|condition| condition.kind == kind);
 
+        let scheduled = condition("PodScheduled").filter(|condition| condition.status == "True");
         let unschedulable = condition("PodScheduled").filter(|condition| condition.status == "False");
         let unresized = condition("PodResizePending").filter(|condition| condition.status == "True");
         let in_service = condition(labels::IN_SERVICE);
@@ -136,6 +147,10 @@ impl PodView {
             in_service_since: in_service.and_then(|condition| condition.last_transition_time),
             in_service: in_service.map(|condition| condition.status == "True"),
             container: container(&pod.status),
+            resources: PodResources::new(&pod),
+            evicted: pod.status.reason.as_deref() == Some("Evicted"),
+            obstructed_since: obstructed_since(&pod),
+            scheduled: scheduled.and_then(|condition| condition.last_transition_time),
             node: pod.spec.node_name,
             address: Some(pod.status.pod_ip).filter(|address| !address.is_empty()),
             phase: pod.status.phase,
@@ -192,7 +207,7 @@ fn controller_uid(meta: &kube::core::ObjectMeta) -> Option<String> {
 
 /// The cached part of a PVC.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct PvcView {
+pub(crate) struct PvcView {
     /// The PVC's name, UID and resourceVersion.
     pub identity: Identity,
     /// The UID of the EtcdCluster that the PVC was created for.
@@ -241,12 +256,12 @@ pub(crate) fn recorded_transport(pvc: &PvcView) -> Option<&Transport> {
 impl PvcView {
     /// Returns whether the PVC was created for a different cluster. A PVC without a cluster UID has only lost
     /// its label, so it does not count.
-    pub fn is_of_another(&self, cluster_uid: &str) -> bool {
+    pub(crate) fn is_of_another(&self, cluster_uid: &str) -> bool {
         self.cluster_uid.as_ref().is_some_and(|uid| uid != cluster_uid)
     }
 
     /// Returns whether the PVC is still waiting to be bound.
-    pub fn pending(&self) -> bool {
+    pub(crate) fn pending(&self) -> bool {
         self.phase == "Pending"
     }
 
@@ -278,7 +293,7 @@ impl PvcView {
 
 /// The cached metadata of a Service or PodDisruptionBudget.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ObjectView {
+pub(crate) struct ObjectView {
     /// The object's name, UID and resourceVersion.
     pub identity: Identity,
     /// The UID of the object's controller.
@@ -291,7 +306,7 @@ pub struct ObjectView {
 
 impl ObjectView {
     /// Builds the view from an object's metadata.
-    pub fn of<K>(PartialObjectMeta { metadata, .. }: PartialObjectMeta<K>) -> Self {
+    pub(crate) fn of<K>(PartialObjectMeta { metadata, .. }: PartialObjectMeta<K>) -> Self {
         Self {
             identity: Identity::of(&metadata),
             owner: controller_uid(&metadata),
@@ -307,7 +322,7 @@ impl ObjectView {
 
 /// A cached EtcdMember.
 #[derive(Debug, Clone, PartialEq)]
-pub struct MemberView {
+pub(crate) struct MemberView {
     /// The EtcdMember's name, UID and resourceVersion.
     pub identity: Identity,
     /// The complete object, except for `managedFields`.
@@ -317,20 +332,20 @@ pub struct MemberView {
 impl MemberView {
     /// Builds the view of an EtcdMember. The cluster name comes from the spec because the label can be
     /// removed.
-    pub fn of(mut object: EtcdMember) -> Self {
+    pub(crate) fn of(mut object: EtcdMember) -> Self {
         object.metadata.managed_fields = None;
         let cluster = Some(object.spec.cluster.clone());
         Self { identity: Identity { cluster, ..Identity::of(&object.metadata) }, object }
     }
 
     /// Returns whether the status records that etcd was started on the member's volume.
-    pub fn started(&self) -> bool {
+    pub(crate) fn started(&self) -> bool {
         self.object.status.as_ref().is_some_and(|status| status.started)
     }
 
     /// Returns whether the quorum may depend on this member. A member is not a voter before it is admitted,
     /// and a member that joins a running cluster is not a voter before its first start.
-    pub fn votes(&self) -> bool {
+    pub(crate) fn votes(&self) -> bool {
         let spec = &self.object.spec;
         let Some(admission) = &spec.admission else {
             return false;
@@ -344,7 +359,7 @@ impl MemberView {
 /// A cached EtcdMember or its parse error. A user or a newer operator may have written an object that this
 /// release cannot parse.
 #[derive(Debug, Clone, PartialEq)]
-pub struct MemberEntry {
+pub(crate) struct MemberEntry {
     /// The EtcdMember's name, UID and resourceVersion.
     pub identity: Identity,
     /// The parsed EtcdMember, or the parse error.
@@ -353,7 +368,7 @@ pub struct MemberEntry {
 
 impl MemberEntry {
     /// Builds the entry from the result of parsing an EtcdMember.
-    pub fn of(object: Result<EtcdMember, InvalidObject>) -> Self {
+    pub(crate) fn of(object: Result<EtcdMember, InvalidObject>) -> Self {
         match object {
             Ok(object) => {
                 let view = MemberView::of(object);
@@ -364,14 +379,14 @@ impl MemberEntry {
     }
 
     /// Returns the EtcdMember if it could be parsed.
-    pub fn readable(&self) -> Option<Arc<MemberView>> {
+    pub(crate) fn readable(&self) -> Option<Arc<MemberView>> {
         self.view.as_ref().ok().cloned()
     }
 }
 
 /// A cached EtcdCluster or its parse error.
 #[derive(Debug, Clone, PartialEq)]
-pub struct ClusterView {
+pub(crate) struct ClusterView {
     /// The EtcdCluster's name, UID and resourceVersion. `cluster` is its own name.
     pub identity: Identity,
     /// The parsed EtcdCluster, or the parse error.
@@ -380,7 +395,7 @@ pub struct ClusterView {
 
 impl ClusterView {
     /// Builds the view from the result of parsing an EtcdCluster.
-    pub fn of(object: Result<EtcdCluster, InvalidObject>) -> Self {
+    pub(crate) fn of(object: Result<EtcdCluster, InvalidObject>) -> Self {
         let mut identity = match &object {
             Ok(object) => Identity::of(&object.metadata),
             Err(invalid) => Identity::of(&invalid.metadata),

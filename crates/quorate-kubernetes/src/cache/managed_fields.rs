@@ -9,7 +9,7 @@ use crate::labels::MANAGER;
 
 /// Returns the number of spec fields that the operator owns, or `None` if `managedFields` has no record of
 /// the operator applying a spec.
-pub fn owned_field_count(meta: &ObjectMeta) -> Option<usize> {
+pub(crate) fn owned_field_count(meta: &ObjectMeta) -> Option<usize> {
     let entry = meta.managed_fields.iter().flatten().find(|entry| {
         entry.manager.as_deref() == Some(MANAGER)
             && entry.operation.as_deref() == Some("Apply")
@@ -22,7 +22,7 @@ pub fn owned_field_count(meta: &ObjectMeta) -> Option<usize> {
 
 /// Returns whether the operator was the last to write a PVC's requested size. An administrator or a volume
 /// autoscaler may also increase the size.
-pub fn owns_requested_size(meta: &ObjectMeta) -> bool {
+pub(crate) fn owns_requested_size(meta: &ObjectMeta) -> bool {
     let size = "/f:spec/f:resources/f:requests/f:storage";
     meta.managed_fields
         .iter()
@@ -33,7 +33,7 @@ pub fn owns_requested_size(meta: &ObjectMeta) -> bool {
 }
 
 /// Returns the number of spec fields that the operator owns right after it applies `object`.
-pub fn applied_field_count(object: &impl Serialize) -> Option<usize> {
+pub(crate) fn applied_field_count(object: &impl Serialize) -> Option<usize> {
     let object = serde_json::to_value(object).ok()?;
     Some(object.get("spec")?.as_object()?.values().map(count_applied).sum())
 }

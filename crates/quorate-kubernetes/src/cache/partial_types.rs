@@ -140,7 +140,7 @@ pub struct Terminated {
 #[derive(Resource, Debug, Clone, Default, Deserialize)]
 #[resource(inherit = api::core::v1::PersistentVolumeClaim)]
 #[serde(default)]
-pub struct PersistentVolumeClaim {
+pub(crate) struct PersistentVolumeClaim {
     pub metadata: ObjectMeta,
     pub spec: ClaimSpec,
     pub status: ClaimStatus,
@@ -148,7 +148,7 @@ pub struct PersistentVolumeClaim {
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub struct ClaimSpec {
+pub(crate) struct ClaimSpec {
     pub volume_name: Option<String>,
     pub storage_class_name: Option<String>,
     pub access_modes: Vec<String>,
@@ -157,14 +157,14 @@ pub struct ClaimSpec {
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
-pub struct ClaimResources {
+pub(crate) struct ClaimResources {
     /// Keyed by resource name. Only `storage` is meaningful.
     pub requests: BTreeMap<String, String>,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
-pub struct ClaimStatus {
+pub(crate) struct ClaimStatus {
     /// `Pending`, `Bound` or `Lost`.
     pub phase: String,
     pub capacity: BTreeMap<String, String>,
@@ -173,33 +173,33 @@ pub struct ClaimStatus {
 #[derive(Resource, Debug, Clone, Default, Deserialize)]
 #[resource(inherit = api::core::v1::PersistentVolume)]
 #[serde(default)]
-pub struct PersistentVolume {
+pub(crate) struct PersistentVolume {
     pub metadata: ObjectMeta,
     pub spec: VolumeSpec,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub struct VolumeSpec {
+pub(crate) struct VolumeSpec {
     pub node_affinity: NodeAffinity,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
-pub struct NodeAffinity {
+pub(crate) struct NodeAffinity {
     pub required: NodeSelector,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub struct NodeSelector {
+pub(crate) struct NodeSelector {
     /// A node must match at least one term.
     pub node_selector_terms: Vec<NodeSelectorTerm>,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub struct NodeSelectorTerm {
+pub(crate) struct NodeSelectorTerm {
     /// A node must match all expressions.
     pub match_expressions: Vec<Requirement>,
 }
@@ -207,7 +207,7 @@ pub struct NodeSelectorTerm {
 /// A requirement on a node label.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
-pub struct Requirement {
+pub(crate) struct Requirement {
     pub key: String,
     pub operator: String,
     pub values: Vec<String>,
@@ -216,7 +216,7 @@ pub struct Requirement {
 #[derive(Resource, Debug, Clone, Default, Deserialize)]
 #[resource(inherit = api::storage::v1::StorageClass)]
 #[serde(rename_all = "camelCase", default)]
-pub struct StorageClass {
+pub(crate) struct StorageClass {
     pub metadata: ObjectMeta,
     pub allow_volume_expansion: bool,
     /// When PVCs are bound: `Immediate`, or `WaitForFirstConsumer` (once a Pod uses the PVC).
@@ -226,7 +226,7 @@ pub struct StorageClass {
 #[derive(Resource, Debug, Clone, Default, Deserialize)]
 #[resource(inherit = api::core::v1::Node)]
 #[serde(default)]
-pub struct Node {
+pub(crate) struct Node {
     pub metadata: ObjectMeta,
     pub spec: NodeSpec,
     pub status: NodeStatus,
@@ -234,13 +234,13 @@ pub struct Node {
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
-pub struct NodeStatus {
+pub(crate) struct NodeStatus {
     pub conditions: Vec<Condition>,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
-pub struct NodeSpec {
+pub(crate) struct NodeSpec {
     /// Such as `aws:///eu-west-1a/i-0123`. Empty without a cloud provider.
     #[serde(rename = "providerID")]
     pub provider_id: String,
@@ -249,7 +249,7 @@ pub struct NodeSpec {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
-pub struct Taint {
+pub(crate) struct Taint {
     pub key: String,
     pub value: String,
     pub effect: String,
@@ -258,7 +258,7 @@ pub struct Taint {
 #[derive(Resource, Debug, Clone, Default, Deserialize)]
 #[resource(inherit = api::core::v1::Event)]
 #[serde(rename_all = "camelCase", default)]
-pub struct Event {
+pub(crate) struct Event {
     pub metadata: ObjectMeta,
     pub reason: String,
     pub message: String,

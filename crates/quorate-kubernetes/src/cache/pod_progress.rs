@@ -1,7 +1,7 @@
 //! Reads the progress of a Pod that works with backups.
 
 use kube::ResourceExt;
-use quorate_backup::{compat::without_log_prefix, pod::TASK};
+use quorate_backup::pod::TASK;
 
 use crate::{
     cache::partial_types::{ContainerStatus, Pod, Terminated},
@@ -110,7 +110,7 @@ pub(crate) fn exit_message(pod: &Pod, end: &Terminated) -> String {
 
     match end.message.trim() {
         "" => format!("the container exited with code {} ({}) and no message", end.exit_code, end.reason),
-        text => without_log_prefix(text).to_owned(),
+        text => text.to_owned(),
     }
 }
 

@@ -1,36 +1,24 @@
-//! The state of a Pod's CPU and memory, and the other facts that are cached beside [`PodView`], which the library has released.
+//! The state of a Pod's CPU and memory.
 
 use jiff::Timestamp;
 use kube::ResourceExt;
 use serde::{Deserialize, Serialize};
 
-use super::{
-    cached::PodView,
-    partial_types::{Container, Pod, Resources},
-    pod_readiness::obstructed_since,
-    store::{Entry, erase},
-};
+use super::partial_types::{Container, Pod, Resources};
 use crate::labels;
 
-/// The facts about a Pod that [`PodView`] lacks.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
-#[serde(from = "Pod")]
+/// The CPU and memory of a Pod, and the state of their last resize.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct PodResources {
-    /// Whether the kubelet evicted the Pod for lack of memory or disk space.
-    pub evicted: bool,
     /// The resources that each container runs with, by name. An autoscaler or an administrator may have set them.
     pub applied: Vec<(String, Resources)>,
     /// The operator's last resize of the Pod.
     pub resize: Option<Resize>,
     /// Why the containers do not have the resources of the Pod's spec, regardless of who requested those.
     pub unapplied: Option<String>,
-    /// Since when something other than the operator's readiness gate has kept the Pod unready.
-    pub obstructed_since: Option<Timestamp>,
-    /// When the Pod was bound to a node.
-    pub scheduled: Option<Timestamp>,
 }
 
-/// The value of the annotation [`labels::RESIZED`]. Earlier releases wrote `true`, which is read as the default.
+/// The value of the annotation [`labels::RESIZED`]. The value `true`, which running Pods may have, is read as the default.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Resize {
@@ -40,36 +28,17 @@ pub(crate) struct Resize {
 }
 
 impl PodResources {
-    /// Builds the cache entry of a Pod.
-    pub fn entry(pod: Pod) -> Entry<PodView> {
-        Entry { added: erase::<PodView>(Self::new(&pod)), view: PodView::from_pod(pod) }
-    }
-
-    fn new(pod: &Pod) -> Self {
+    pub(crate) fn new(pod: &Pod) -> Self {
         let containers = pod.spec.containers.iter();
         let resize = pod.annotations().get(labels::RESIZED);
 
         Self {
-            evicted: pod.status.reason.as_deref() == Some("Evicted"),
             applied: containers
                 .map(|container| (container.name.clone(), applied(pod, container).clone()))
                 .collect(),
             resize: resize.map(|text| serde_json::from_str(text).unwrap_or_default()),
             unapplied: unapplied(pod),
-            obstructed_since: obstructed_since(pod),
-            scheduled: pod
-                .status
-                .conditions
-                .iter()
-                .find(|condition| condition.kind == "PodScheduled" && condition.status == "True")
-                .and_then(|condition| condition.last_transition_time),
         }
-    }
-}
-
-impl From<Pod> for PodResources {
-    fn from(pod: Pod) -> Self {
-        Self::new(&pod)
     }
 }
 

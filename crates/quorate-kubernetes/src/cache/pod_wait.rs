@@ -2,7 +2,7 @@
 
 /// What a Pod is waiting for.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum PodWait {
+pub(crate) enum PodWait {
     /// A disk or the Pod's network, with Kubernetes' Event. Kubernetes retries on its own.
     Infrastructure(String),
     /// The member's volume on the node's own disk, which may have been wiped, with the Event.

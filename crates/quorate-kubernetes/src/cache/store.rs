@@ -2,16 +2,13 @@
 //! operator's last write.
 
 use std::{
-    any::Any,
     collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     fmt,
-    panic::AssertUnwindSafe,
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
-use quorate_api::added::Extended;
 
 /// How long a deleted object's UID is remembered, so that a late response to a write cannot bring the object
 /// back. Longer than the request deadline.
@@ -19,15 +16,14 @@ const TOMBSTONE_TTL: Duration = Duration::from_secs(60);
 
 /// The namespace and name of an object.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[expect(missing_docs, reason = "the field names are self-explanatory")]
-pub struct Key {
+pub(crate) struct Key {
     pub namespace: String,
     pub name: String,
 }
 
 impl Key {
     /// Creates a key.
-    pub fn new(namespace: &str, name: &str) -> Self {
+    pub(crate) fn new(namespace: &str, name: &str) -> Self {
         Self { namespace: namespace.to_owned(), name: name.to_owned() }
     }
 }
@@ -40,8 +36,7 @@ impl fmt::Display for Key {
 
 /// The metadata that identifies an object and its version.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the field names are self-explanatory")]
-pub struct Identity {
+pub(crate) struct Identity {
     pub namespace: String,
     pub name: String,
     /// The UID, which changes when an object is deleted and recreated.
@@ -57,7 +52,7 @@ pub struct Identity {
 
 impl Identity {
     /// Reads the identity from an object's metadata.
-    pub fn of(meta: &kube::core::ObjectMeta) -> Self {
+    pub(crate) fn of(meta: &kube::core::ObjectMeta) -> Self {
         let cluster = meta.labels.as_ref().and_then(|labels| labels.get(crate::labels::CLUSTER));
         Self {
             namespace: meta.namespace.clone().unwrap_or_default(),
@@ -74,13 +69,13 @@ impl Identity {
     }
 
     /// Returns the namespace and name.
-    pub fn key(&self) -> Key {
+    pub(crate) fn key(&self) -> Key {
         Key::new(&self.namespace, &self.name)
     }
 }
 
 /// The cached part of an object. A Pod, for example, has kilobytes of fields that the operator never reads.
-pub trait View: Send + Sync + 'static {
+pub(crate) trait View: Send + Sync + 'static {
     /// Returns the identity of the object.
     fn identity(&self) -> &Identity;
 
@@ -91,65 +86,17 @@ pub trait View: Send + Sync + 'static {
     }
 }
 
-/// A view that is cached together with more fields, such as the [added fields](quorate_api::added) of its object.
-pub(crate) trait HasAdded: View {
-    /// The only type that can be stored or read beside this view.
-    type Added: Any + Send + Sync + Clone + Default + PartialEq;
-}
-
-/// The [`HasAdded::Added`] of an object, if it sets any field. The library has released [`View`] and the type of each
-/// cache, so neither can name that type.
-pub(crate) type AddedFields = Option<Arc<dyn Any + Send + Sync>>;
-
-/// Converts added fields to the form in which they are cached.
-pub(crate) fn erase<V: HasAdded>(added: V::Added) -> AddedFields {
-    if added == V::Added::default() {
-        return None;
-    }
-    Some(Arc::new(added))
-}
-
-/// One state of an object: its view and its added fields.
-#[derive(Debug, Clone)]
-pub(crate) struct Entry<V> {
-    pub view: V,
-    pub added: AddedFields,
-}
-
-impl<V> From<V> for Entry<V> {
-    fn from(view: V) -> Self {
-        Self { view, added: None }
-    }
-}
-
-impl<V: HasAdded> Entry<V> {
-    /// Builds the entry of an object, with `view` for its released fields.
-    pub fn new<K>(object: Extended<K, V::Added>, view: impl FnOnce(K) -> V) -> Self {
-        Self { view: view(object.released), added: erase::<V>(object.added) }
-    }
-
-    /// Like [`Self::new`], for a view that can also hold a parse error.
-    pub fn from_parsed<K, E>(object: Result<Extended<K, V::Added>, E>, view: fn(Result<K, E>) -> V) -> Self {
-        match object {
-            Ok(object) => Self::new(object, |object| view(Ok(object))),
-            Err(error) => view(Err(error)).into(),
-        }
-    }
-}
-
 /// A cache of the objects of one kind. Readers get a shared, immutable snapshot of each object.
 ///
 /// The mutex is synchronous. It guards only map operations and is never held across an await.
 #[derive(Debug)]
-pub struct Store<V> {
+pub(crate) struct Store<V> {
     inner: Mutex<Inner<V>>,
 }
 
 #[derive(Debug)]
 struct Inner<V> {
     objects: BTreeMap<Key, Arc<V>>,
-    /// The added fields of the objects that set any. They are plain data, so the store stays unwind safe.
-    added: AssertUnwindSafe<HashMap<Key, Arc<dyn Any + Send + Sync>>>,
     /// An index by namespace and cluster, sorted by object name. A reconcile pass needs only a few of
     /// thousands of objects.
     by_cluster: BTreeMap<Key, Vec<Arc<V>>>,
@@ -173,7 +120,6 @@ impl<V> Default for Store<V> {
         Self {
             inner: Mutex::new(Inner {
                 objects: BTreeMap::new(),
-                added: AssertUnwindSafe::default(),
                 by_cluster: BTreeMap::new(),
                 deleted: HashMap::new(),
                 written: HashSet::new(),
@@ -184,13 +130,9 @@ impl<V> Default for Store<V> {
 
 impl<V: View> Inner<V> {
     /// Inserts an object, replacing any object with the same key.
-    fn insert(&mut self, Entry { view, added }: Entry<V>) {
+    fn insert(&mut self, view: V) {
         let key = view.identity().key();
         self.remove(&key);
-
-        if let Some(added) = added {
-            self.added.insert(key.clone(), added);
-        }
 
         let view = Arc::new(view);
         if let Some(cluster) = view.cluster_key() {
@@ -202,7 +144,6 @@ impl<V: View> Inner<V> {
     }
 
     fn remove(&mut self, key: &Key) {
-        self.added.remove(key);
         let Some(old) = self.objects.remove(key) else {
             return;
         };
@@ -221,30 +162,17 @@ impl<V: View> Inner<V> {
 
 impl<V: View> Store<V> {
     /// Locks the objects. Changes through the guard are not visible to [`Self::of_cluster`].
-    pub fn lock(&self) -> MappedMutexGuard<'_, BTreeMap<Key, Arc<V>>> {
+    pub(crate) fn lock(&self) -> MappedMutexGuard<'_, BTreeMap<Key, Arc<V>>> {
         MutexGuard::map(self.inner.lock(), |inner| &mut inner.objects)
     }
 
     /// Returns the object with this namespace and name.
-    pub fn get(&self, namespace: &str, name: &str) -> Option<Arc<V>> {
+    pub(crate) fn get(&self, namespace: &str, name: &str) -> Option<Arc<V>> {
         self.lock().get(&Key::new(namespace, name)).cloned()
     }
 
-    /// Returns the added fields of an object. They are never older than a view that was read before.
-    pub(crate) fn added(&self, key: &Key) -> V::Added
-    where
-        V: HasAdded,
-    {
-        self.inner
-            .lock()
-            .added
-            .get(key)
-            .and_then(|added| added.downcast_ref().cloned())
-            .unwrap_or_default()
-    }
-
     /// Returns the objects of a cluster, sorted by name.
-    pub fn of_cluster(&self, namespace: &str, cluster: &str) -> Vec<Arc<V>> {
+    pub(crate) fn of_cluster(&self, namespace: &str, cluster: &str) -> Vec<Arc<V>> {
         self.inner
             .lock()
             .by_cluster
@@ -254,7 +182,7 @@ impl<V: View> Store<V> {
     }
 
     /// Returns the keys of all objects.
-    pub fn keys(&self) -> Vec<Key> {
+    pub(crate) fn keys(&self) -> Vec<Key> {
         self.lock().keys().cloned().collect()
     }
 
@@ -264,37 +192,22 @@ impl<V: View> Store<V> {
     }
 
     /// Returns the number of objects.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.lock().len()
     }
 
-    /// Returns whether the cache is empty.
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
-
     /// Records the response to one of the operator's own writes.
-    pub fn wrote(&self, view: V) {
-        self.wrote_entry(view.into());
-    }
-
-    /// Like [`Self::wrote`], with the added fields.
-    pub(crate) fn wrote_entry(&self, entry: Entry<V>) {
-        let key = entry.view.identity().key();
+    pub(crate) fn wrote(&self, view: V) {
+        let key = view.identity().key();
         self.inner.lock().written.insert(key);
-        self.learn_entry(entry);
+        self.learn(view);
     }
 
     /// Records a state of an object. Returns `false` and ignores the state if it is not newer than the cached
     /// state, or if the object is known to be deleted.
-    pub fn learn(&self, view: V) -> bool {
-        self.learn_entry(view.into())
-    }
-
-    /// Like [`Self::learn`], with the added fields.
-    pub(crate) fn learn_entry(&self, entry: Entry<V>) -> bool {
+    pub(crate) fn learn(&self, view: V) -> bool {
         let mut inner = self.inner.lock();
-        let identity = entry.view.identity();
+        let identity = view.identity();
 
         match inner.deleted.get(&identity.uid) {
             Some(Some(tombstone)) if identity.version >= tombstone.version => {
@@ -311,13 +224,13 @@ impl<V: View> Store<V> {
             return false;
         }
 
-        inner.insert(entry);
+        inner.insert(view);
         true
     }
 
     /// Removes an object that is known to be gone before the watch reports it, for example because the
     /// operator's own delete took effect immediately.
-    pub fn forget(&self, identity: &Identity) {
+    pub(crate) fn forget(&self, identity: &Identity) {
         let mut inner = self.inner.lock();
         let key = identity.key();
 
@@ -332,7 +245,7 @@ impl<V: View> Store<V> {
     }
 
     /// Records a delete event from the watch.
-    pub fn deleted(&self, identity: &Identity) {
+    pub(crate) fn deleted(&self, identity: &Identity) {
         self.forget(identity);
 
         let mut inner = self.inner.lock();
@@ -348,7 +261,7 @@ impl<V: View> Store<V> {
     }
 
     /// Marks the start of a list of one namespace, or of all namespaces.
-    pub fn begin_list(&self, namespace: Option<&str>) {
+    pub(crate) fn begin_list(&self, namespace: Option<&str>) {
         self.inner
             .lock()
             .written
@@ -357,15 +270,10 @@ impl<V: View> Store<V> {
 
     /// Records a complete list. Objects that are not in the list are removed, unless the operator wrote them
     /// after the list began. Returns the removed objects.
-    pub fn replace(&self, namespace: Option<&str>, list: Vec<V>) -> Vec<Identity> {
-        self.replace_entries(namespace, list.into_iter().map(Entry::from).collect())
-    }
-
-    /// Like [`Self::replace`], with the added fields.
-    pub(crate) fn replace_entries(&self, namespace: Option<&str>, list: Vec<Entry<V>>) -> Vec<Identity> {
-        let listed: BTreeSet<Key> = list.iter().map(|entry| entry.view.identity().key()).collect();
-        for entry in list {
-            self.learn_entry(entry);
+    pub(crate) fn replace(&self, namespace: Option<&str>, list: Vec<V>) -> Vec<Identity> {
+        let listed: BTreeSet<Key> = list.iter().map(|view| view.identity().key()).collect();
+        for view in list {
+            self.learn(view);
         }
 
         let mut inner = self.inner.lock();

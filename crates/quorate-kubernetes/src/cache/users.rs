@@ -18,7 +18,7 @@ use super::{
 
 /// The cached part of an EtcdUser.
 #[derive(Debug, Clone)]
-pub struct UserView {
+pub(crate) struct UserView {
     /// The EtcdUser's name, UID and resourceVersion.
     pub identity: Identity,
     /// `metadata.generation`, which increases with every change to the spec.
@@ -33,7 +33,7 @@ pub struct UserView {
 
 impl UserView {
     /// Builds the view of an EtcdUser.
-    pub fn of(user: EtcdUser) -> Self {
+    pub(crate) fn of(user: EtcdUser) -> Self {
         let identity = Identity::of(&user.metadata);
         let namespace = user.spec.cluster_namespace.as_ref().filter(|name| !name.is_empty());
 
@@ -48,7 +48,7 @@ impl UserView {
 
     /// Returns the user's name in etcd. A user outside the cluster's namespace is named `namespace/name`, so
     /// names from different namespaces cannot collide.
-    pub fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         let Identity { namespace, name, .. } = &self.identity;
         if *namespace == self.cluster.namespace {
             name.clone()
@@ -58,7 +58,7 @@ impl UserView {
     }
 
     /// Returns whether the cluster accepts users from this user's namespace.
-    pub fn is_allowed(&self, cluster: &EtcdCluster) -> bool {
+    pub(crate) fn is_allowed(&self, cluster: &EtcdCluster) -> bool {
         allows(cluster, &self.identity.namespace)
     }
 
@@ -94,7 +94,7 @@ pub(crate) struct CredentialSpecs(Mutex<BTreeMap<String, (Option<i64>, Credentia
 
 impl CredentialSpecs {
     /// Records the credential spec of an EtcdUser, and returns its view. A cached view is thus never newer than that spec.
-    pub fn record(&self, user: EtcdUser) -> UserView {
+    pub(crate) fn record(&self, user: EtcdUser) -> UserView {
         let spec = CredentialSpec {
             password: user.spec.password.clone(),
             secret: user.spec.secret.clone().unwrap_or_default(),
@@ -113,7 +113,7 @@ impl CredentialSpecs {
         view
     }
 
-    pub fn get(&self, user: &UserView) -> CredentialSpec {
+    pub(crate) fn get(&self, user: &UserView) -> CredentialSpec {
         self.0
             .lock()
             .get(&user.identity.uid)
@@ -121,7 +121,7 @@ impl CredentialSpecs {
             .unwrap_or_default()
     }
 
-    pub fn forget(&self, user: &UserView) {
+    pub(crate) fn forget(&self, user: &UserView) {
         self.0.lock().remove(&user.identity.uid);
     }
 }
@@ -134,7 +134,7 @@ fn allows(cluster: &EtcdCluster, namespace: &String) -> bool {
 
 /// State shared between the cluster tasks and the user controller.
 #[derive(Debug, Default)]
-pub struct UserStore {
+pub(crate) struct UserStore {
     /// All EtcdUsers.
     pub all: Store<UserView>,
     /// The namespaces whose EtcdUsers have not been listed yet. `None` stands for all namespaces.
@@ -147,13 +147,13 @@ pub struct UserStore {
 
 impl UserStore {
     /// Creates an empty cache for these namespaces, or for all namespaces if the slice is empty.
-    pub fn new(namespaces: &[String]) -> Self {
+    pub(crate) fn new(namespaces: &[String]) -> Self {
         Self { unlisted: Mutex::new(scopes(namespaces).into_iter().collect()), ..Self::default() }
     }
 
     /// Returns the desired users of a cluster, or `None` until every namespace that it accepts users from has
     /// been listed.
-    pub fn of_cluster(&self, cluster: &EtcdCluster) -> Option<Users> {
+    pub(crate) fn of_cluster(&self, cluster: &EtcdCluster) -> Option<Users> {
         let is_incomplete = self
             .unlisted
             .lock()

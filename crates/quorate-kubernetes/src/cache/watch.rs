@@ -13,10 +13,7 @@ use kube::{
     core::DeserializeGuard,
     runtime::{WatchStreamExt, watcher},
 };
-use quorate_api::{
-    EtcdCluster, EtcdMember,
-    added::{self, Extended},
-};
+use quorate_api::{EtcdCluster, EtcdMember};
 use quorate_telemetry::last_error::LastError;
 use serde::de::DeserializeOwned;
 use tokio::{sync::mpsc, task::JoinSet};
@@ -24,8 +21,7 @@ use tracing::{debug, warn};
 
 use super::{
     cached::{ClusterView, MemberEntry, MemberView, ObjectView, PodView, PvcView},
-    pod_resources::PodResources,
-    store::{Entry, Identity, Store, View},
+    store::{Identity, Store, View},
 };
 use crate::labels;
 
@@ -34,7 +30,7 @@ const PAGE_SIZE: u32 = 50;
 
 /// The caches of the watched objects.
 #[derive(Debug, Default)]
-pub struct Stores {
+pub(crate) struct Stores {
     /// The EtcdClusters.
     pub clusters: Store<ClusterView>,
     /// The EtcdMembers.
@@ -51,7 +47,7 @@ pub struct Stores {
 
 impl Stores {
     /// Returns the EtcdMembers of a cluster, except those that cannot be parsed.
-    pub fn members_of(&self, namespace: &str, cluster: &str) -> Vec<Arc<MemberView>> {
+    pub(crate) fn members_of(&self, namespace: &str, cluster: &str) -> Vec<Arc<MemberView>> {
         self.members
             .of_cluster(namespace, cluster)
             .iter()
@@ -62,7 +58,7 @@ impl Stores {
 
 /// The category of a watched object, which decides which controllers are notified of a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Watched {
+pub(crate) enum Watched {
     /// An EtcdCluster itself.
     Cluster,
     /// A per-member object: an EtcdMember, Pod or PVC.
@@ -72,17 +68,17 @@ pub enum Watched {
 }
 
 /// A callback that runs for every change, after the cache has been updated.
-pub type OnChange = Arc<dyn Fn(Watched, &Identity) + Send + Sync>;
+pub(crate) type OnChange = Arc<dyn Fn(Watched, &Identity) + Send + Sync>;
 
 /// The channel on which a watch reports that its initial list is complete.
-pub type Listed = mpsc::UnboundedSender<()>;
+pub(crate) type Listed = mpsc::UnboundedSender<()>;
 
 /// Starts the watches of [`Stores`]. `synced` receives a message for each namespace once its EtcdClusters are listed.
 ///
 /// An object that has not been listed yet would appear to be deleted. Nothing is reconciled without an
 /// EtcdCluster, so the EtcdClusters of a namespace are listed after all other kinds. A namespace that cannot
 /// be listed does not block the others.
-pub fn start(
+pub(crate) fn start(
     tasks: &mut JoinSet<&'static str>,
     client: &Client,
     namespaces: &[String],
@@ -104,7 +100,7 @@ pub fn start(
 
         let per_member = || scope(Watched::OfMember, &listed);
         tasks.spawn(per_member().follow("EtcdMember", None, member_entry, |stores| &stores.members));
-        tasks.spawn(per_member().follow("Pod", selector, PodResources::entry, |stores| &stores.pods));
+        tasks.spawn(per_member().follow("Pod", selector, PodView::from_pod, |stores| &stores.pods));
         tasks.spawn(
             per_member()
                 .follow("PersistentVolumeClaim", selector, PvcView::from_pvc, |stores| &stores.claims),
@@ -117,7 +113,7 @@ pub fn start(
         tasks.spawn(per_cluster().follow("PodDisruptionBudget", selector, budgets, |stores| &stores.budgets));
 
         let scope = scope(Watched::Cluster, synced);
-        let watch_clusters = scope.follow("EtcdCluster", None, cluster_entry, |stores| &stores.clusters);
+        let watch_clusters = scope.follow("EtcdCluster", None, cluster_view, |stores| &stores.clusters);
         drop(listed);
         tasks.spawn(async move {
             // The channel closes once every other watch has listed and dropped its sender.
@@ -127,12 +123,12 @@ pub fn start(
     }
 }
 
-fn member_entry(object: DeserializeGuard<Extended<EtcdMember, added::Member>>) -> Entry<MemberEntry> {
-    Entry::from_parsed(object.0, MemberEntry::of)
+fn member_entry(object: DeserializeGuard<EtcdMember>) -> MemberEntry {
+    MemberEntry::of(object.0)
 }
 
-fn cluster_entry(object: DeserializeGuard<Extended<EtcdCluster, added::Cluster>>) -> Entry<ClusterView> {
-    Entry::from_parsed(object.0, ClusterView::of)
+fn cluster_view(object: DeserializeGuard<EtcdCluster>) -> ClusterView {
+    ClusterView::of(object.0)
 }
 
 /// The inputs and outputs of one watch.
@@ -149,11 +145,11 @@ struct Scope {
 
 impl Scope {
     /// Feeds one of the [`Stores`]. Returns `kind` if the watch ends.
-    async fn follow<K, V: View + Clone, E: Into<Entry<V>>>(
+    async fn follow<K, V: View + Clone>(
         self,
         kind: &'static str,
         label: Option<&'static str>,
-        view: fn(K) -> E,
+        view: fn(K) -> V,
         store: fn(&Stores) -> &Store<V>,
     ) -> &'static str
     where
@@ -209,18 +205,17 @@ impl<V: View> Change<V> {
 
 /// Watches one kind indefinitely, optionally only the objects that have `label`, and calls `notify` after each
 /// update of `store`. A failed watch is restarted with backoff and lists again.
-pub(crate) async fn follow<K, V: View + Clone, E: Into<Entry<V>>>(
+pub(crate) async fn follow<K, V: View + Clone>(
     client: Client,
     namespace: Option<String>,
     label: Option<&'static str>,
-    view: impl Fn(K) -> E,
+    view: impl Fn(K) -> V,
     store: &Store<V>,
     mut notify: impl FnMut(Change<V>),
 ) where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
     K: Clone + DeserializeOwned + Debug + Send + 'static,
 {
-    let entry = move |object| -> Entry<V> { view(object).into() };
     let kind = K::kind(&());
     let namespace = namespace.as_deref();
 
@@ -241,22 +236,22 @@ pub(crate) async fn follow<K, V: View + Clone, E: Into<Entry<V>>>(
                 store.begin_list(namespace);
                 list.clear();
             }
-            Ok(watcher::Event::InitApply(object)) => list.push(entry(object)),
+            Ok(watcher::Event::InitApply(object)) => list.push(view(object)),
             Ok(watcher::Event::InitDone) => {
-                let mut affected: Vec<_> = list.iter().map(|entry| entry.view.identity().clone()).collect();
-                let removed = store.replace_entries(namespace, std::mem::take(&mut list));
+                let mut affected: Vec<_> = list.iter().map(|view| view.identity().clone()).collect();
+                let removed = store.replace(namespace, std::mem::take(&mut list));
                 affected.extend(removed);
 
                 has_listed = true;
                 notify(Change::Listed(affected));
             }
             Ok(watcher::Event::Apply(object)) => {
-                let entry = entry(object);
-                store.learn_entry(entry.clone());
-                notify(Change::Applied(entry.view));
+                let view = view(object);
+                store.learn(view.clone());
+                notify(Change::Applied(view));
             }
             Ok(watcher::Event::Delete(object)) => {
-                let view = entry(object).view;
+                let view = view(object);
                 store.deleted(view.identity());
                 notify(Change::Deleted(view));
             }
@@ -315,7 +310,7 @@ mod tests {
         }
         let namespace = if path.contains("/a/") { "a" } else { "b" };
         let cluster = json!({ "metadata": { "name": "demo", "namespace": namespace, "uid": namespace },
-            "spec": { "size": 3, "tls": { "testOnly": namespace } } });
+            "spec": { "size": 3 } });
         let member = json!({ "metadata": { "name": "demo-a", "namespace": namespace, "uid": "m" }, "spec": {
             "cluster": "demo", "clusterUid": namespace, "serial": 1, "version": "3.6.16", "image": "etcd" } });
         let items = match path {
@@ -351,8 +346,6 @@ mod tests {
         assert_eq!(seen.recv().await, Some(key("a")));
         assert_eq!(stores.clusters.keys(), [key("a")], "a partly listed namespace has no clusters");
         assert_eq!(stores.members_of("a", "demo").len(), 1, "a member whose label was removed is still seen");
-        #[cfg(debug_assertions)]
-        assert_eq!(json!(stores.clusters.added(&key("a")))["spec"]["tls"]["testOnly"], "a");
         allowed.store(true, Ordering::Relaxed);
         assert_eq!(seen.recv().await, Some(key("b")));
     }

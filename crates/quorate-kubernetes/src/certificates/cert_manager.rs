@@ -17,7 +17,7 @@ use super::{ClusterCertificates, secrets::MAX_AGE};
 use crate::{
     error::KubernetesError,
     labels,
-    render::{self, Certificate, FullCertificate},
+    render::{self, Certificate},
 };
 
 /// How long Certificates are not checked again once they match the spec and their Secrets exist.
@@ -70,11 +70,7 @@ impl CertificateRequests {
     }
 
     async fn reconcile(&self, certificates: &ClusterCertificates<'_>) -> Result<(), KubernetesError> {
-        let desired = render::full_certificates(
-            certificates.cluster,
-            &certificates.added_tls(),
-            certificates.cluster_domain,
-        );
+        let desired = render::certificates(certificates.cluster, certificates.cluster_domain);
         let generation = certificates.cluster.metadata.generation;
         if desired.is_empty() || self.is_verified(generation) {
             return Ok(());
@@ -97,7 +93,7 @@ impl CertificateRequests {
 async fn ensure_certificate(
     certificates: &ClusterCertificates<'_>,
     side: Side,
-    desired: &FullCertificate,
+    desired: &Certificate,
 ) -> Result<bool, KubernetesError> {
     let writer = &certificates.secrets.writer;
     let Some(existing) = writer.read_certificate(&certificates.namespace(), &desired.name_any()).await?
@@ -109,7 +105,7 @@ async fn ensure_certificate(
         return Err(KubernetesError::Foreign { kind: "Certificate", name: desired.name_any() });
     }
 
-    let is_current = existing.spec == desired.spec && existing.added.spec == desired.added.spec;
+    let is_current = existing.spec == desired.spec;
     if !is_current || owner(existing.meta()).is_none() {
         writer.update_certificate(&existing, desired).await?;
         return Ok(false);
@@ -175,7 +171,7 @@ async fn set_secret_owner(
     let owner = render::owner(certificate);
     let result = certificates
         .secrets
-        .set_owner(&secret.identity, &certificates.uid(), &owner)
+        .set_owner(&secret.identity, &certificates.uid(), Some(&owner))
         .await;
     if let Err(error) = &result {
         // The certificate is usable anyway. The write may have raced with cert-manager.

@@ -112,7 +112,7 @@ impl ClusterCertificates<'_> {
             if side == Side::Client {
                 names.push(clients);
             }
-            if let Some(bundle) = &self.added_tls().side(side).ca_bundle {
+            if let Some(bundle) = Tls::ca_bundle(self.cluster.spec.tls.as_ref(), side) {
                 names.push(bundle.secret_name.clone());
             }
 
@@ -141,7 +141,7 @@ impl ClusterCertificates<'_> {
 
     /// Reads the CAs that `caBundle` refers to, if it is set.
     pub(super) async fn ca_bundle(&self, side: Side) -> Result<Option<String>, String> {
-        let Some(bundle) = self.added_tls().side(side).ca_bundle.clone() else {
+        let Some(bundle) = Tls::ca_bundle(self.cluster.spec.tls.as_ref(), side) else {
             return Ok(None);
         };
 

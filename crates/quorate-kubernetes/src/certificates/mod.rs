@@ -5,6 +5,7 @@
 //! * `<member>-tls`: the files mounted into a member's Pod (see [`quorate_member::guard::protocol`]).
 //! * `<cluster>-client`: a client certificate, its key and the CA bundle.
 //! * `<cluster>-login`: the admin user name and password, which replace that certificate without TLS.
+//! * `<cluster>-backup-key`: the key that masks the digests in encrypted backups.
 //! * `<user>-etcd`: the credentials of an EtcdUser. This Secret is in the user's namespace, the others are in
 //!   the cluster's.
 //!
@@ -38,13 +39,14 @@ use parking_lot::Mutex;
 
 pub(super) use cert_manager::CertificateRequests;
 use entries::{CLIENT_ENTRIES, EntryNames};
-pub use secrets::{SecretView, Secrets};
+pub(crate) use secrets::SecretView;
+pub(crate) use secrets::Secrets;
 use source::CertificateSource;
-pub(super) use users::UserSource;
+pub(super) use users::{UserInputs, UserSecretState, UserSource};
 
-use quorate_api::{EtcdCluster, added};
+use quorate_api::{BackupPolicy, EtcdCluster};
 use quorate_etcd::{Credentials, Identity, OperatorCredentials, OperatorIdentity};
-use quorate_pki::Entries;
+use quorate_pki::{Entries, Password};
 use quorate_plan::{
     Desired, Policy, Side, Sides,
     certificates::{CaChange, Certificates, Source},
@@ -120,7 +122,7 @@ impl ClusterCertificates<'_> {
 
     fn enables_authentication(&self) -> bool {
         let auth = self.cluster.spec.auth.as_ref();
-        auth.is_some_and(|auth| auth.mode.as_deref() == Some("Enabled"))
+        auth.and_then(quorate_api::Auth::is_enabled) == Some(true)
     }
 
     /// Returns why a member's new certificate failed its last trial.
@@ -128,15 +130,9 @@ impl ClusterCertificates<'_> {
         self.rejected.lock().get(&member.identity.key())?.get(side).clone()
     }
 
-    /// Returns the added fields of `spec.tls`.
-    fn added_tls(&self) -> added::Tls {
-        let key = Key::new(&self.namespace(), &self.cluster.name_any());
-        self.secrets.writer.stores.clusters.added(&key).spec.tls
-    }
-
     /// Returns a Secret in the cluster's namespace, from the cache if it was just read.
     async fn secret(&self, name: &str) -> Result<Option<SecretView>, KubernetesError> {
-        Ok(self.secrets.get(&self.namespace(), name, secrets::MAX_AGE).await?)
+        Ok(self.secrets.get_recent(&self.namespace(), name).await?)
     }
 
     /// Creates or updates the client Secret if client TLS is enabled.
@@ -166,6 +162,17 @@ impl ClusterCertificates<'_> {
 
         let create = |data| render::client_secret(self.cluster, name.clone(), data);
         self.write(existing.as_ref(), entries, create).await
+    }
+
+    /// Creates the key that masks the digests, if the cluster's backups are encrypted.
+    pub(super) async fn ensure_digest_key(&self) -> Result<(), KubernetesError> {
+        let name = labels::digest_key_secret(&self.cluster.name_any());
+        let encrypts = self.cluster.spec.backup.as_ref().and_then(BackupPolicy::recipients).is_some();
+        if encrypts && self.secret(&name).await?.is_none() {
+            let secret = render::digest_key_secret(self.cluster, name, Password::generate().reveal());
+            self.secrets.create(&secret).await?;
+        }
+        Ok(())
     }
 
     /// Writes entries to a Secret, and creates the Secret if it does not exist.

@@ -30,7 +30,7 @@ const EVICTION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The parts of a Secret that the operator reads. The `Debug` output omits the values.
 #[derive(Clone)]
-pub struct SecretView {
+pub(crate) struct SecretView {
     /// The Secret's name, UID and other identifying metadata.
     pub identity: Identity,
     /// The UID of the EtcdCluster that the Secret was created for, from its label.
@@ -53,7 +53,7 @@ impl fmt::Debug for SecretView {
 
 impl SecretView {
     /// Extracts the parts of a Secret that the operator reads.
-    pub fn of(secret: Secret) -> Self {
+    pub(crate) fn of(secret: Secret) -> Self {
         let labels = secret.metadata.labels.as_ref();
         let data = secret.data.unwrap_or_default().into_iter();
         let owner = secret.metadata.owner_references.iter().flatten().next();
@@ -78,7 +78,7 @@ struct Cached {
 }
 
 /// Reads and writes Secrets through a cache.
-pub struct Secrets {
+pub(crate) struct Secrets {
     pub(super) writer: ApiWriter,
     cache: Mutex<BTreeMap<Key, Cached>>,
     /// When old entries were last evicted.
@@ -87,7 +87,7 @@ pub struct Secrets {
 
 impl Secrets {
     /// Creates an empty cache.
-    pub fn new(writer: ApiWriter) -> Self {
+    pub(crate) fn new(writer: ApiWriter) -> Self {
         Self { writer, cache: Mutex::default(), evicted: Mutex::new(Instant::now()) }
     }
 
@@ -95,7 +95,7 @@ impl Secrets {
     ///
     /// # Errors
     /// Fails if the API server is unreachable or rejects the request.
-    pub async fn get(
+    pub(crate) async fn get(
         &self,
         namespace: &str,
         name: &str,
@@ -113,11 +113,20 @@ impl Secrets {
         Ok(self.cache_result(key, sent_at, secret, age))
     }
 
+    /// Like [`Self::get`], from the cache if the Secret was read in this reconcile pass.
+    pub(crate) async fn get_recent(
+        &self,
+        namespace: &str,
+        name: &str,
+    ) -> Result<Option<SecretView>, CallError> {
+        self.get(namespace, name, MAX_AGE).await
+    }
+
     /// Creates a Secret.
     ///
     /// # Errors
     /// Fails if the API server rejects the request or its response is lost.
-    pub async fn create(&self, secret: &Secret) -> Result<(), CallError> {
+    pub(crate) async fn create(&self, secret: &Secret) -> Result<(), CallError> {
         let metadata = &secret.metadata;
         let key = Identity::of(metadata).key();
         let result = self.writer.create_secret(secret).await;
@@ -128,13 +137,13 @@ impl Secrets {
     ///
     /// # Errors
     /// See [`Self::create`].
-    pub async fn change(&self, secret: &Identity, entries: &Entries) -> Result<(), CallError> {
+    pub(crate) async fn change(&self, secret: &Identity, entries: &Entries) -> Result<(), CallError> {
         let result = self.writer.change_secret(secret, entries).await;
         self.cache_write(secret.key(), result)
     }
 
     /// Deletes a Secret, unless it was recreated since it was read.
-    pub(super) async fn delete(&self, secret: &Identity) -> Result<(), CallError> {
+    pub(crate) async fn delete(&self, secret: &Identity) -> Result<(), CallError> {
         let result = self.writer.delete_secret(secret).await;
         self.cache.lock().remove(&secret.key());
         result
@@ -145,13 +154,13 @@ impl Secrets {
     ///
     /// # Errors
     /// See [`Self::create`].
-    pub async fn adopt(
+    pub(crate) async fn adopt(
         &self,
         cluster: &EtcdCluster,
         name: &str,
         owner: &OwnerReference,
     ) -> Result<(), CallError> {
-        self.adopt_from(None, cluster, name, owner).await
+        self.adopt_from(None, cluster, name, Some(owner)).await
     }
 
     /// Like [`Self::adopt`]. With `from`, also skips a Secret whose label names any other cluster UID.
@@ -160,16 +169,17 @@ impl Secrets {
         from: Option<&str>,
         cluster: &EtcdCluster,
         name: &str,
-        owner: &OwnerReference,
+        owner: Option<&OwnerReference>,
     ) -> Result<(), CallError> {
         let namespace = cluster.namespace().unwrap_or_default();
         let uid = cluster.uid().unwrap_or_default();
-        let Some(secret) = self.get(&namespace, name, MAX_AGE).await? else {
+        let Some(secret) = self.get_recent(&namespace, name).await? else {
             return Ok(());
         };
 
         let is_left_behind = secret.identity.cluster == cluster.metadata.name && !is_owned(&secret, &uid);
-        let has_other_owner = secret.owner.as_ref().is_some_and(|uid| *uid != owner.uid);
+        let has_other_owner =
+            secret.owner.is_some() && secret.owner.as_ref() != owner.map(|owner| &owner.uid);
         let is_intended = from.is_none() || from == secret.cluster_uid.as_deref();
         if is_left_behind && is_intended && !has_other_owner {
             self.set_owner(&secret.identity, &uid, owner).await?;
@@ -177,12 +187,12 @@ impl Secrets {
         Ok(())
     }
 
-    /// Sets a Secret's cluster UID label and its owner reference.
-    pub(super) async fn set_owner(
+    /// Sets a Secret's cluster UID label, and sets or removes its owner reference.
+    pub(crate) async fn set_owner(
         &self,
         secret: &Identity,
         cluster_uid: &str,
-        owner: &OwnerReference,
+        owner: Option<&OwnerReference>,
     ) -> Result<(), CallError> {
         let result = self.writer.set_secret_owner(secret, cluster_uid, owner).await;
         self.cache_write(secret.key(), result)

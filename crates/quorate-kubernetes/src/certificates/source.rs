@@ -93,7 +93,7 @@ pub(super) struct MemberTrust {
 }
 
 impl MemberTrust {
-    pub fn from_members(members: &[Arc<MemberView>], side: Side) -> Self {
+    pub(crate) fn from_members(members: &[Arc<MemberView>], side: Side) -> Self {
         let trust_by_member = members
             .iter()
             .filter(|member| !member.object.spec.discarded)
@@ -108,7 +108,7 @@ impl MemberTrust {
     }
 
     /// Returns whether every member accepts certificates signed by `issuer`.
-    pub fn all_accept(&self, issuer: &AuthorityId) -> bool {
+    pub(crate) fn all_accept(&self, issuer: &AuthorityId) -> bool {
         self.by_all.as_ref().is_none_or(|trusted| trusted.contains(issuer))
     }
 }

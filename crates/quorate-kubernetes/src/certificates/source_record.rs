@@ -365,7 +365,18 @@ impl ClusterCertificates<'_> {
 
     async fn stored_record(&self, side: Side) -> Result<Option<SourceRecord>, KubernetesError> {
         let secret = self.record_secret().await?.filter(|secret| is_owned(secret, &self.uid()));
-        Ok(secret.and_then(|secret| serde_json::from_str(secret.held.get(side.name())?).ok()))
+        let Some(text) = secret.as_ref().and_then(|secret| secret.held.get(side.name())) else {
+            return Ok(None);
+        };
+
+        // The parser's error could quote a private key.
+        serde_json::from_str(text).map(Some).map_err(|_| KubernetesError::Refused {
+            name: self.cluster.name_any(),
+            why: format!(
+                "the entry {side} of Secret {} is damaged; restore it from a copy, or remove it",
+                labels::source_secret(&self.cluster.name_any())
+            ),
+        })
     }
 
     async fn store_record(&self, side: Side, record: Option<&SourceRecord>) -> Result<(), KubernetesError> {

@@ -29,7 +29,7 @@ pub(super) struct ExternalFiles {
 }
 
 impl ExternalFiles {
-    pub fn source(&self, now: Timestamp) -> CertificateSource {
+    pub(crate) fn source(&self, now: Timestamp) -> CertificateSource {
         let ExternalCertificate { authorities, leaf } = ExternalCertificate::of(&self.members, now);
         let clients = self.clients.as_ref().and_then(|files| ExternalCertificate::of(files, now).leaf);
 
@@ -59,12 +59,12 @@ pub(super) struct Candidate {
 
 impl Candidate {
     /// Returns `None` if no managed CA can sign.
-    pub fn managed(side: Side, authorities: &Authorities) -> Option<Self> {
+    pub(crate) fn managed(side: Side, authorities: &Authorities) -> Option<Self> {
         Some(Self::new(side, authorities, authorities.issuer()?.id().clone(), OPERATOR))
     }
 
     /// Returns `None` if a certificate is not valid at the time `now`.
-    pub fn external(side: Side, files: &ExternalFiles, now: Timestamp) -> Option<Self> {
+    pub(crate) fn external(side: Side, files: &ExternalFiles, now: Timestamp) -> Option<Self> {
         let CertificateSource { authorities, members, clients, .. } = files.source(now);
         let issuer = match members {
             Some((facts, _)) => facts.issuer,
@@ -106,7 +106,7 @@ impl Candidate {
     }
 
     /// Returns this source without the operator's name, so that the name may change freely.
-    pub fn without_operator(self) -> Self {
+    pub(crate) fn without_operator(self) -> Self {
         Self { operator: String::new(), ..self }
     }
 
@@ -149,13 +149,13 @@ pub(super) struct SourceRecord {
 
 impl SourceRecord {
     /// Returns the record of a side whose members trust `cas`.
-    pub fn new(cas: Cas, now: Timestamp) -> Self {
+    pub(crate) fn new(cas: Cas, now: Timestamp) -> Self {
         Self { external: None, cas, former_managed_ca: None, since: now, reissued: None }
     }
 
     /// Takes the steps toward `desired` that need no preparation, and returns what is left for the planner. `current` is
     /// the source in use, or `None` if it no longer works, so that nothing is gained by waiting.
-    pub fn follow(
+    pub(crate) fn follow(
         &mut self,
         current: Option<&Candidate>,
         desired: &Candidate,
@@ -196,7 +196,7 @@ impl SourceRecord {
 
     /// Starts the window before a CA is dropped once the members have their new certificates, which can be long after the
     /// switch. `issuers` are the CAs of the certificates in the members' Secrets.
-    pub fn observe_reissue(
+    pub(crate) fn observe_reissue(
         &mut self,
         change: Option<&mut CaChange>,
         issuers: &BTreeSet<AuthorityId>,
@@ -214,7 +214,7 @@ impl SourceRecord {
     }
 
     /// Makes `desired` the source in use.
-    pub fn switch(&mut self, current: Option<&Candidate>, desired: &Candidate, now: Timestamp) {
+    pub(crate) fn switch(&mut self, current: Option<&Candidate>, desired: &Candidate, now: Timestamp) {
         // Frequent renewals must not postpone the end of a change.
         if current.is_none_or(|current| current.issuers() != desired.issuers()) {
             self.since = now;

@@ -23,15 +23,14 @@ use crate::{
 const PASSWORD_MAX_AGE: Duration = Duration::from_secs(15);
 
 impl Secrets {
-    /// Returns the password of a user that has `spec.password`, or the reason why it cannot be read.
-    pub(crate) async fn user_password(
+    /// Returns a user's own password, `None` if it has a generated one, or the reason why it cannot be read.
+    pub(crate) async fn own_password(
         &self,
         user: &UserView,
         source: &UserPassword,
-        admin: &Password,
-    ) -> Result<Password, String> {
+    ) -> Result<Option<Password>, String> {
         let Some(name) = &source.secret_name else {
-            return Ok(admin.of_user(&user.name()));
+            return Ok(None);
         };
 
         let key = source.key.as_deref().unwrap_or("password");
@@ -41,11 +40,31 @@ impl Secrets {
             .map_err(|error| error.to_string())?
             .ok_or_else(|| format!("Secret {name} not found"))?;
 
-        let password = secret.held.get(key).map(|text| Password::new(text));
-        password
-            .filter(|password| !password.reveal().is_empty())
-            .ok_or_else(|| format!("Secret {name} has no text in the key {key}"))
+        match secret.held.get(key).map(|text| Password::new(text)) {
+            Some(password) if !password.reveal().is_empty() => Ok(Some(password)),
+            _ => Err(format!("Secret {name} has no text in the key {key}")),
+        }
     }
+}
+
+/// The inputs of one user's Secret, apart from its spec.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(crate) struct UserInputs {
+    /// Set if the user has `spec.password`.
+    pub password: Option<Password>,
+    /// The generation of the user's generated password.
+    pub generation: u32,
+    /// Whether a missing Secret may be created.
+    pub may_create: bool,
+}
+
+/// The state of a user's Secret after an update.
+#[derive(Clone, Copy)]
+pub(crate) enum UserSecretState {
+    /// The Secret does not exist, and may not be created.
+    Withheld,
+    /// The Secret is up to date. If it has a certificate, that expires at this time.
+    Issued(Option<Timestamp>),
 }
 
 /// The inputs that the Secrets of all users of a cluster share.
@@ -57,7 +76,7 @@ pub(crate) struct UserSource {
 
 impl UserSource {
     /// Returns a fingerprint that changes whenever the users' Secrets need an update.
-    pub fn mark(&self) -> String {
+    pub(crate) fn mark(&self) -> String {
         [
             self.authorities.mark(),
             self.password.iter().map(Password::fingerprint).collect(),
@@ -88,18 +107,19 @@ impl UserSource {
             && (has_certificate || has_password)
     }
 
-    /// Returns the input for the Secret of a user. `password` is set if the user has `spec.password`.
+    /// Returns the input for the Secret of a user.
     fn credentials<'c>(
         &'c self,
         name: &'c str,
         spec: &'c UserSecret,
-        password: Option<Password>,
+        inputs: &UserInputs,
     ) -> UserCredentials<'c> {
+        let generated = || Some(self.password.as_ref()?.of_user(name, inputs.generation));
         UserCredentials {
             name,
             endpoints: &self.endpoints,
-            logs_in: password.is_some(),
-            password: password.or_else(|| Some(self.password.as_ref()?.of_user(name))),
+            logs_in: inputs.password.is_some(),
+            password: inputs.password.clone().or_else(generated),
             renamed: &spec.keys,
         }
     }
@@ -140,19 +160,19 @@ impl ClusterCertificates<'_> {
         Some(UserSource { authorities: source.authorities, password, endpoints })
     }
 
-    /// Creates or updates a user's Secret. Returns the expiry time of its certificate, if it has one.
+    /// Creates or updates a user's Secret.
     pub(crate) async fn ensure_user_secret(
         &self,
         user: &UserView,
         spec: &UserSecret,
-        password: Option<Password>,
+        inputs: &UserInputs,
         source: &UserSource,
-    ) -> Result<Option<Timestamp>, String> {
+    ) -> Result<UserSecretState, String> {
         let writer = &self.secrets.writer;
         let owner = &user.identity;
         let name = spec.name.clone().unwrap_or_else(|| format!("{}-etcd", owner.name));
         let etcd_user = user.name();
-        let user = source.credentials(&etcd_user, spec, password);
+        let user = source.credentials(&etcd_user, spec, inputs);
         let render_secret =
             |data| render::user_secret(&owner.namespace, name.clone(), (&owner.name, &owner.uid), data);
 
@@ -166,6 +186,10 @@ impl ClusterCertificates<'_> {
             let rendered = render_secret(SecretData::new());
             let adopted = writer.set_secret_owners(secret, rendered.owner_references()).await;
             existing = Some(adopted.map_err(|error| error.to_string())?);
+        }
+
+        if existing.is_none() && !inputs.may_create {
+            return Ok(UserSecretState::Withheld);
         }
 
         let is_tls = existing
@@ -204,7 +228,7 @@ impl ClusterCertificates<'_> {
                 .map_err(|error| error.to_string())?;
         }
 
-        Ok(certificate.map(|certificate| certificate.until))
+        Ok(UserSecretState::Issued(certificate.map(|certificate| certificate.until)))
     }
 }
 
@@ -247,11 +271,10 @@ mod tests {
         for tls in [true, false] {
             let (rendered, form) = (source(tls), UserSecret::default());
             let is_restored = |source: &UserSource, secret: &Secret, user| {
-                source.is_restored(secret, &source.credentials(user, &form, None))
+                source.is_restored(secret, &source.credentials(user, &form, &UserInputs::default()))
             };
-            let UserSource { authorities, password, .. } = &rendered;
-            let data =
-                authorities.user_files("app", "", password.as_ref(), &[].into(), Timestamp::now(), LIFETIME);
+            let app = rendered.credentials("app", &form, &UserInputs::default());
+            let data = rendered.authorities.files_of(&app, &[].into(), Timestamp::now(), LIFETIME);
             let mut secret = render::user_secret("prod", "app-etcd".into(), ("app", "old"), data.unwrap());
             let ownerless = |secret: &Secret| {
                 let mut secret = secret.clone();

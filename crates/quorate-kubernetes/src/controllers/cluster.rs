@@ -27,7 +27,7 @@ use crate::{
     cache::store::Key,
     error::KubernetesError,
     events::{EventRecorder, EventSender},
-    platform::cluster::{KubernetesPlatform, OperatorState},
+    platform::cluster::{KubernetesPlatform, Shared},
 };
 
 /// The name of this controller in metrics.
@@ -50,7 +50,7 @@ const SLOW_PASS: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 pub(crate) struct ClusterController {
     /// State shared by all controllers.
-    pub shared: Arc<OperatorState>,
+    pub shared: Arc<Shared>,
     /// Wakes the task of a cluster.
     pub queue: Arc<WorkQueue>,
     /// The queue of Kubernetes Events.
@@ -177,8 +177,7 @@ impl Task {
     async fn run(self) -> Key {
         let ClusterController { shared, queue, events, .. } = &self.controller;
         let changed = queue.notify_of(&self.key);
-        let platform =
-            KubernetesPlatform::with_state(Arc::clone(shared), &self.key, self.uid.clone(), changed);
+        let platform = KubernetesPlatform::new(Arc::clone(shared), &self.key, self.uid.clone(), changed);
         let published = platform.published();
         let mut engine = Engine::new(platform, Policy::kubernetes(), Arc::clone(&self.metrics), published)
             .sharing(self.connected.clone());

@@ -2,10 +2,10 @@
 
 pub(crate) mod backoff;
 pub mod backup;
-pub mod cluster;
-pub mod member;
-pub mod queue;
+pub(crate) mod cluster;
+pub(crate) mod member;
+pub(crate) mod queue;
 mod reconcile;
-pub mod run;
+pub(crate) mod run;
 mod slots;
 pub(crate) mod user;

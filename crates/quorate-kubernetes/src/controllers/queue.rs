@@ -12,7 +12,7 @@ use crate::cache::{
 
 /// The queue of clusters and members that need reconciling.
 #[derive(Debug)]
-pub struct WorkQueue {
+pub(crate) struct WorkQueue {
     passes: Mutex<HashMap<Key, Arc<Notify>>>,
     clusters: mpsc::UnboundedSender<Key>,
     members: mpsc::UnboundedSender<Key>,
@@ -21,17 +21,17 @@ pub struct WorkQueue {
 impl WorkQueue {
     /// Creates a queue that sends the keys of clusters and members to their controllers. The receivers live
     /// until the process exits.
-    pub fn new(clusters: mpsc::UnboundedSender<Key>, members: mpsc::UnboundedSender<Key>) -> Self {
+    pub(crate) fn new(clusters: mpsc::UnboundedSender<Key>, members: mpsc::UnboundedSender<Key>) -> Self {
         Self { passes: Mutex::default(), clusters, members }
     }
 
     /// Returns the notification that wakes a cluster's task.
-    pub fn notify_of(&self, cluster: &Key) -> Arc<Notify> {
+    pub(crate) fn notify_of(&self, cluster: &Key) -> Arc<Notify> {
         Arc::clone(self.passes.lock().entry(cluster.clone()).or_default())
     }
 
     /// Drops the notification of a cluster whose task has exited.
-    pub fn forget(&self, cluster: &Key) {
+    pub(crate) fn forget(&self, cluster: &Key) {
         self.passes.lock().remove(cluster);
     }
 
@@ -50,12 +50,12 @@ impl WorkQueue {
     }
 
     /// Enqueues a member.
-    pub fn enqueue_member(&self, key: Key) {
+    pub(crate) fn enqueue_member(&self, key: Key) {
         let _ = self.members.send(key);
     }
 
     /// Wakes a cluster's task for a reconcile pass.
-    pub fn wake(&self, cluster: &Key) {
+    pub(crate) fn wake(&self, cluster: &Key) {
         if let Some(pass) = self.passes.lock().get(cluster) {
             pass.notify_one();
         }

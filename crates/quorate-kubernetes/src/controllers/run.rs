@@ -2,7 +2,6 @@
 
 use std::{pin::Pin, sync::Arc};
 
-use parking_lot::Mutex;
 use quorate_telemetry::{
     health::{Health, Stage},
     metrics::Metrics,
@@ -22,16 +21,9 @@ use super::{
 };
 use crate::{
     api_server::writes::ApiWriter,
-    cache::{
-        users::UserStore,
-        watch::{self, OnChange, Stores},
-    },
-    certificates::Secrets,
+    cache::watch::{self, OnChange, Stores},
     events,
-    platform::{
-        cluster::{OperatorState, Shared},
-        guards::Guards,
-    },
+    platform::cluster::Shared,
     render::ImagePull,
 };
 
@@ -44,10 +36,14 @@ pub struct Context {
     pub namespaces: Vec<String>,
     /// The operator's own image, from which an init container copies the guard into each member's Pod.
     pub image: String,
+    /// The registry mirror and the pull Secrets for the Pods of all clusters.
+    pub image_pull: ImagePull,
     /// The domain of the Kubernetes cluster, as in `demo.default.svc.<domain>`.
     pub cluster_domain: String,
     /// The identity of this replica, which is the name of its Pod.
     pub identity: String,
+    /// The Lease of the operator, as `NAMESPACE/NAME`. The status of every cluster names it.
+    pub lease: Option<String>,
     /// How many clusters are reconciled concurrently, not counting those that only wait for a member.
     pub workers: usize,
     /// The operator's metrics.
@@ -70,27 +66,18 @@ pub enum RunError {
 /// # Errors
 /// Returns an error when a task exits.
 pub async fn run(context: Context) -> Result<(), RunError> {
-    run_with_image_pull(context, ImagePull::default()).await
-}
-
-/// Like [`run`], with a registry mirror and pull Secrets for the Pods of all clusters.
-///
-/// # Errors
-/// Returns an error when a task exits.
-pub async fn run_with_image_pull(context: Context, image_pull: ImagePull) -> Result<(), RunError> {
-    run_with_lease(context, image_pull, None).await
-}
-
-/// Like [`run_with_image_pull`], and names the caller's Lease, as `NAMESPACE/NAME`, in the status of all clusters.
-///
-/// # Errors
-/// Returns an error when a task exits.
-pub async fn run_with_lease(
-    context: Context,
-    image_pull: ImagePull,
-    lease: Option<String>,
-) -> Result<(), RunError> {
-    let Context { client, metrics, health, workers, .. } = context;
+    let Context {
+        client,
+        namespaces,
+        image,
+        image_pull,
+        cluster_domain,
+        identity,
+        lease,
+        workers,
+        metrics,
+        health,
+    } = context;
 
     let stores = Arc::new(Stores::default());
     let (clusters_due, clusters) = mpsc::unbounded_channel();
@@ -103,7 +90,7 @@ pub async fn run_with_lease(
 
     let (synced, mut sync_events) = mpsc::unbounded_channel();
     let mut tasks = JoinSet::new();
-    watch::start(&mut tasks, &client, &context.namespaces, &stores, &on_change, &synced);
+    watch::start(&mut tasks, &client, &namespaces, &stores, &on_change, &synced);
     tokio::select! {
         Some(()) = sync_events.recv() => {}
         ended = tasks.join_next() => return Err(task_error(ended)),
@@ -115,20 +102,9 @@ pub async fn run_with_lease(
     );
     health.stage(Stage::Synced);
 
-    let (events, sender) = events::channel(client.clone(), &context.identity, Arc::clone(&metrics));
+    let (events, sender) = events::channel(client.clone(), &identity, Arc::clone(&metrics));
     let writer = ApiWriter::new(client.clone(), stores);
-    let shared = Arc::new(Shared {
-        secrets: Secrets::new(writer.clone()),
-        writer,
-        guards: Guards::default(),
-        image: context.image,
-        cluster_domain: context.cluster_domain,
-        members_due,
-        setbacks: Mutex::default(),
-        backups: Mutex::default(),
-        users: UserStore::new(&context.namespaces),
-    });
-    let shared = OperatorState::with_lease(shared, lease);
+    let shared = Arc::new(Shared::new(writer, image, cluster_domain, &namespaces, members_due, lease));
 
     let mut spawn = |name: &'static str, work: Pin<Box<dyn Future<Output = ()> + Send>>| {
         let guard = health.task(name);
@@ -152,7 +128,7 @@ pub async fn run_with_lease(
         Arc::clone(&queue),
         Some(events.clone()),
         client,
-        context.namespaces,
+        namespaces,
         workers,
     );
     spawn("backups", Box::pin(backups));

@@ -71,7 +71,7 @@ pub struct EventDraft {
 
 /// The state that prevents duplicate Events for one cluster. It affects only Events, never decisions.
 #[derive(Debug, Default)]
-pub struct Reported {
+pub(crate) struct Reported {
     initialized: bool,
     /// Whether the start of the bootstrap was reported.
     bootstrap_started: bool,
@@ -244,7 +244,11 @@ impl Reported {
         let was_unobserved = before.is_some_and(|old| old.reason() == Some(Reason::NotObserved));
 
         let kind = match (now.kind()?, now.status()) {
-            (AuthReady, Some(false)) if now.reason() == Some(Reason::NameTaken) => Kind::Warning,
+            (AuthReady, Some(false))
+                if matches!(now.reason(), Some(Reason::NameTaken | Reason::NotEnforced)) =>
+            {
+                Kind::Warning
+            }
             (QuorumLost | AtRisk | MemoryPressure | CpuPressure | Evicted, Some(true)) => Kind::Warning,
             (QuorumLost, Some(false)) if was(true) => Kind::Normal,
             (Available, Some(true)) if !was_unobserved => Kind::Normal,

@@ -3,7 +3,7 @@
 //! [`draft`] decides which Events to record. A background task sends them from a queue, so a reconcile pass
 //! never waits for an Event.
 
-pub mod draft;
+pub(crate) mod draft;
 mod sender;
 
 #[cfg(test)]
@@ -11,16 +11,17 @@ mod tests;
 
 use k8s_openapi::api::core::v1::ObjectReference;
 
+pub(crate) use self::sender::EventSender;
 pub use self::{
     draft::{EventDraft, Kind},
-    sender::{EventSender, Sender, channel},
+    sender::{Sender, channel},
 };
 use quorate_engine::Outcome;
 use quorate_plan::{Decision, status::ClusterStatus};
 
 /// Records the Events of one EtcdCluster.
 #[derive(Debug)]
-pub struct EventRecorder {
+pub(crate) struct EventRecorder {
     sender: EventSender,
     regarding: ObjectReference,
     reported: draft::Reported,
@@ -29,7 +30,7 @@ pub struct EventRecorder {
 impl EventRecorder {
     /// Creates a recorder for the object `regarding`. The reference must include the UID, which
     /// `kubectl describe` uses to find Events.
-    pub fn new(sender: EventSender, regarding: ObjectReference) -> Self {
+    pub(crate) fn new(sender: EventSender, regarding: ObjectReference) -> Self {
         Self { sender, regarding, reported: draft::Reported::default() }
     }
 

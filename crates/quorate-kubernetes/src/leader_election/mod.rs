@@ -32,9 +32,10 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tracing::{debug, info, warn};
 
 use self::error::{CallError, call_error};
+pub(crate) use self::verdict::evaluate;
 pub use self::{
     error::LeadershipLost,
-    verdict::{Record, Verdict, evaluate},
+    verdict::{Record, Verdict},
 };
 use crate::labels;
 use quorate_telemetry::{
@@ -85,11 +86,6 @@ struct ObservedLease {
     at: Instant,
     /// The resourceVersion for the next write, or `None` if the Lease was deleted.
     version: Option<String>,
-}
-
-/// Makes each renewal list the clusters whose status cannot be written, so that the commands do not show it as current.
-pub fn reporting(elector: Elector, health: Arc<Health>) -> Elector {
-    Elector { health, ..elector }
 }
 
 impl Elector {
@@ -377,6 +373,11 @@ impl Elector {
 
     fn label(&self) -> String {
         format!("{}/{}", self.namespace, self.name)
+    }
+
+    /// Makes each renewal list the clusters whose status cannot be written, so that the commands do not show it as current.
+    pub fn reporting(self, health: Arc<Health>) -> Self {
+        Self { health, ..self }
     }
 }
 

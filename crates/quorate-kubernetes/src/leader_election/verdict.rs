@@ -47,7 +47,12 @@ pub enum Verdict {
 
 /// Determines who holds a Lease. `observed_at` is the local time at which the record was first seen in its
 /// current state. The timestamps in the Lease are ignored because they come from another machine's clock.
-pub fn evaluate(record: Option<&Record>, identity: &str, observed_at: Instant, now: Instant) -> Verdict {
+pub(crate) fn evaluate(
+    record: Option<&Record>,
+    identity: &str,
+    observed_at: Instant,
+    now: Instant,
+) -> Verdict {
     let Some(record) = record else {
         return Verdict::Free;
     };

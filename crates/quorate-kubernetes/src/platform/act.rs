@@ -9,22 +9,14 @@ use quorate_engine::{Observed, Platform};
 use quorate_etcd::{IdleStream, MemberClient};
 use quorate_member::guard::protocol::Phase;
 use quorate_plan::{
-    Admission, Change, ClusterId, ConfigurationRecord, Member, MemberConfig, MemberName, Side, Step,
-    TrialError, World,
-    auth::AuthStore,
-    join::Join,
-    restore::Withdrawal,
-    security,
-    status::{AddedStatus, Status},
-    transport::AuthorityId,
-    version::Minor,
+    Admission, Change, ClusterId, ConfigurationRecord, Member, MemberConfig, MemberName, PodSettings, Side,
+    Step, TrialError, World, auth::AuthStore, join::Join, restore::Withdrawal, security,
+    status::ClusterStatus, transport::AuthorityId, version::Minor,
 };
 use serde_json::{Value, json};
-use tracing::warn;
 
 use super::{
     cluster::KubernetesPlatform,
-    compat,
     desired::security_record,
     formed,
     idle::Facts,
@@ -39,7 +31,7 @@ use crate::{
         partial_types::{PersistentVolumeClaim, Pod},
         store::Identity,
     },
-    error::{GuardError, KubernetesError},
+    error::KubernetesError,
     labels, render,
     resources::adopt::{AdoptedVolume, adopt},
 };
@@ -121,18 +113,15 @@ impl Platform for KubernetesPlatform {
     }
 
     async fn start(&self, name: &MemberName, _check: bool) -> Result<(), KubernetesError> {
-        let Some(member) = self.objects.member(name) else {
-            let transport = self.transport_on_volume(name, &self.parsed()?.desired);
-            return self.adopt(name, false, &self.released_adoption(&transport)?).await;
-        };
+        let member = self.objects.existing_member(name)?;
 
         // The member controller creates a missing Pod.
         let Some(pod) = self.objects.pod(&name.0) else {
             return Ok(());
         };
 
-        let response = self.shared.guards.query(&pod).await;
-        let is_waiting = response.is_some_and(|(guard, _)| guard.phase == Phase::Waiting);
+        let report = self.shared.guards.query(&pod).await.report();
+        let is_waiting = report.is_some_and(|report| report.phase == Phase::Waiting);
         if is_waiting && let Some(admission) = &member.object.spec.admission {
             self.shared
                 .guards
@@ -213,23 +202,17 @@ impl Platform for KubernetesPlatform {
     async fn reopen_stream(
         &self,
         name: &MemberName,
-        client: &MemberClient,
+        _client: &MemberClient,
         stream: IdleStream,
     ) -> Result<(), Box<dyn Error + Send + Sync>> {
         let member = self.objects.existing_member(name)?;
         let pod = self.objects.pod(&name.0);
 
-        match self.shared.guards.reconnect(pod.as_deref(), &name.0, &member.identity.uid, stream).await {
-            Err(GuardError::Older(_)) => Ok(stream.reopen(client).await.map_err(|error| {
-                format!(
-                    "the guard of {name} is too old to reconnect it, and the operator cannot either ({error}); if its \
-                     data is on a PVC, run `kubectl delete pod -n {} {name}`, which pauses writes while only two \
-                     voters exist",
-                    self.objects.namespace
-                )
-            })?),
-            result => Ok(result?),
-        }
+        Ok(self
+            .shared
+            .guards
+            .reconnect(pod.as_deref(), &name.0, &member.identity.uid, stream)
+            .await?)
     }
 
     async fn drain(&self, name: &MemberName, draining: bool) -> Result<(), KubernetesError> {
@@ -302,7 +285,7 @@ impl Platform for KubernetesPlatform {
         let parsed = self.parsed()?;
         let cluster = &parsed.cluster;
         if parsed.record.cluster_id.is_none() {
-            Box::pin(self.release_pvcs(cluster)).await?;
+            Box::pin(self.release_pvcs(cluster, &parsed.desired)).await?;
         }
 
         let formed = formed::annotation(&self.objects.uid, cluster_id);
@@ -403,11 +386,11 @@ impl Platform for KubernetesPlatform {
         }
     }
 
-    async fn complete_status(&self, world: &World, status: &mut AddedStatus) {
+    async fn complete_status(&self, world: &World, status: &mut ClusterStatus) {
         Box::pin(self.add_to_status(world, status)).await;
     }
 
-    async fn end_pass(&self, world: &World, status: &Status) {
+    async fn end_pass(&self, world: &World, status: &ClusterStatus) {
         Box::pin(self.withdraw_from_failed_nodes(world)).await;
         Box::pin(self.mark_outdated_pvcs(world)).await;
 
@@ -416,15 +399,9 @@ impl Platform for KubernetesPlatform {
         self.idleness.lock().end_pass(Facts::new(world, status, now), now);
         self.share_idleness(self.is_idle());
         self.set_missing_role(world.missing_role.clone());
-
-        if let Err(error) = Box::pin(compat::annotate(&self.objects, status)).await
-            && !error.is_caused_by_deletion()
-        {
-            warn!(%error, "failed to annotate the EtcdCluster with the decision; retrying in the next reconcile pass");
-        }
     }
 
-    async fn publish(&self, status: &Status) -> Result<(), KubernetesError> {
+    async fn publish(&self, status: &ClusterStatus) -> Result<(), KubernetesError> {
         // Publish even if the spec cannot be parsed, because the status is where users see that error.
         Ok(self
             .objects
@@ -439,6 +416,19 @@ impl Platform for KubernetesPlatform {
 }
 
 impl KubernetesPlatform {
+    /// Returns the Pod settings that the planner has chosen. Without any, returns those of a valid spec, or of a voter.
+    pub(super) fn pod_settings(&self, config: &MemberConfig) -> Result<PodSettings, KubernetesError> {
+        if let Some(pod) = config.pod() {
+            return Ok(pod.clone());
+        }
+
+        let parsed = self.parsed()?;
+        Ok(match self.objects.members().iter().find(|member| member.votes()) {
+            Some(voter) if parsed.desired.is_unfit() => render::member_pod(&voter.object.spec),
+            _ => render::desired_pod(&parsed.cluster, config.version),
+        })
+    }
+
     async fn create_member(
         &self,
         name: &MemberName,
@@ -476,7 +466,6 @@ impl KubernetesPlatform {
         }
 
         self.objects.resource_defaults().mark(&mut member);
-        let member = render::with_added_fields(member, cluster, &parsed.added);
 
         if admission.is_none() {
             Box::pin(self.try_reservation(&member, &pod)).await?;

@@ -1,16 +1,18 @@
-//! Gives a cluster without members the CAs and the admin password in its backup, before it generates any.
+//! Gives a cluster without members the CAs and the admin password in its backup, before it generates any. An unset etcd
+//! version follows the backup too.
 
 use kube::ResourceExt;
 use quorate_api::{BackupPolicy, EtcdCluster};
 use quorate_backup::credentials_pod::{Question, Receiver};
+use serde_json::json;
 use tracing::info;
 
 use super::{
     backup_query::{Asker, BackupQuery, CredentialsFetch},
     cluster::KubernetesPlatform,
-    formed::formed,
+    formed::{formed, parse_own_annotation},
 };
-use crate::{labels, render};
+use crate::{cache::store::Identity, labels, render};
 
 impl KubernetesPlatform {
     /// Returns why the credentials from the backup are not in place yet.
@@ -21,7 +23,7 @@ impl KubernetesPlatform {
     /// Continues to read the credentials, if the cluster is about to get its first members and its backup may have any.
     pub(super) async fn ensure_backup_credentials(&self, asker: &Asker<'_>) {
         let cluster = asker.cluster;
-        let is_needed = self.may_need_credentials(cluster);
+        let is_needed = self.needs_version(cluster) || self.may_need_credentials(cluster);
         let mut previous = self.backup_credentials.lock().take();
         if let Some(mut outdated) = previous.take_if(|fetch| !is_needed || fetch.query.is_outdated(cluster)) {
             outdated.query.delete_pod(&self.objects).await;
@@ -36,13 +38,48 @@ impl KubernetesPlatform {
             Box::new(CredentialsFetch { query, receiver: Receiver::default(), waiting: None })
         });
         if !is_done {
-            fetch.waiting = self.import_credentials(&mut fetch, asker).await.err();
+            fetch.waiting = if self.needs_version(cluster) {
+                Some(self.record_version(&mut fetch.query, asker).await)
+            } else {
+                self.import_credentials(&mut fetch, asker).await.err()
+            };
         }
         *self.backup_credentials.lock() = Some(fetch);
     }
 
+    /// Returns whether an unset version has to follow the backup. With PVCs, it follows those.
+    fn needs_version(&self, cluster: &EtcdCluster) -> bool {
+        let is_new = formed(cluster).is_none()
+            && self.objects.members().is_empty()
+            && self.objects.pvcs().iter().all(|pvc| self.objects.is_vanishing(pvc));
+        is_new
+            && cluster.spec.version.is_none()
+            && render::first_data(cluster).is_some()
+            && parse_own_annotation::<String>(cluster, labels::BACKUP_VERSION).is_none()
+    }
+
+    /// Takes the next step, and returns the reason to wait. The version takes effect in the next reconcile pass.
+    async fn record_version(&self, query: &mut BackupQuery, asker: &Asker<'_>) -> String {
+        let version = match query.ask(asker, Question::Version).await {
+            Ok(version) => version,
+            Err(reason) => return reason,
+        };
+
+        let value = format!("{}/{}", self.objects.uid, json!(version));
+        let cluster = Identity::of(&asker.cluster.metadata);
+        match self
+            .objects
+            .writer
+            .annotate_cluster(&cluster, labels::BACKUP_VERSION, &value)
+            .await
+        {
+            Ok(()) => "its etcd version was read".to_owned(),
+            Err(error) => query.fail(&error),
+        }
+    }
+
     fn may_need_credentials(&self, cluster: &EtcdCluster) -> bool {
-        // This includes an adoption: the CAs were deleted with the former cluster, and only the backup has them.
+        // This includes an adoption: the CA Secrets may have been lost, so that only the backup has the CAs.
         let is_starting =
             formed(cluster).is_none() || cluster.annotations().contains_key(labels::REPLACE_DATA);
         if !is_starting || !self.objects.members().is_empty() {

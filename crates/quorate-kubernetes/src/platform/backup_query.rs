@@ -63,17 +63,17 @@ fn subject(cluster: &EtcdCluster) -> String {
 }
 
 impl BackupQuery {
-    pub fn new(cluster: &EtcdCluster) -> Self {
+    pub(crate) fn new(cluster: &EtcdCluster) -> Self {
         Self { subject: subject(cluster), pod: None, failure: None }
     }
 
     /// Returns whether the spec or the restore request has changed since the question was asked.
-    pub fn is_outdated(&self, cluster: &EtcdCluster) -> bool {
+    pub(crate) fn is_outdated(&self, cluster: &EtcdCluster) -> bool {
         self.subject != subject(cluster)
     }
 
     /// Takes the next step, and returns the Pod's answer. Returns the reason to wait as the error.
-    pub async fn ask(&mut self, asker: &Asker<'_>, question: Question) -> Result<String, String> {
+    pub(crate) async fn ask(&mut self, asker: &Asker<'_>, question: Question) -> Result<String, String> {
         if let Some((failed_at, reason)) = &self.failure
             && failed_at.elapsed() < RETRY_INTERVAL
         {
@@ -107,7 +107,7 @@ impl BackupQuery {
         answer.map_err(|error| self.fail(&error))
     }
 
-    pub async fn delete_pod(&mut self, objects: &ClusterObjects) {
+    pub(crate) async fn delete_pod(&mut self, objects: &ClusterObjects) {
         if let Some(pod) = self.pod.take()
             && let Err(error) = objects.writer.delete_of_backups(&pod).await
         {
@@ -116,7 +116,7 @@ impl BackupQuery {
     }
 
     /// Begins the back-off, and returns the message.
-    pub fn fail(&mut self, error: &impl ToString) -> String {
+    pub(crate) fn fail(&mut self, error: &impl ToString) -> String {
         let message = error.to_string();
         self.failure = Some((Instant::now(), message.clone()));
         message

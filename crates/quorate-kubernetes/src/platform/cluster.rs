@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    ops::Deref,
     sync::Arc,
 };
 
@@ -13,7 +12,7 @@ use quorate_etcd::OperatorCredentials;
 use quorate_member::guard::protocol::ResourceReport;
 use quorate_pki::Password;
 use quorate_plan::{
-    Contents, MemberName, MissingRole, Sides, backlog::Backlog, backups::Backups, status::Status,
+    Contents, MemberName, MissingRole, Sides, backlog::Backlog, backups::Backups, status::ClusterStatus,
 };
 use tokio::sync::{Notify, mpsc};
 
@@ -44,7 +43,7 @@ use crate::{
 };
 
 /// The clients, caches and settings that all clusters share.
-pub struct Shared {
+pub(crate) struct Shared {
     /// Writes to the API server, and holds the watch caches.
     pub writer: ApiWriter,
     /// The HTTP client for the members' guards.
@@ -63,28 +62,6 @@ pub struct Shared {
     pub backups: Mutex<BTreeMap<Key, Backups>>,
     /// The EtcdUser cache.
     pub users: UserStore,
-}
-
-impl Shared {
-    /// Returns the operator settings that are needed to render Pods in a namespace.
-    pub(crate) fn render_context(&self, namespace: &str) -> RenderContext {
-        RenderContext {
-            namespace: namespace.to_owned(),
-            cluster_domain: self.cluster_domain.clone(),
-            member_image: self.image.clone(),
-        }
-    }
-
-    /// Queues a member for the member controller.
-    pub(super) fn enqueue_member(&self, member: Key) {
-        // The receiver lives as long as the process.
-        let _ = self.members_due.send(member);
-    }
-}
-
-/// What the controllers pass to each other. The library has released [`Shared`], so new state goes here.
-pub(crate) struct OperatorState {
-    pub released: Arc<Shared>,
     /// The quota that last rejected one of each member's objects.
     pub exceeded_quotas: Mutex<BTreeMap<Key, ExceededQuota>>,
     /// Why each member keeps a certificate that is due for replacement.
@@ -103,15 +80,26 @@ pub(crate) struct OperatorState {
     pub lease: Option<String>,
 }
 
-impl OperatorState {
-    pub fn new(released: Arc<Shared>) -> Arc<Self> {
-        Self::with_lease(released, None)
-    }
-
-    pub(crate) fn with_lease(released: Arc<Shared>, lease: Option<String>) -> Arc<Self> {
-        Arc::new(Self {
-            released,
-            lease,
+impl Shared {
+    /// Creates the state with empty caches. `members_due` is the queue of the member controller.
+    pub(crate) fn new(
+        writer: ApiWriter,
+        image: String,
+        cluster_domain: String,
+        namespaces: &[String],
+        members_due: mpsc::UnboundedSender<Key>,
+        lease: Option<String>,
+    ) -> Self {
+        Self {
+            secrets: Secrets::new(writer.clone()),
+            writer,
+            guards: Guards::default(),
+            image,
+            cluster_domain,
+            members_due,
+            setbacks: Mutex::default(),
+            backups: Mutex::default(),
+            users: UserStore::new(namespaces),
             exceeded_quotas: Mutex::default(),
             rejected_certificates: Mutex::default(),
             backlogs: Mutex::default(),
@@ -119,16 +107,17 @@ impl OperatorState {
             rejected_logins: Mutex::default(),
             idle: Mutex::default(),
             credential_specs: CredentialSpecs::default(),
-        })
+            lease,
+        }
     }
 
     /// Returns the role that the operator lacks in a cluster's etcd.
-    pub fn missing_role(&self, cluster: &EtcdCluster) -> Option<MissingRole> {
+    pub(crate) fn missing_role(&self, cluster: &EtcdCluster) -> Option<MissingRole> {
         self.missing_roles.lock().get(cluster.metadata.uid.as_ref()?).cloned()
     }
 
     /// Returns access to a cluster's certificates.
-    pub fn certificates<'c>(&'c self, cluster: &'c EtcdCluster) -> ClusterCertificates<'c> {
+    pub(crate) fn certificates<'c>(&'c self, cluster: &'c EtcdCluster) -> ClusterCertificates<'c> {
         let lacks_role = self.missing_role(cluster).is_some();
         ClusterCertificates {
             secrets: &self.secrets,
@@ -138,13 +127,20 @@ impl OperatorState {
             rejected: &self.rejected_certificates,
         }
     }
-}
 
-impl Deref for OperatorState {
-    type Target = Shared;
+    /// Returns the operator settings that are needed to render Pods in a namespace.
+    pub(crate) fn render_context(&self, namespace: &str) -> RenderContext {
+        RenderContext {
+            namespace: namespace.to_owned(),
+            cluster_domain: self.cluster_domain.clone(),
+            member_image: self.image.clone(),
+        }
+    }
 
-    fn deref(&self) -> &Shared {
-        &self.released
+    /// Queues a member for the member controller.
+    pub(super) fn enqueue_member(&self, member: Key) {
+        // The receiver lives as long as the process.
+        let _ = self.members_due.send(member);
     }
 }
 
@@ -152,8 +148,8 @@ impl Deref for OperatorState {
 type ContainerId = (String, Option<Timestamp>);
 
 /// The Kubernetes platform for one cluster.
-pub struct KubernetesPlatform {
-    pub(super) shared: Arc<OperatorState>,
+pub(crate) struct KubernetesPlatform {
+    pub(super) shared: Arc<Shared>,
     pub(crate) objects: ClusterObjects,
     /// The EtcdCluster that the first stage of this pass has parsed, until the observation takes it over.
     pub(super) ensured: Mutex<Option<Arc<ParsedCluster>>>,
@@ -185,8 +181,6 @@ pub struct KubernetesPlatform {
     pub(super) backup_revision: Mutex<Option<Box<RevisionFetch>>>,
     /// The passwords of the users that have `spec.password`, as of the last observation.
     pub(crate) user_passwords: Mutex<BTreeMap<String, Password>>,
-    /// The UID of a Pod whose guard is too old to take a snapshot while authentication is enabled.
-    pub(super) old_guard: Mutex<Option<String>>,
     pub(super) in_place: InPlaceUpdates,
     /// The number of consecutive passes in which a transient error kept one of the cluster's objects from being written.
     pub(super) transient_failures: Mutex<u32>,
@@ -197,12 +191,7 @@ pub struct KubernetesPlatform {
 impl KubernetesPlatform {
     /// Creates the platform for the cluster with this key and UID. The caller must notify `changed` when any
     /// of the cluster's objects changes.
-    pub(crate) fn with_state(
-        shared: Arc<OperatorState>,
-        key: &Key,
-        uid: String,
-        changed: Arc<Notify>,
-    ) -> Self {
+    pub(crate) fn new(shared: Arc<Shared>, key: &Key, uid: String, changed: Arc<Notify>) -> Self {
         Self {
             objects: ClusterObjects::new(shared.writer.clone(), key, uid),
             shared,
@@ -224,7 +213,6 @@ impl KubernetesPlatform {
             backup_credentials: Mutex::default(),
             backup_revision: Mutex::default(),
             user_passwords: Mutex::default(),
-            old_guard: Mutex::default(),
             in_place: InPlaceUpdates::default(),
             transient_failures: Mutex::default(),
             requests: CertificateRequests::default(),
@@ -247,7 +235,7 @@ impl KubernetesPlatform {
         self.observed
             .lock()
             .as_ref()
-            .is_some_and(|parsed| parsed.added.replaces_on_drain())
+            .is_some_and(|parsed| parsed.cluster.spec.replaces_on_drain())
     }
 
     /// Returns a hash of everything that the cluster's own Secrets depend on, or `None` if that is unknown.
@@ -284,8 +272,8 @@ impl KubernetesPlatform {
     }
 
     /// Returns the published status, even if one of the cluster's EtcdMembers cannot be parsed.
-    pub(crate) fn published(&self) -> Option<Status> {
-        Some(Status { released: self.objects.status()?, added: self.objects.added().status })
+    pub(crate) fn published(&self) -> Option<ClusterStatus> {
+        self.objects.status()
     }
 }
 

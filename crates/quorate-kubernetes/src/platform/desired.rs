@@ -13,7 +13,7 @@ use quorate_plan::{
 };
 
 use super::{
-    effective::{EffectiveCluster, check_added_fields},
+    effective::EffectiveCluster,
     formed::{formed, parse_annotation, parse_own_annotation, record},
     parsed::ParsedCluster,
 };
@@ -32,12 +32,12 @@ pub(super) fn annotation(cluster: &EtcdCluster, name: &str) -> Option<Timestamp>
 
 impl ParsedCluster {
     /// Parses the cached EtcdCluster.
-    pub fn from_cache(objects: &ClusterObjects) -> Result<Arc<Self>, KubernetesError> {
+    pub(crate) fn from_cache(objects: &ClusterObjects) -> Result<Arc<Self>, KubernetesError> {
         Self::new(objects, EffectiveCluster::from_cache(objects)?)
     }
 
     /// Returns the generation of the cached EtcdCluster, if its spec in effect is invalid.
-    pub fn invalid_generation(objects: &ClusterObjects) -> Option<i64> {
+    pub(crate) fn invalid_generation(objects: &ClusterObjects) -> Option<i64> {
         let effective = EffectiveCluster::from_cache(objects).ok()?;
         let generation = effective.cluster.metadata.generation;
 
@@ -48,14 +48,16 @@ impl ParsedCluster {
     }
 
     /// Fails if the spec in effect is invalid.
-    pub fn new(objects: &ClusterObjects, effective: EffectiveCluster) -> Result<Arc<Self>, KubernetesError> {
+    pub(crate) fn new(
+        objects: &ClusterObjects,
+        effective: EffectiveCluster,
+    ) -> Result<Arc<Self>, KubernetesError> {
         let cluster = Arc::clone(&effective.cluster);
         let record = record(&cluster);
         let request = RestoreRequest::from_cluster(&*cluster).transpose();
 
         Ok(Arc::new(Self {
             desired: desired(objects, &effective, &record, request.as_ref().err())?,
-            added: effective.added,
             record,
             configurations: parse_own_annotation(&cluster, labels::CONFIGURATIONS).unwrap_or_default(),
             request: request.ok().flatten(),
@@ -86,7 +88,6 @@ fn desired(
     desired.restores = render::first_data(cluster).is_some();
 
     desired.report(ProblemKind::Invalid, effective.not_applied.clone());
-    desired.report(ProblemKind::Invalid, check_added_fields(objects, effective)?);
     if let Some(error) = request_error {
         let message = format!("annotation {} is not applied: {error}", labels::REPLACE_DATA);
         desired.report(ProblemKind::NotApplied, [message]);

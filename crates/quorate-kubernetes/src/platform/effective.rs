@@ -4,7 +4,8 @@
 //! The API server rejects most invalid specs, but its rules cannot check everything. What remains is handled by
 //! section:
 //!
-//! * `backup` and `services` are optional. The planner never sees them, and their own code refuses what is invalid.
+//! * `backup`, `services` and `drainPolicy` are optional. The planner never sees them, and their own code refuses what
+//!   is invalid.
 //! * If the member template is invalid, the planner rejects it, and keeps the known-good configuration.
 //! * `bootstrap` has no effect on a formed cluster. Until then, an invalid source stops the bootstrap.
 //! * Nothing is assumed in place of any other section, such as `tls` or `auth`. The reconcile pass fails, while
@@ -13,9 +14,8 @@
 use std::sync::Arc;
 
 use kube::ResourceExt;
-use quorate_api::{
-    Bootstrap, EtcdCluster, EtcdClusterSpec, PinnedDefaults, added, known_good_defaults, validate,
-};
+use quorate_api::{Bootstrap, EtcdCluster, EtcdClusterSpec, PinnedDefaults, known_good_defaults, validate};
+use quorate_plan::version::Minor;
 
 use super::formed::{formed, parse_own_annotation, record};
 use crate::{api_server::cluster::ClusterObjects, error::KubernetesError, labels, render};
@@ -24,8 +24,6 @@ use crate::{api_server::cluster::ClusterObjects, error::KubernetesError, labels,
 pub(crate) struct EffectiveCluster {
     /// The EtcdCluster.
     pub cluster: Arc<EtcdCluster>,
-    /// The added fields of the spec.
-    pub added: added::ClusterSpec,
     /// One message for each part of the user's spec that is not applied.
     pub not_applied: Vec<String>,
     /// Whether the version, the image, the etcd options or the Pod template of a formed cluster are invalid.
@@ -34,23 +32,19 @@ pub(crate) struct EffectiveCluster {
 
 impl EffectiveCluster {
     /// Returns the cached EtcdCluster with the spec that is in effect.
-    pub fn from_cache(objects: &ClusterObjects) -> Result<Self, KubernetesError> {
+    pub(crate) fn from_cache(objects: &ClusterObjects) -> Result<Self, KubernetesError> {
         let cluster = objects.cluster()?;
         let core = core_spec(objects, &cluster);
         let is_formed = formed(&cluster).is_some();
-        Ok(Self::isolating(cluster, objects.added().spec, &core, is_formed))
+        Ok(Self::isolating(cluster, &core, is_formed))
     }
 
     /// Sets the invalid sections of `cluster` aside, once the cluster has formed.
-    fn isolating(
-        mut cluster: Arc<EtcdCluster>,
-        added: added::ClusterSpec,
-        core: &EtcdClusterSpec,
-        is_formed: bool,
-    ) -> Self {
+    fn isolating(mut cluster: Arc<EtcdCluster>, core: &EtcdClusterSpec, is_formed: bool) -> Self {
         let mut not_applied = render::not_applied(&cluster.spec);
+        not_applied.extend(invalid_policies(&cluster));
         if !is_formed {
-            return Self { cluster, added, not_applied, has_invalid_configuration: false };
+            return Self { cluster, not_applied, has_invalid_configuration: false };
         }
 
         let mut has_invalid_configuration = core
@@ -72,11 +66,11 @@ impl EffectiveCluster {
             not_applied.push(problem.to_string());
         }
 
-        Self { cluster, added, not_applied, has_invalid_configuration }
+        Self { cluster, not_applied, has_invalid_configuration }
     }
 
     /// Returns the [core spec](core_spec) without an invalid configuration, so that the rest can be validated.
-    pub fn valid_spec(&self, objects: &ClusterObjects) -> EtcdClusterSpec {
+    pub(crate) fn valid_spec(&self, objects: &ClusterObjects) -> EtcdClusterSpec {
         if !self.has_invalid_configuration {
             return core_spec(objects, &self.cluster);
         }
@@ -94,39 +88,37 @@ impl EffectiveCluster {
     }
 }
 
+/// Describes an invalid `drainPolicy`, which acts as `Evict`, and invalid `extraBackups`, with which none are taken.
+fn invalid_policies(cluster: &EtcdCluster) -> Vec<String> {
+    let problems = validate::check(&cluster.name_any(), &cluster.spec).err().unwrap_or_default();
+    problems
+        .iter()
+        .filter(|problem| {
+            problem.field == "spec.drainPolicy" || problem.field.starts_with("spec.backup.extraBackups.")
+        })
+        .map(ToString::to_string)
+        .collect()
+}
+
 /// Returns the spec without its optional sections, and with the omitted settings that the cluster keeps.
 pub(super) fn core_spec(objects: &ClusterObjects, cluster: &EtcdCluster) -> EtcdClusterSpec {
     let pinned = pinned_defaults(objects, cluster).unwrap_or_else(|| {
         record(cluster)
             .join()
-            .map_or_else(PinnedDefaults::of_new_cluster, PinnedDefaults::of_join)
+            .map_or_else(|| new_cluster_defaults(cluster), PinnedDefaults::of_join)
     });
-    EtcdClusterSpec { backup: None, services: None, ..cluster.spec.completed(pinned) }
+    EtcdClusterSpec { backup: None, services: None, drain_policy: None, ..cluster.spec.completed(pinned) }
 }
 
-/// Returns the problems with added fields that do not affect the members, which the code for those fields must refuse.
-///
-/// # Errors
-/// Returns an error if any other added field is invalid.
-pub(super) fn check_added_fields(
-    objects: &ClusterObjects,
-    EffectiveCluster { cluster, added, .. }: &EffectiveCluster,
-) -> Result<Vec<String>, KubernetesError> {
-    let mut messages = Vec::new();
-    for problem in validate::added::check_cluster(&cluster.spec, added) {
-        let affects_members = match problem.field.split('.').nth(1) {
-            Some("backup" | "drainPolicy" | "services") => false,
-            Some("bootstrap") => formed(cluster).is_none(),
-            _ => true,
-        };
-        if affects_members {
-            return Err(KubernetesError::Refused { name: objects.name.clone(), why: problem.to_string() });
-        }
-
-        messages.push(problem.to_string());
+/// Returns the defaults of a new cluster, with the version of its backup if the default version cannot read that.
+fn new_cluster_defaults(cluster: &EtcdCluster) -> PinnedDefaults {
+    let mut defaults = PinnedDefaults::of_new_cluster();
+    if let Some(version) = parse_own_annotation::<String>(cluster, labels::BACKUP_VERSION)
+        && Minor::of(&version) > Minor::of(&defaults.version)
+    {
+        defaults.version = version;
     }
-
-    Ok(messages)
+    defaults
 }
 
 /// Returns the members' values for the settings that a spec may omit. If no voter has the known-good values, the newest
@@ -171,7 +163,7 @@ mod tests {
         let core = cluster
             .spec
             .completed(PinnedDefaults::of_members("3.5.35", &Default::default()));
-        let effective = EffectiveCluster::isolating(Arc::new(cluster), Default::default(), &core, is_formed);
+        let effective = EffectiveCluster::isolating(Arc::new(cluster), &core, is_formed);
         let is_changed = json!(effective.cluster.spec) != spec;
         assert!(!is_changed || !effective.not_applied.is_empty(), "{spec} was replaced silently");
         (json!(effective.cluster.spec), effective.has_invalid_configuration)

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use quorate_api::EtcdCluster;
-use quorate_plan::{Desired, Side, transport::Listen};
+use quorate_plan::{Desired, transport::Listen};
 
 use super::{
     backup_query::Asker, cluster::KubernetesPlatform, desired::sources, effective::EffectiveCluster,
@@ -32,6 +32,10 @@ impl KubernetesPlatform {
     /// cannot be written.
     pub(crate) async fn ensure_objects(&self) -> Result<Vec<String>, KubernetesError> {
         let cluster = self.objects.cluster()?;
+        if let Some(annotation) = super::formed::damaged_annotation(&cluster) {
+            let why = format!("the annotation {annotation} is damaged; restore it from a copy, or remove it");
+            return Err(KubernetesError::Refused { name: self.objects.name.clone(), why });
+        }
         Box::pin(self.resume_restored(&cluster)).await?;
 
         let is_new = formed(&cluster).is_none() && velero::evidence::former_cluster(&cluster).is_none();
@@ -46,7 +50,7 @@ impl KubernetesPlatform {
 
         let effective = EffectiveCluster::from_cache(&self.objects)?;
         let cluster = Arc::clone(&effective.cluster);
-        self.adopt_former_secrets(&cluster).await?;
+        Box::pin(self.settle_former_secrets(&cluster)).await?;
 
         let Stores { services, budgets, .. } = &*self.objects.writer.stores;
         ensure(&self.objects, services, &render::peer_service(&cluster)).await?;
@@ -74,6 +78,8 @@ impl KubernetesPlatform {
                 ("the admin credentials Secret", Box::pin(self.ensure_login_secret(&cluster, desired)).await),
                 ("the source of certificates", Box::pin(certificates.ensure_sources(desired)).await),
                 ("the client Secret", certificates.ensure_client_secret(desired).await),
+                ("the backup key Secret", certificates.ensure_digest_key().await),
+                ("the owner of the CA Secrets", Box::pin(self.ensure_secret_owners(&cluster, desired)).await),
             ]);
         }
         results.push(("the PodDisruptionBudget", ensure(&self.objects, budgets, &budget).await));
@@ -101,7 +107,7 @@ impl KubernetesPlatform {
 
     fn must_block_evictions(&self, parsed: &ParsedCluster, members: &[Arc<MemberView>]) -> bool {
         // Without permission to read nodes, no member would ever move, and every drain would hang.
-        let moves_on_drain = parsed.added.replaces_on_drain() && !self.nodes.is_forbidden();
+        let moves_on_drain = parsed.cluster.spec.replaces_on_drain() && !self.nodes.is_forbidden();
         // A PVC that is being deleted goes with its Pod.
         let needs_rescue = members.iter().any(|member| {
             member.votes() && self.objects.pvc(&member.identity.name).is_some_and(|pvc| pvc.identity.deleting)
@@ -138,37 +144,6 @@ impl KubernetesPlatform {
         }
 
         Ok(problems)
-    }
-
-    /// Adopts the Secrets of a former cluster if its volumes are adopted, on request or after a Velero restore.
-    async fn adopt_former_secrets(&self, cluster: &EtcdCluster) -> Result<(), KubernetesError> {
-        let is_requested = cluster.spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.adopt);
-        if is_requested && formed(cluster).is_none() {
-            return self.adopt_secrets(cluster, None).await;
-        }
-
-        if let Some(former) = velero::evidence::former_cluster(cluster)
-            && velero::adopts(&self.objects, cluster)
-        {
-            self.adopt_secrets(cluster, Some(former.uid)).await?;
-        }
-        Ok(())
-    }
-
-    /// Adopts a former cluster's client Secret and its CA Secrets, whose CAs its members still trust. With
-    /// `from`, adopts only the Secrets of the cluster with that UID.
-    async fn adopt_secrets(&self, cluster: &EtcdCluster, from: Option<&str>) -> Result<(), KubernetesError> {
-        let name = &self.objects.name;
-        let authorities = Side::ALL.map(|side| labels::authority_secret(name, side));
-        let others = [labels::client_secret(name), labels::source_secret(name)];
-
-        for secret in authorities.into_iter().chain(others) {
-            self.shared
-                .secrets
-                .adopt_from(from, cluster, &secret, &render::owner(cluster))
-                .await?;
-        }
-        Ok(())
     }
 
     async fn ensure_login_secret(

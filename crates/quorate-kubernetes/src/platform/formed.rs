@@ -5,7 +5,7 @@
 
 use kube::ResourceExt;
 use quorate_api::{EtcdCluster, EtcdMember};
-use quorate_plan::{ClusterId, Record};
+use quorate_plan::{ClusterId, ConfigurationRecord, Record, join::Join};
 use serde::de::DeserializeOwned;
 
 use crate::{cache::cached::ClusterView, labels, render};
@@ -25,6 +25,23 @@ pub(crate) fn formed(cluster: &EtcdCluster) -> Option<ClusterId> {
 pub(super) fn record(cluster: &EtcdCluster) -> Record {
     let join = parse_own_annotation(cluster, labels::JOIN).or_else(|| cluster.status.as_ref()?.join.clone());
     Record { cluster_id: formed(cluster), join, ..Record::default() }
+}
+
+/// Returns the name of an annotation that this object has recorded, and that cannot be parsed. Without it, a migration or
+/// the authentication of restored data would be taken for absent.
+pub(super) fn damaged_annotation(cluster: &EtcdCluster) -> Option<&'static str> {
+    fn is_damaged<T: DeserializeOwned>(cluster: &EtcdCluster, name: &str) -> bool {
+        let own = cluster.annotations().get(name).zip(cluster.uid());
+        own.and_then(|(value, uid)| strip_uid(value, &uid))
+            .is_some_and(|json| serde_json::from_str::<T>(json).is_err())
+    }
+
+    if is_damaged::<ConfigurationRecord>(cluster, labels::CONFIGURATIONS) {
+        return Some(labels::CONFIGURATIONS);
+    }
+    // The status has a copy of a migration.
+    (is_damaged::<Option<Join>>(cluster, labels::JOIN) && record(cluster).join.is_none())
+        .then_some(labels::JOIN)
 }
 
 /// Parses an annotation of the form `<uid>/<json>`. Returns `None` unless the UID is this object's.

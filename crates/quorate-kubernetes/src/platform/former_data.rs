@@ -27,7 +27,7 @@ impl KubernetesPlatform {
         let names = self
             .objects
             .writer
-            .former_pvcs(&self.objects.namespace, &self.objects.name)
+            .pvc_names(&self.objects.namespace, labels::FORMER_DATA_OF, &self.objects.name)
             .await;
         names.unwrap_or_default().into_iter().map(MemberName).collect()
     }

@@ -8,9 +8,12 @@ use std::{
 
 use jiff::Timestamp;
 use quorate_backup::timeline::Lineage;
-use quorate_etcd::{IdleStream, PATIENCE, http::Http};
+use quorate_etcd::{
+    IdleStream, PATIENCE,
+    http::{Http, Reply},
+};
 use quorate_member::guard::protocol::{
-    GUARD_PORT, GuardReport, GuardState, METRICS_PORT, Start, TakeSealedSnapshot, TakeSnapshot, TryOptions,
+    GUARD_PORT, GuardReport, METRICS_PORT, Start, TakeSealedSnapshot, TakeSnapshot, TryOptions,
 };
 use quorate_plan::{Admission, Scheme};
 
@@ -19,11 +22,9 @@ use crate::{cache::cached::PodView, error::GuardError};
 /// The timeout of a query, for which every pass waits while a Pod is unreachable. It allows for two round trips between
 /// continents, and a guard that misses it is only unknown.
 const DEADLINE: Duration = Duration::from_millis(800);
-/// How long a guard may wait for a trial before it responds. Only the guards of a7114d8 wait this long.
-const TRIAL_WAIT: Duration = Duration::from_secs(7);
 
 /// Formats `scheme://address:port`, with brackets around an IPv6 address.
-pub fn url(scheme: Scheme, address: &str, port: u16) -> String {
+pub(crate) fn url(scheme: Scheme, address: &str, port: u16) -> String {
     let scheme = scheme.name();
     match address.parse() {
         Ok(IpAddr::V6(_)) => format!("{scheme}://[{address}]:{port}"),
@@ -42,10 +43,29 @@ fn running_address(pod: &PodView) -> Option<&str> {
 
 /// An HTTP client for guards.
 #[derive(Debug)]
-pub struct Guards {
+pub(crate) struct Guards {
     one_shot: Http,
     keep_alive: Http,
     keep: AtomicBool,
+}
+
+/// The result of a query. Without a report, nothing is known about the guard's member.
+pub(crate) enum Query {
+    /// The guard's report, and the time on the guard's clock.
+    Reported(Box<GuardReport>, Option<Timestamp>),
+    /// The guard is too old for its report to be used.
+    TooOld,
+    /// The guard does not respond, or its response cannot be parsed.
+    Silent,
+}
+
+impl Query {
+    pub(crate) fn report(self) -> Option<GuardReport> {
+        match self {
+            Self::Reported(report, _) => Some(*report),
+            Self::TooOld | Self::Silent => None,
+        }
+    }
 }
 
 /// What a guard has done with a request.
@@ -65,18 +85,24 @@ impl Default for Guards {
 
 impl Guards {
     /// Sets whether [`Self::query`] keeps its connections open for reuse.
-    pub fn keep(&self, keep: bool) {
+    pub(crate) fn keep(&self, keep: bool) {
         self.keep.store(keep, Ordering::Relaxed);
     }
 
-    /// Returns the state of the guard in a Pod, and the time on the guard's clock. Returns `None` if the
-    /// guard does not respond or its response cannot be parsed.
-    pub async fn query(&self, pod: &PodView) -> Option<(GuardState, Option<Timestamp>)> {
-        self.report(pod).await.map(|(report, date)| (report.state, date))
+    /// Returns the report of the guard in a Pod.
+    pub(crate) async fn query(&self, pod: &PodView) -> Query {
+        let Some(reply) = self.get_state(pod).await else {
+            return Query::Silent;
+        };
+
+        match GuardReport::from_json(&reply.body) {
+            Ok(Some(report)) => Query::Reported(Box::new(report), reply.date),
+            Ok(None) => Query::TooOld,
+            Err(_) => Query::Silent,
+        }
     }
 
-    /// Like [`Self::query`], with the code of the guard's reason.
-    pub(crate) async fn report(&self, pod: &PodView) -> Option<(GuardReport, Option<Timestamp>)> {
+    async fn get_state(&self, pod: &PodView) -> Option<Reply> {
         let address = running_address(pod)?;
         let http = if self.keep.load(Ordering::Relaxed) {
             &self.keep_alive
@@ -88,12 +114,7 @@ impl Guards {
             .get(&format!("{}/state", url(Scheme::Http, address, GUARD_PORT)), DEADLINE)
             .await
             .ok()?;
-        if reply.status != 200 {
-            return None;
-        }
-
-        let report = serde_json::from_slice(&reply.body).ok()?;
-        Some((report, reply.date))
+        (reply.status == 200).then_some(reply)
     }
 
     /// Returns the lineage that the guard in a Pod stored when it restored the member's data, if it did. The outer
@@ -125,7 +146,7 @@ impl Guards {
     ///
     /// # Errors
     /// Fails if the guard is unreachable or refuses the request.
-    pub async fn start(
+    pub(crate) async fn start(
         &self,
         pod: Option<&PodView>,
         name: &str,
@@ -140,7 +161,7 @@ impl Guards {
     ///
     /// # Errors
     /// See [`Self::start`].
-    pub async fn snapshot(
+    pub(crate) async fn snapshot(
         &self,
         pod: Option<&PodView>,
         name: &str,
@@ -177,8 +198,7 @@ impl Guards {
 
     /// Has the guard start a scratch etcd with other options.
     ///
-    /// After an error, the result is unknown. A slow trial continues in the guard, and a later call gets its result. A guard
-    /// up to dc998d0 reports a skipped trial as passed.
+    /// After an error, the result is unknown. A slow trial continues in the guard, and a later call gets its result.
     pub(crate) async fn try_options(
         &self,
         pod: &PodView,
@@ -187,8 +207,7 @@ impl Guards {
         request: &TryOptions,
     ) -> Result<Response, GuardError> {
         let body = serde_json::to_vec(request).unwrap_or_default();
-        self.post_within(TRIAL_WAIT + PATIENCE, Some(pod), name, uid, "trial", body)
-            .await
+        self.send(Some(pod), name, uid, "trial", body).await
     }
 
     async fn post(
@@ -199,15 +218,14 @@ impl Guards {
         path: &'static str,
         body: Vec<u8>,
     ) -> Result<(), GuardError> {
-        match self.post_within(PATIENCE, pod, name, uid, path, body).await? {
+        match self.send(pod, name, uid, path, body).await? {
             Response::Rejected(why) => Err(GuardError::Refused { member: name.to_owned(), what: path, why }),
             Response::Done | Response::Skipped => Ok(()),
         }
     }
 
-    async fn post_within(
+    async fn send(
         &self,
-        deadline: Duration,
         pod: Option<&PodView>,
         name: &str,
         uid: &str,
@@ -219,7 +237,7 @@ impl Guards {
             .ok_or_else(|| GuardError::NoAddress(name.to_owned()))?;
         let reply = self
             .one_shot
-            .post(&format!("{}/{path}", url(Scheme::Http, address, GUARD_PORT)), uid, body, deadline)
+            .post(&format!("{}/{path}", url(Scheme::Http, address, GUARD_PORT)), uid, body, PATIENCE)
             .await
             .map_err(|source| GuardError::Silent { member: name.to_owned(), source })?;
 
@@ -227,7 +245,7 @@ impl Guards {
             204 => Ok(Response::Skipped),
             200..=299 => Ok(Response::Done),
             422 => Ok(Response::Rejected(String::from_utf8_lossy(&reply.body).into_owned())),
-            404 => Err(GuardError::Older(name.to_owned())),
+            404 => Err(GuardError::TooOld(name.to_owned())),
             _ => Err(GuardError::Refused {
                 member: name.to_owned(),
                 what: path,

@@ -12,8 +12,9 @@ use quorate_plan::{
     certificates::{Certificates, renewal},
     elapsed,
     status::{
-        ClusterStatus, Condition,
+        ClusterStatus,
         ConditionType::{AuthReady, BackedUp, CertificatesReady, Ready, Recording},
+        Reason,
     },
 };
 
@@ -63,7 +64,8 @@ fn has_current_certificates(world: &World, side: Side, now: Timestamp) -> bool {
 /// A deleted Secret may be the cause, for example of a backup whose Pod does not start.
 fn has_failing_condition(status: &ClusterStatus) -> bool {
     let kinds = [Ready, CertificatesReady, AuthReady, BackedUp, Recording];
-    kinds.into_iter().filter_map(|kind| status.get(kind)).any(Condition::is_false)
+    let mut conditions = kinds.into_iter().filter_map(|kind| status.get(kind));
+    conditions.any(|condition| condition.is_false() && condition.reason() != Some(Reason::NotEnforced))
 }
 
 /// Tracks for how long a cluster has been unchanged.

@@ -47,7 +47,7 @@ type NodeList = Option<Vec<Node>>;
 
 /// Caches the node lists of one cluster by their selectors.
 #[derive(Debug, Default)]
-pub struct Nodes(Mutex<BTreeMap<String, (Instant, NodeList)>>);
+pub(crate) struct Nodes(Mutex<BTreeMap<String, (Instant, NodeList)>>);
 
 impl Nodes {
     /// Returns the state of a member's node. `is_suspect` is whether the member shows signs of a node failure.

@@ -57,6 +57,8 @@ impl KubernetesPlatform {
             self.load_password(&certificates).await;
         }
         let users = Box::pin(self.desired_users(&cluster)).await;
+        // Read second, so that a user lacks its UID only if it has just been deleted.
+        desired.user_uids = self.user_uids();
         desired.users = if record.open_join().is_some() { None } else { users };
 
         let credentials = certificates
@@ -84,6 +86,8 @@ impl KubernetesPlatform {
         .await;
         desired.report(ProblemKind::NotApplied, self.in_place.failure());
         desired.report(ProblemKind::Warning, ignored_variables_warning(&observations));
+        desired
+            .report(ProblemKind::Warning, observations.iter().filter_map(|member| member.old_guard.clone()));
 
         let name = |member: &ObservedMember| member.member.name.clone();
         let endpoints = observations
@@ -121,7 +125,6 @@ impl KubernetesPlatform {
         let successor = successor(&parsed, &members, &mut observed_members);
         let backups = self.backups(&record);
         self.record_data_loss(&mut observed_members);
-        self.renew_old_guard(&mut desired, &mut observed_members);
 
         if record.cluster_id.is_some() {
             let search =

@@ -3,11 +3,10 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use jiff::Timestamp;
-use quorate_api::{EtcdCluster, EtcdMember};
+use quorate_api::{BackupSource, EtcdCluster, EtcdMember};
 use quorate_etcd::Endpoint;
 use quorate_member::guard::protocol::{
-    CLIENT_PORT, CLIENT_TLS_PORT, GuardReport, GuardState, METRICS_PORT, PEER_PORT, PEER_TLS_PORT,
-    ResourceReport,
+    CLIENT_PORT, CLIENT_TLS_PORT, GuardReport, METRICS_PORT, PEER_PORT, PEER_TLS_PORT, ResourceReport,
 };
 use quorate_plan::{
     Admission, ClusterState, Contents, Data, Desired, Drift, DriftCause, Member, MemberName, MemberTemplate,
@@ -19,7 +18,7 @@ use super::{
     cluster::KubernetesPlatform,
     desired::annotation,
     formed::formed_with,
-    guards,
+    guards::{self, Query},
     member::{self, Facts},
     parsed::ParsedCluster,
     velero,
@@ -27,6 +26,7 @@ use super::{
 };
 use crate::{
     cache::cached::{MemberView, PodView, PvcView, recorded_transport},
+    error::GuardError,
     labels, render,
 };
 
@@ -51,14 +51,16 @@ pub(crate) struct ObservedMember {
     pub(crate) first_start: bool,
     /// The variables that the guard keeps from etcd.
     pub(crate) ignored_variables: Vec<String>,
+    /// The message about the guard, if it is too old.
+    pub(crate) old_guard: Option<String>,
 }
 
 /// Returns whether the first start of etcd on a member's volume still has to be recorded. The record is used
 /// when the guard does not respond. Initial members need none, because a formed cluster implies their start.
-fn is_first_start(member: &MemberView, guard: Option<&GuardState>) -> bool {
+fn is_first_start(member: &MemberView, guard: Option<&GuardReport>) -> bool {
     let admission = member.object.spec.admission.as_ref();
     let joined = admission.is_some_and(|admission| admission.state == ClusterState::Existing);
-    joined && !member.started() && guard.is_some_and(|guard| guard.started && guard.present)
+    joined && !member.started() && guard.is_some_and(|guard| guard.started && guard.has_data())
 }
 
 /// Detects a Pod that is older than its EtcdMember's spec. This happens if the operator exits between
@@ -66,7 +68,7 @@ fn is_first_start(member: &MemberView, guard: Option<&GuardState>) -> bool {
 fn stale_pod_drift(member: &MemberView, pod: Option<&PodView>, formed: bool) -> Option<Drift> {
     let pod = pod?;
     if velero::is_orphaned_voter(pod, formed) {
-        return Some(Drift::new(DriftCause::Guard, "its Pod no longer belongs to its EtcdMember"));
+        return Some(Drift::new(DriftCause::Orphaned, "its Pod no longer belongs to its EtcdMember"));
     }
 
     // Recreating a restored Pod too early would interrupt Velero, which may be copying files through it.
@@ -103,10 +105,15 @@ fn changed_since_creation(member: &EtcdMember, cluster: &EtcdCluster) -> Option<
     if let Some(message) = changed_storage(member, cluster) {
         return Some(message);
     }
-    if member.spec.restores != render::first_data(cluster) {
+    if data_source(member.spec.restores.clone()) != data_source(render::first_data(cluster)) {
         return Some("spec.bootstrap.from changed after the member was created".into());
     }
     None
+}
+
+/// Returns the fields of a source that select the data. `drill` does not, so changing it needs no new member.
+fn data_source(source: Option<BackupSource>) -> Option<BackupSource> {
+    Some(BackupSource { drill: false, ..source? })
 }
 
 fn changed_storage(member: &EtcdMember, cluster: &EtcdCluster) -> Option<String> {
@@ -183,7 +190,8 @@ impl KubernetesPlatform {
         let (response, host) = self.query_guard_and_node(pod.as_deref(), node.as_deref()).await;
 
         // A Pod on a silent node keeps running although it is being deleted.
-        let is_lingering = response.is_some() && pod.as_ref().is_some_and(|pod| pod.identity.deleting);
+        let is_lingering =
+            !matches!(response, Query::Silent) && pod.as_ref().is_some_and(|pod| pod.identity.deleting);
         let pod = pod.map(|pod| {
             if is_lingering {
                 Arc::new(still_running(&pod))
@@ -193,26 +201,23 @@ impl KubernetesPlatform {
         });
 
         let now = Timestamp::now();
-        let (report, date) = response.unzip();
-        let guard_blocker = report.as_ref().and_then(GuardReport::blocker);
-        let guard_contents = report.as_ref().and_then(|report| report.data.clone()).map(Contents::from);
-        let space = report.as_ref().and_then(|report| report.space);
-        let ignored_variables = report
-            .as_ref()
-            .map(|report| report.ignored_variables.clone())
-            .unwrap_or_default();
+        let (guard, date, old_guard) = match response {
+            Query::Reported(report, date) => (Some(*report), date, None),
+            Query::TooOld => (None, None, Some(GuardError::TooOld(name.clone()).to_string())),
+            Query::Silent => (None, None, None),
+        };
+        let space = guard.as_ref().and_then(|guard| guard.space);
 
         let pod_wait = match &pod {
             Some(pod) => Box::pin(self.pod_wait(member, pod, pvc.as_deref())).await,
             None => None,
         };
 
-        let (guard, resource_report) = report.map(|report| (report.state, report.resources)).unzip();
         let resource_report = match &pod {
-            Some(pod) => self.last_resource_report(pod, resource_report),
+            Some(pod) => self.last_resource_report(pod, guard.as_ref().map(|guard| guard.resources.clone())),
             None => ResourceReport::default(),
         };
-        let clock_offset = date.flatten().map(|date| date.duration_since(now));
+        let clock_offset = date.map(|date| date.duration_since(now));
 
         let creation_error = self.creation_error(member);
         let formed = formed_with(cluster, &member.object);
@@ -225,14 +230,13 @@ impl KubernetesPlatform {
             pod: pod.as_deref(),
             pvc: pvc.as_deref(),
             guard: guard.as_ref(),
-            guard_blocker,
-            guard_contents,
+            old_guard: old_guard.as_deref(),
             node_failed,
             clock_offset,
             readiness_observed_at: pod.as_deref().and_then(|pod| self.readiness_observed_at(pod)),
-            obstructed_since: pod.as_deref().and_then(|pod| self.objects.pod_resources(pod).obstructed_since),
+            obstructed_since: pod.as_deref().and_then(|pod| pod.obstructed_since),
             without_pod_since: self.pod_gaps.since(member),
-            scheduled: pod.as_deref().and_then(|pod| self.objects.pod_resources(pod).scheduled),
+            scheduled: pod.as_deref().and_then(|pod| pod.scheduled),
             formed: formed.is_some(),
             peers_placed: self.peers_placed(member),
             volume_gone: volume_gone.as_deref(),
@@ -265,7 +269,9 @@ impl KubernetesPlatform {
 
         let mut snapshots = Vec::new();
         let mut restored = None;
+        let mut ignored_variables = Vec::new();
         if let Some(guard) = guard {
+            ignored_variables = guard.ignored_variables;
             snapshots = guard.snapshots;
             if formed.is_some() {
                 restored = guard.restored;
@@ -281,6 +287,7 @@ impl KubernetesPlatform {
             ready,
             first_start,
             ignored_variables,
+            old_guard,
         }
     }
 
@@ -301,7 +308,7 @@ impl KubernetesPlatform {
             return Some(Drift::new(DriftCause::Pod(render::pod_fingerprint(&member.object)), message));
         }
 
-        if let Some(message) = self.in_place.recreate_reason(&self.objects, member, pod?, &parsed.cluster) {
+        if let Some(message) = self.in_place.recreate_reason(member, pod?, &parsed.cluster) {
             return Some(Drift::new(DriftCause::InPlaceUpdate, message));
         }
         if resource_report.needs_restart {
@@ -314,28 +321,28 @@ impl KubernetesPlatform {
 
     /// Returns the response of a member's guard, and the state of its node. The guard of a Pod that is being
     /// deleted is asked only if the node is not ready, because it is otherwise about to exit.
-    async fn query_guard_and_node(
-        &self,
-        pod: Option<&PodView>,
-        node: Option<&str>,
-    ) -> (Option<(GuardReport, Option<Timestamp>)>, Option<Host>) {
+    async fn query_guard_and_node(&self, pod: Option<&PodView>, node: Option<&str>) -> (Query, Option<Host>) {
         let (Some(pod), Some(node)) = (pod, node) else {
-            return (None, None);
+            return (Query::Silent, None);
         };
 
         let guards = &self.shared.guards;
         let is_deleting = pod.identity.deleting;
-        let mut response = if is_deleting { None } else { guards.report(pod).await };
+        let mut response = if is_deleting {
+            Query::Silent
+        } else {
+            guards.query(pod).await
+        };
 
         let is_starting = pod
             .created
             .is_some_and(|created| elapsed(created, Timestamp::now()) < POD_STARTUP);
-        let is_suspect = !is_starting && (response.is_none() || !pod.ready.is);
+        let is_suspect = !is_starting && (matches!(response, Query::Silent) || !pod.ready.is);
         let host =
             Box::pin(self.nodes.host(&self.objects.writer, node, is_suspect, self.moves_on_drain())).await;
 
         if is_deleting && host.trouble.is_some() {
-            response = guards.report(pod).await;
+            response = guards.query(pod).await;
         }
         (response, Some(host))
     }

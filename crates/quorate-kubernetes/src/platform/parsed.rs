@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_api::{EtcdCluster, added};
+use quorate_api::EtcdCluster;
 use quorate_backup::timeline::Provenance;
 use quorate_plan::{ConfigurationRecord, Desired, Record};
 
@@ -12,8 +12,6 @@ use crate::render::RestoreRequest;
 pub(crate) struct ParsedCluster {
     /// The EtcdCluster with the spec that is in effect.
     pub cluster: Arc<EtcdCluster>,
-    /// The added fields of the spec.
-    pub added: added::ClusterSpec,
     pub desired: Desired,
     /// The cluster ID and the migration state.
     pub record: Record,

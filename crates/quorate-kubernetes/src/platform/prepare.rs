@@ -4,10 +4,7 @@ use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
-use quorate_api::{
-    EtcdMember, EtcdMemberSpec,
-    added::{self, Extended},
-};
+use quorate_api::{EtcdMember, EtcdMemberSpec};
 use quorate_member::guard::protocol::TryOptions;
 use quorate_plan::{Change, Member, MemberName, PodSettings, TrialError};
 
@@ -19,7 +16,7 @@ use super::{
 };
 use crate::{
     cache::cached::MemberView,
-    error::{GuardError, KubernetesError, unworkable},
+    error::{KubernetesError, unworkable},
     labels, render,
     resources::{
         references,
@@ -194,7 +191,7 @@ impl KubernetesPlatform {
         let may_write = current.storage.as_ref().is_none_or(|storage| storage.empty_dir.is_none());
         let request = TryOptions { options: next.spec.options.clone(), may_write };
         match self.shared.guards.try_options(&pod, name, &member.identity.uid, &request).await {
-            Ok(Response::Done) | Err(GuardError::Older(_)) => Ok(Coverage::Complete),
+            Ok(Response::Done) => Ok(Coverage::Complete),
             Ok(Response::Skipped) => Ok(Coverage::WithoutEtcd),
             Ok(Response::Rejected(cause)) => Err(unworkable(format!("the next Pod {name}"), cause)),
             Err(error) => Err(error.into()),
@@ -205,7 +202,7 @@ impl KubernetesPlatform {
     /// and so would each member that replaces it, with a new PVC every time.
     pub(super) async fn try_reservation(
         &self,
-        member: &Extended<EtcdMember, added::Member>,
+        member: &EtcdMember,
         settings: &PodSettings,
     ) -> Result<(), KubernetesError> {
         let stored = match self.objects.writer.try_member(member).await {

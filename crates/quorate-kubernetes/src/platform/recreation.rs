@@ -8,7 +8,7 @@ use std::sync::Arc;
 use kube::ResourceExt;
 use quorate_api::{EtcdCluster, EtcdMember};
 use quorate_backup::credentials_pod::Question;
-use quorate_plan::{Admission, BackupReach, FormerCluster, MemberName, World, outdated_revision};
+use quorate_plan::{Admission, BackupReach, Desired, FormerCluster, MemberName, World, outdated_revision};
 use serde_json::json;
 use tracing::warn;
 
@@ -148,10 +148,19 @@ impl KubernetesPlatform {
     }
 
     /// Prepares the PVCs of a new cluster for its clients: they are now current, and follow `spec.deletionPolicy`.
-    pub(super) async fn release_pvcs(&self, cluster: &EtcdCluster) -> Result<(), KubernetesError> {
+    pub(super) async fn release_pvcs(
+        &self,
+        cluster: &EtcdCluster,
+        desired: &Desired,
+    ) -> Result<(), KubernetesError> {
         self.set_outdated_at(None).await?;
         if render::deletes_pvcs_with(cluster) {
             return Ok(());
+        }
+
+        // The CAs go first, so that no PVC outlives them.
+        if !self.objects.pvcs().is_empty() {
+            self.set_secrets_kept(cluster, desired, true).await?;
         }
 
         let owner = render::blocking_owner(cluster);

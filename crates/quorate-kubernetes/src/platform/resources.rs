@@ -65,21 +65,19 @@ impl KubernetesPlatform {
             resources.database_revision = exit.database_revision;
         }
 
-        let state = self.objects.pod_resources(pod);
-        let resize = state.resize.unwrap_or_default();
+        let resize = pod.resources.resize.unwrap_or_default();
         resources.oom_killed = pod.container.oom_killed();
         resources.resized = resize.requested;
         resources.has_raised_limit = resize.raises_limit;
         resources.pending_resize = if needs_resize(pod, cluster) {
             Some("its Pod has other CPU or memory settings than spec.podTemplate".to_owned())
         } else {
-            unconfirmed_resize(member, pod, &state)
-                .map(|cause| format!("{cause}; if this lasts, it gets a new Pod"))
+            unconfirmed_resize(member, pod).map(|cause| format!("{cause}; if this lasts, it gets a new Pod"))
         };
 
         if resources.pending_resize.is_some() {
             let desired = InPlaceFields::of(cluster.spec.pod_template.as_ref());
-            let running = running_fields(member, pod, &state, &desired);
+            let running = running_fields(member, pod, &desired);
             resources.awaits_lower_cpu_limit = desired.has_lower_limit(&running, labels::CONTAINER, "cpu");
             resources.awaits_lower_memory_limit =
                 desired.has_lower_limit(&running, labels::CONTAINER, "memory");

@@ -10,10 +10,12 @@ use quorate_backup::timeline::{Intent, Provenance};
 use quorate_plan::{Blocker, Member, MemberName, Successor, status::RestoreStatus};
 use serde_json::json;
 
-use super::{cluster::KubernetesPlatform, parsed::ParsedCluster, recreation::falls_back_on_own_backups};
+use super::{
+    cluster::KubernetesPlatform, guards::Query, parsed::ParsedCluster, recreation::falls_back_on_own_backups,
+};
 use crate::{
     cache::{cached::MemberView, store::Identity},
-    error::KubernetesError,
+    error::{GuardError, KubernetesError},
     labels, render,
 };
 
@@ -107,7 +109,6 @@ impl KubernetesPlatform {
     }
 
     /// Returns the description and the lineage of the restored data, if the only member was created for a restore.
-    /// A guard up to 08effe3 has only the description.
     pub(super) async fn restored_data(
         &self,
         parsed: &ParsedCluster,
@@ -134,7 +135,7 @@ impl KubernetesPlatform {
 
         // Volumes that were compared with the backups continue them, as a restore of those backups would.
         let intent = if falls_back_on_own_backups(&parsed.cluster) {
-            intent(parsed, parsed.added.bootstrap.from.drill)
+            intent(parsed, parsed.cluster.spec.source().is_some_and(|source| source.drill))
         } else {
             Intent::Independent
         };
@@ -149,10 +150,14 @@ impl KubernetesPlatform {
         let guards = &self.shared.guards;
         let stale = || KubernetesError::Stale { member: member.identity.name.clone() };
         let pod = self.objects.pod(&member.identity.name).ok_or_else(stale)?;
-        let (guard, _) = guards.query(&pod).await.ok_or_else(stale)?;
+        let guard = match guards.query(&pod).await {
+            Query::Reported(report, _) => *report,
+            Query::TooOld => return Err(GuardError::TooOld(member.identity.name.clone()).into()),
+            Query::Silent => return Err(stale()),
+        };
 
-        let added = self.shared.writer.stores.members.added(&member.identity.key());
-        let intent = Some(intent(parsed, added.spec.restores.drill));
+        let is_drill = member.object.spec.restores.as_ref().is_some_and(|source| source.drill);
+        let intent = Some(intent(parsed, is_drill));
         let supersede = parsed
             .request
             .as_ref()

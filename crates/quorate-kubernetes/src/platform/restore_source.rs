@@ -46,7 +46,7 @@ enum Mount {
 
 impl RestoreSource {
     /// Returns the PVC that a member was restored from, if the member's Pod has to release it.
-    pub async fn pvc_to_release<'m>(
+    pub(crate) async fn pvc_to_release<'m>(
         &self,
         objects: &ClusterObjects,
         member: &'m MemberView,

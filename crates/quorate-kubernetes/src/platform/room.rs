@@ -120,7 +120,7 @@ impl KubernetesPlatform {
         // An update in place reaches the Pod before its EtcdMember.
         self.objects.pod(&predecessor.name.0).is_none_or(|pod| {
             InPlaceFields::read(pod.in_place.as_deref()) == InPlaceFields::of(spec.pod_template.as_ref())
-                && self.objects.pod_resources(&pod).unapplied.is_none()
+                && pod.resources.unapplied.is_none()
         })
     }
 

@@ -1,15 +1,15 @@
 //! What the platform adds to the status, and what it passes on to the other controllers after a pass.
 
-use quorate_plan::{MissingRole, World, status::AddedStatus};
+use quorate_plan::{MissingRole, World, status::ClusterStatus};
 
 use super::{cluster::KubernetesPlatform, restore};
 
 impl KubernetesPlatform {
     /// Adds the operator's Lease, the progress of a restore, and the revisions that the survivors do not report themselves.
-    pub(super) async fn add_to_status(&self, world: &World, status: &mut AddedStatus) {
+    pub(super) async fn add_to_status(&self, world: &World, status: &mut ClusterStatus) {
         status.operator_lease.clone_from(&self.shared.lease);
 
-        let published = self.objects.added().status.restore;
+        let published = self.objects.status().and_then(|status| status.restore);
         status.restore = match self.parsed() {
             Ok(parsed) => restore::progress(&parsed, world.successor.as_ref(), published),
             Err(_) => published,

@@ -26,15 +26,21 @@ impl KubernetesPlatform {
 
             let mut mark = Permission::unknown_password();
             if let Some(admin) = &admin
-                && let Ok(password) = secrets.user_password(&user, &source, admin).await
+                && let Ok(own) = secrets.own_password(&user, &source).await
             {
-                mark = admin.mark(&name, &password);
-                passwords.insert(name, password);
+                mark = admin.mark(&name, own.as_ref());
+                passwords.extend(own.map(|password| (name, password)));
             }
             desired.push(mark);
         }
 
         *self.user_passwords.lock() = passwords;
         Some(users)
+    }
+
+    /// Returns the UIDs of the EtcdUsers that refer to the cluster, by etcd user name.
+    pub(super) fn user_uids(&self) -> BTreeMap<String, String> {
+        let users = self.shared.users.all.of_cluster(&self.objects.namespace, &self.objects.name);
+        users.iter().map(|user| (user.name(), user.identity.uid.clone())).collect()
     }
 }

@@ -19,7 +19,7 @@ use super::{
     requests::{ResourceDefaults, clamp_defaults},
     reserved,
     restore::{lineage, optional_secret, source_volumes, store_volumes, unmounted},
-    secret::client_urls,
+    secret::{DIGEST_KEY_ENTRY, client_urls},
     template,
 };
 use crate::{
@@ -73,6 +73,7 @@ pub fn backup_pod_with_lineage(
     let arguments = backup_arguments(backup, members, context);
 
     let mut pod = writing_pod(arguments, &spec.store, status, lineage, policy, members, context)?;
+    add_digest_key(&mut pod, &spec.cluster, policy);
     prefer_recorder_node(&mut pod, &spec.store, &spec.cluster);
     if !spec.skip_verification {
         request_scratch_space(&mut pod, status, template);
@@ -157,6 +158,7 @@ pub fn recorder(
     let fingerprint = meta::fingerprint(&(&pod, template));
     // Not part of the fingerprint, so that a growing database does not restart the recorder.
     request_scratch_space(&mut pod, status, template);
+    add_digest_key(&mut pod, &name, Some(policy));
 
     let mut base = json!({
         "metadata": {
@@ -389,6 +391,16 @@ fn writing_pod(
     volumes.extend(store_volumes(store, false));
 
     Some(base_pod(arguments, volumes, member, context))
+}
+
+/// Passes the key that masks the digests. A Pod that encrypts waits for it. Any other needs it only to read what was
+/// encrypted earlier.
+fn add_digest_key(pod: &mut Value, cluster: &str, policy: Option<&BackupPolicy>) {
+    let is_optional = policy.and_then(BackupPolicy::recipients).is_none();
+    let key =
+        json!({"name": labels::digest_key_secret(cluster), "key": DIGEST_KEY_ENTRY, "optional": is_optional});
+    let env = json!([{"name": pod::DIGEST_KEY, "valueFrom": {"secretKeyRef": key}}]);
+    merge::merge(pod, &json!({"spec": {"containers": [{"name": labels::BACKUP_CONTAINER, "env": env}]}}));
 }
 
 /// Renders a Pod that runs `quorate` in the etcd image, which has the binaries that verify a backup. Each of

@@ -1,10 +1,7 @@
 //! Renders the cert-manager Certificates for members and clients.
 
 use kube::{CustomResource, ResourceExt};
-use quorate_api::{
-    EtcdCluster, ExternalCertificates, IssuerRef, Tls,
-    added::{self, CertificateOptions, Extended},
-};
+use quorate_api::{CertificateOptions, EtcdCluster, ExternalCertificates, IssuerRef, Tls};
 use quorate_plan::Side;
 use serde::{Deserialize, Serialize};
 
@@ -14,8 +11,9 @@ use crate::labels;
 /// The fields of a cert-manager Certificate spec that the operator sets.
 #[derive(CustomResource, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[kube(group = "cert-manager.io", version = "v1", kind = "Certificate", namespaced, schema = "disabled")]
+#[kube(status = "CertificateStatus")]
 #[serde(rename_all = "camelCase")]
-pub struct CertificateSpec {
+pub(crate) struct CertificateSpec {
     /// The Secret in which cert-manager stores the certificate.
     pub secret_name: String,
     /// The common name, which etcd uses as the user name.
@@ -32,22 +30,18 @@ pub struct CertificateSpec {
     pub private_key: PrivateKey,
     /// The issuer that signs the certificate.
     pub issuer_ref: Issuer,
+    /// The lifetime of the certificate, such as `2160h`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub duration: Option<String>,
+    /// How long before its expiry the certificate is renewed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub renew_before: Option<String>,
 }
 
-/// A Certificate with the fields that the released struct lacks.
-pub(crate) type FullCertificate = Extended<Certificate, added::Object<Lifetime, Conditions>>;
-
-/// The durations in a Certificate's spec. An unset duration is written as null, so that a patch removes it.
+/// The fields of a cert-manager Certificate status that the operator reads.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct Lifetime {
-    duration: Option<String>,
-    renew_before: Option<String>,
-}
-
-/// The conditions in a Certificate's status.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Conditions {
+pub(crate) struct CertificateStatus {
+    /// The conditions, such as `Issuing`.
     #[serde(default)]
     pub conditions: Vec<serde_json::Value>,
 }
@@ -55,7 +49,7 @@ pub(crate) struct Conditions {
 /// The private key settings of a Certificate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct PrivateKey {
+pub(crate) struct PrivateKey {
     /// The key algorithm, such as `ECDSA`.
     pub algorithm: String,
     /// The key size in bits.
@@ -68,14 +62,14 @@ pub struct PrivateKey {
 
 /// A reference to a cert-manager issuer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Issuer {
+pub(crate) struct Issuer {
     pub name: String,
     pub kind: String,
     pub group: String,
 }
 
 /// Returns the sides (peer, client) whose certificates come from cert-manager.
-pub fn issued_sides(cluster: &EtcdCluster) -> impl Iterator<Item = Side> {
+pub(crate) fn issued_sides(cluster: &EtcdCluster) -> impl Iterator<Item = Side> {
     issuers(cluster).map(|(side, _)| side)
 }
 
@@ -88,23 +82,15 @@ fn issuers(cluster: &EtcdCluster) -> impl Iterator<Item = (Side, IssuerRef)> {
         })
 }
 
-/// Renders a cluster's Certificates with the default options.
-pub fn certificates(cluster: &EtcdCluster, cluster_domain: &str) -> Vec<Certificate> {
-    let certificates = full_certificates(cluster, &added::Tls::default(), cluster_domain);
-    certificates.into_iter().map(|(_, certificate)| certificate.released).collect()
-}
-
 /// Renders a cluster's Certificates, each with the side that uses it.
-pub(crate) fn full_certificates(
-    cluster: &EtcdCluster,
-    tls: &added::Tls,
-    cluster_domain: &str,
-) -> Vec<(Side, FullCertificate)> {
+pub(crate) fn certificates(cluster: &EtcdCluster, cluster_domain: &str) -> Vec<(Side, Certificate)> {
     let name = cluster.name_any();
 
     let mut certificates = Vec::new();
     for (side, issuer) in issuers(cluster) {
-        let options = tls.side(side).certificate.clone().unwrap_or_default();
+        let options = Tls::certificate_options(cluster.spec.tls.as_ref(), side)
+            .cloned()
+            .unwrap_or_default();
         let names = member_names(cluster, cluster_domain, side, &options);
         let for_members = certificate(cluster, labels::issued_secret(&name, side), names, &issuer, &options);
         certificates.push((side, for_members));
@@ -153,7 +139,7 @@ fn certificate(
     names: Vec<String>,
     issuer: &IssuerRef,
     options: &CertificateOptions,
-) -> FullCertificate {
+) -> Certificate {
     let (algorithm, size) = options.key();
     let mut usages = vec!["digital signature"];
     if algorithm == "RSA" {
@@ -184,17 +170,15 @@ fn certificate(
             kind: issuer.kind.clone().unwrap_or_else(|| "Issuer".to_owned()),
             group: issuer.group.clone().unwrap_or_else(|| "cert-manager.io".to_owned()),
         },
+        duration: options.duration.clone(),
+        renew_before: options.renew_before.clone(),
     };
 
-    let mut certificate =
-        FullCertificate::from(Certificate { metadata: meta::for_cluster(name, cluster), spec });
-    certificate.added.spec =
-        Lifetime { duration: options.duration.clone(), renew_before: options.renew_before.clone() };
-    certificate
+    Certificate { metadata: meta::for_cluster(name, cluster), spec, status: None }
 }
 
 /// Returns the names that a certificate must cover if all members share it.
-pub fn shared_names(cluster: &EtcdCluster, cluster_domain: &str, side: Side) -> Vec<String> {
+pub(crate) fn shared_names(cluster: &EtcdCluster, cluster_domain: &str, side: Side) -> Vec<String> {
     let namespace = cluster.namespace().unwrap_or_default();
     let peers = super::peer_domain(&cluster.name_any(), &namespace, cluster_domain);
 
@@ -225,7 +209,8 @@ mod tests {
             let spec: EtcdClusterSpec = serde_json::from_value(json!({ "size": 3, "tls": tls })).unwrap();
             let mut cluster = EtcdCluster::new("demo", spec);
             cluster.metadata.namespace = Some("ns".into());
-            certificates(&cluster, "cluster.local")
+            let certificates = certificates(&cluster, "cluster.local").into_iter();
+            certificates.map(|(_, certificate)| certificate).collect::<Vec<_>>()
         };
         let issuer = json!({ "mode": "CertManager", "issuerRef": { "name": "ours" } });
         let all = cluster(json!({ "peer": issuer, "client": issuer }));

@@ -36,7 +36,7 @@ const RESTART_TRIGGERS: [&str; 2] = ["checksum", "kubectl.kubernetes.io/restarte
 /// The fields of a Pod template that can be changed in place.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct InPlaceFields {
+pub(crate) struct InPlaceFields {
     /// The Pod's labels. A null value removes a label.
     #[serde(skip_serializing_if = "Map::is_empty")]
     labels: Map<String, Value>,
@@ -50,7 +50,7 @@ pub struct InPlaceFields {
 
 impl InPlaceFields {
     /// Extracts the fields from a Pod template.
-    pub fn of(template: Option<&Value>) -> Self {
+    pub(crate) fn of(template: Option<&Value>) -> Self {
         let entries = |field: &str| {
             let value = template.and_then(|template| template.pointer(&format!("/metadata/{field}")));
             value.and_then(Value::as_object).cloned().unwrap_or_default()
@@ -68,7 +68,7 @@ impl InPlaceFields {
 
     /// Serializes the fields for the Pod annotation
     /// [`labels::CHANGED_IN_PLACE`](crate::labels::CHANGED_IN_PLACE). Returns `None` if they are all empty.
-    pub fn written(&self) -> Option<String> {
+    pub(crate) fn written(&self) -> Option<String> {
         if *self == Self::default() {
             return None;
         }
@@ -76,12 +76,12 @@ impl InPlaceFields {
     }
 
     /// Parses the output of [`Self::written`]. Missing or invalid input yields empty fields.
-    pub fn read(text: Option<&str>) -> Self {
+    pub(crate) fn read(text: Option<&str>) -> Self {
         text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
     }
 
     /// Returns the names of the containers whose CPU or memory differs.
-    pub fn resized(&self, other: &Self) -> Vec<String> {
+    pub(crate) fn resized(&self, other: &Self) -> Vec<String> {
         let only_in_other = other.resources.keys().filter(|name| !self.resources.contains_key(*name));
         self.resources
             .keys()
@@ -92,7 +92,7 @@ impl InPlaceFields {
     }
 
     /// Returns a container's CPU and memory resources, or null if the template sets none.
-    pub fn resources(&self, container: &str) -> Value {
+    pub(crate) fn resources(&self, container: &str) -> Value {
         self.resources.get(container).cloned().unwrap_or_default()
     }
 
@@ -114,14 +114,14 @@ impl InPlaceFields {
 
     /// Returns the key of a label or annotation that differs and is read only when a Pod is created. Changing
     /// it on a running Pod would have no effect.
-    pub fn read_once<'a>(&'a self, other: &'a Self) -> Option<&'a str> {
+    pub(crate) fn read_once<'a>(&'a self, other: &'a Self) -> Option<&'a str> {
         differing_keys(&self.labels, &other.labels)
             .chain(differing_keys(&self.annotations, &other.annotations))
             .find(|key| is_read_once(key))
     }
 
     /// Returns the label keys and the annotation keys that `other` has and `self` lacks.
-    pub fn without(&self, other: &Self) -> (Vec<String>, Vec<String>) {
+    pub(crate) fn without(&self, other: &Self) -> (Vec<String>, Vec<String>) {
         let removed_keys = |old: &Map<String, Value>, new: &Map<String, Value>| {
             old.keys().filter(|name| !new.contains_key(*name)).cloned().collect()
         };
@@ -194,7 +194,7 @@ fn request(
 }
 
 /// Returns a template without the fields that can be changed in place. Any change to it needs a new Pod.
-pub fn fixed_part(template: Option<&Value>) -> Value {
+pub(crate) fn fixed_part(template: Option<&Value>) -> Value {
     let mut rest = template.cloned().unwrap_or_default();
     if let Some(metadata) = rest.get_mut("metadata").and_then(Value::as_object_mut) {
         metadata.remove("labels");
@@ -222,7 +222,7 @@ pub(super) fn fingerprinted_part(template: Option<&Value>) -> Value {
 
 /// Returns whether two templates differ, and only in fields that can be changed in place. If other fields
 /// differ too, the Pod is recreated, which applies all changes at once.
-pub fn differ_in_place(old: Option<&Value>, new: Option<&Value>) -> bool {
+pub(crate) fn differ_in_place(old: Option<&Value>, new: Option<&Value>) -> bool {
     InPlaceFields::of(old) != InPlaceFields::of(new) && fixed_part(old) == fixed_part(new)
 }
 

@@ -1,20 +1,11 @@
 //! Renders EtcdMembers. Each holds a copy of the cluster settings from which its Pod and PVC are created.
 
 use kube::ResourceExt;
-use quorate_api::{
-    EtcdCluster, EtcdMember, EtcdMemberSpec,
-    added::{self, Extended},
-};
+use quorate_api::{EtcdCluster, EtcdMember, EtcdMemberSpec};
 use quorate_plan::{Admission, ClusterState, EtcdVersion, MemberName, MemberTemplate, PodSettings};
 use serde_json::Value;
 
-use super::{
-    in_place::fixed_part,
-    meta,
-    pull::REPOSITORY,
-    requests::ResourceDefaults,
-    restore::{first_data, first_data_fields},
-};
+use super::{in_place::fixed_part, meta, pull::REPOSITORY, requests::ResourceDefaults, restore::first_data};
 use crate::labels;
 
 /// The maximum number of differing Pod template paths that a message lists.
@@ -55,7 +46,7 @@ fn pod_template(pod: &PodSettings) -> Option<Value> {
     Some(serde_json::from_str(text).unwrap_or_else(|_| text.into()))
 }
 
-/// Renders a new EtcdMember with the spec's Pod settings, for the released library.
+/// Renders a new EtcdMember with the spec's Pod settings.
 pub fn member_spec(
     cluster: &EtcdCluster,
     name: &MemberName,
@@ -123,20 +114,6 @@ pub(crate) fn is_initial_member(member: &EtcdMember) -> bool {
         .admission
         .as_ref()
         .is_some_and(|admission| admission.state == ClusterState::New)
-}
-
-/// Completes a new EtcdMember with its copy of the cluster's added fields.
-pub fn with_added_fields(
-    member: EtcdMember,
-    cluster: &EtcdCluster,
-    cluster_fields: &added::ClusterSpec,
-) -> Extended<EtcdMember, added::Member> {
-    let mut added = added::Member::default();
-    added.spec.storage = cluster_fields.storage.clone();
-    if member.spec.restores.is_some() {
-        added.spec.restores = first_data_fields(cluster, cluster_fields);
-    }
-    Extended { released: member, added }
 }
 
 /// Describes how a member's image and Pod template differ from the spec, or returns `None` if they match.

@@ -79,7 +79,7 @@ pub(super) fn blocking_reference<K: Resource<DynamicType = ()>>(name: String, ui
 
 /// Returns a member's owner references with `blockOwnerDeletion` set on the cluster's reference, or `None` if
 /// no change is needed. Earlier releases did not set it.
-pub fn owners_to_wait(member: &EtcdMember) -> Option<Vec<OwnerReference>> {
+pub(crate) fn owners_to_wait(member: &EtcdMember) -> Option<Vec<OwnerReference>> {
     let mut owners = member.owner_references().to_vec();
     let cluster = owners.iter_mut().find(|owner| owner.uid == member.spec.cluster_uid)?;
     if cluster.block_owner_deletion == Some(true) {

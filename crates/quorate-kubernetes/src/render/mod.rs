@@ -35,38 +35,41 @@ mod template;
 pub use backup::{StoreTask, backup_pod, backup_pod_with_lineage, recorder, scheduled_backup, store_pod};
 pub use budget::budget;
 pub(crate) use budget::budget_without_evictions;
-pub use certificate::{Certificate, CertificateSpec, certificates, issued_sides, shared_names};
-pub(crate) use certificate::{FullCertificate, full_certificates};
+pub(crate) use certificate::{Certificate, certificates, issued_sides, shared_names};
 pub(crate) use credentials_pod::credentials_pod;
 pub(crate) use in_place::in_place_change;
-pub use in_place::{InPlaceFields, differ_in_place};
+pub(crate) use in_place::{InPlaceFields, differ_in_place};
 pub(crate) use limit_range::{within_limits_of, without_default_resources};
 pub(crate) use member::{desired_pod, is_initial_member, member_pod, new_member, pod_difference};
-pub use member::{difference, image, member_spec, with_added_fields};
+pub use member::{difference, image, member_spec};
+pub use meta::fingerprint;
+pub(crate) use meta::owners_to_wait;
 pub(super) use meta::{blocking_owner, owner};
-pub use meta::{fingerprint, owners_to_wait};
 pub(crate) use names::BACKUPS as BACKUPS_VOLUME;
 pub(crate) use pod::require_initial_check;
-pub use pod::{assignment, etcd_path, existing_client_listen, literal, pod, pod_fingerprint, without_user};
+pub use pod::{assignment, literal, pod, pod_fingerprint};
+pub(crate) use pod::{etcd_path, existing_client_listen, without_user};
 pub use pull::ImagePull;
-pub use pvc::{deletes_pvcs_with, pvc, pvc_metadata, transport_annotation};
+pub use pvc::pvc;
+pub(crate) use pvc::{deletes_pvcs_with, pvc_metadata, transport_annotation};
 pub(crate) use requests::ResourceDefaults;
 pub(crate) use reservation::reservation;
-pub use reserved::{ignored, ignored_of_service};
-pub use restore::{RestoreRequest, first_data, lineage, succeeds};
+pub use reserved::ignored;
+pub(crate) use reserved::ignored_of_service;
+pub(crate) use restore::first_data;
+pub use restore::{RestoreRequest, lineage, succeeds};
 pub(crate) use restore::{last_restore, selection};
-pub use secret::{
-    SecretData, authority_secret, certificate_names, client_secret, client_urls, login_secret, member_secret,
-    user_secret,
-};
+pub(crate) use secret::{SecretData, certificate_names, client_secret, digest_key_secret, user_secret};
+pub use secret::{authority_secret, client_urls, login_secret, member_secret};
 pub use service::{client_service, peer_service};
 pub(crate) use store_disk::{sharing_store, store_claim, store_label};
 pub use task_options::TaskOptions;
-pub use template::{check, check_service};
+pub use template::check;
+pub(crate) use template::check_service;
 
 use super::{error::Template, labels};
-pub use quorate_api::DEFAULT_MODE;
-use quorate_api::{BackupPolicy, EtcdClusterSpec, validate};
+pub(crate) use quorate_api::DEFAULT_MODE;
+use quorate_api::{BackupPolicy, EtcdClusterSpec, ExtraBackupsSpec, validate};
 use quorate_backup::Encoding;
 
 /// The inputs for rendering that do not come from the custom resources' specs.
@@ -120,7 +123,9 @@ pub fn not_applied(spec: &EtcdClusterSpec) -> Vec<String> {
 
 /// Returns why neither backups nor a change log can be written as `policy` defines them.
 pub(crate) fn unusable_policy(policy: &BackupPolicy) -> Option<String> {
-    let problems: Vec<_> = validate::check_backup(policy).iter().map(ToString::to_string).collect();
+    // Invalid settings for extra backups stop only those.
+    let scheduled = BackupPolicy { extra_backups: ExtraBackupsSpec::default(), ..policy.clone() };
+    let problems: Vec<_> = validate::check_backup(&scheduled).iter().map(ToString::to_string).collect();
     if !problems.is_empty() {
         return Some(format!("backups are stopped: {}", problems.join("; ")));
     }

@@ -112,7 +112,7 @@ pub(crate) fn require_initial_check(pod: &mut Pod) {
 /// Returns the Pod without the operator's default user and group IDs, or `None` if it has none of them.
 ///
 /// OpenShift assigns an ID range to each namespace, rejects IDs outside it, and fills in omitted IDs.
-pub fn without_user(pod: &Pod) -> Option<Pod> {
+pub(crate) fn without_user(pod: &Pod) -> Option<Pod> {
     let mut other = pod.clone();
     let context = other.spec.as_mut()?.security_context.as_mut()?;
     for id in [&mut context.run_as_user, &mut context.run_as_group, &mut context.fs_group] {
@@ -289,7 +289,7 @@ fn command(member: &EtcdMember) -> Vec<String> {
 }
 
 /// Returns the path of the etcd binary if the member's Pod template sets one.
-pub fn etcd_path(member: &EtcdMember) -> Option<&str> {
+pub(crate) fn etcd_path(member: &EtcdMember) -> Option<&str> {
     let template = member.spec.pod_template.as_ref();
     template::container(template, "containers", labels::CONTAINER).and_then(reserved::etcd_path)
 }
@@ -306,7 +306,7 @@ fn client_listen(member: &EtcdMember) -> Option<String> {
 
 /// Returns the guard's `--client-listen` value in the existing Pod, which an earlier release may have
 /// created. Without a Pod, returns the value that the next Pod will have.
-pub fn existing_client_listen(member: &EtcdMember, pod: Option<&Pod>) -> Option<String> {
+pub(crate) fn existing_client_listen(member: &EtcdMember, pod: Option<&Pod>) -> Option<String> {
     let Some(pod) = pod else {
         return client_listen(member);
     };

@@ -64,7 +64,7 @@ pub fn pvc(member: &EtcdMember) -> Option<PersistentVolumeClaim> {
 
 /// Returns the PVC labels and annotations from the spec, without the reserved `quorate.dev/` keys. Adds a
 /// fingerprint annotation that shows whether a PVC is up to date.
-pub fn pvc_metadata(storage: Option<&Storage>) -> Option<ClaimMetadata> {
+pub(crate) fn pvc_metadata(storage: Option<&Storage>) -> Option<ClaimMetadata> {
     let mut user_metadata = storage?.volume_claim_template.as_ref()?.metadata.clone()?;
     for entries in [&mut user_metadata.labels, &mut user_metadata.annotations] {
         entries.retain(|name, _| !name.starts_with("quorate.dev/"));
@@ -76,7 +76,7 @@ pub fn pvc_metadata(storage: Option<&Storage>) -> Option<ClaimMetadata> {
 }
 
 /// Returns whether the spec asks for the PVCs to be deleted with the cluster.
-pub fn deletes_pvcs_with(cluster: &EtcdCluster) -> bool {
+pub(crate) fn deletes_pvcs_with(cluster: &EtcdCluster) -> bool {
     is_delete_policy(cluster.spec.deletion_policy.as_deref())
 }
 
@@ -86,7 +86,7 @@ fn is_delete_policy(policy: Option<&str>) -> bool {
 }
 
 /// Returns the value of the annotation [`labels::TRANSPORT`], or `None` for a member without TLS.
-pub fn transport_annotation(transport: &Transport) -> Option<String> {
+pub(crate) fn transport_annotation(transport: &Transport) -> Option<String> {
     if transport.is_default() {
         return None;
     }

@@ -35,7 +35,7 @@ pub(crate) enum ResourceDefaults {
 
 impl ResourceDefaults {
     /// Returns the defaults of the cluster that has these members. A cluster without members is new.
-    pub fn from_members<'m>(members: impl IntoIterator<Item = &'m EtcdMember>) -> Self {
+    pub(crate) fn from_members<'m>(members: impl IntoIterator<Item = &'m EtcdMember>) -> Self {
         let mut members = members.into_iter().peekable();
         let is_new = members.peek().is_none();
 
@@ -47,7 +47,7 @@ impl ResourceDefaults {
     }
 
     /// Records the defaults in a new member.
-    pub fn mark(self, member: &mut EtcdMember) {
+    pub(crate) fn mark(self, member: &mut EtcdMember) {
         match self {
             Self::Legacy => member.annotations_mut().remove(labels::RESOURCE_DEFAULTS),
             Self::Current => member
@@ -91,7 +91,7 @@ impl ResourceDefaults {
     }
 
     /// Tells the owner of an older cluster what to set, unless the Pod template has a CPU request.
-    pub fn advice(self, template: Option<&Value>) -> Option<String> {
+    pub(crate) fn advice(self, template: Option<&Value>) -> Option<String> {
         let etcd = template::container(template, "containers", labels::CONTAINER);
         let has_cpu_request = etcd.and_then(|etcd| etcd.pointer("/resources/requests/cpu")).is_some();
         if self != Self::Legacy || has_cpu_request {

@@ -51,7 +51,7 @@ pub fn ignored(template: &Value) -> Vec<String> {
 }
 
 /// Returns a message for each field of the client Service's template that is not applied.
-pub fn ignored_of_service(template: &Value) -> Vec<String> {
+pub(crate) fn ignored_of_service(template: &Value) -> Vec<String> {
     strip_service(template).1
 }
 

@@ -4,10 +4,7 @@ use std::path::{Component, Path};
 
 use jiff::Timestamp;
 use kube::ResourceExt;
-use quorate_api::{
-    BackupSource, BackupStore, EtcdCluster, EtcdMember,
-    added::{self, Extended},
-};
+use quorate_api::{BackupSource, BackupStore, EtcdCluster, EtcdMember};
 use quorate_backup::{
     self as backup,
     layout::RecoveryTarget,
@@ -31,7 +28,7 @@ pub struct RestoreRequest {
     /// When the request was made. Distinguishes repeated requests for the same data.
     pub asked: String,
     /// The source of the new data.
-    pub from: Extended<BackupSource, added::BackupSource>,
+    pub from: BackupSource,
     /// How the restored cluster relates to the history in the store, if the user has declared that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub intent: Option<Intent>,
@@ -39,7 +36,7 @@ pub struct RestoreRequest {
 
 impl RestoreRequest {
     /// Parses the request on an EtcdCluster, if there is one.
-    pub fn from_cluster(cluster: &impl ResourceExt) -> Option<Result<Self, serde_json::Error>> {
+    pub(crate) fn from_cluster(cluster: &impl ResourceExt) -> Option<Result<Self, serde_json::Error>> {
         cluster
             .annotations()
             .get(labels::REPLACE_DATA)
@@ -48,18 +45,10 @@ impl RestoreRequest {
 }
 
 /// Returns the backup that the cluster's first member restores, or `None` if the cluster starts empty.
-pub fn first_data(cluster: &EtcdCluster) -> Option<BackupSource> {
+pub(crate) fn first_data(cluster: &EtcdCluster) -> Option<BackupSource> {
     match RestoreRequest::from_cluster(cluster) {
-        Some(Ok(request)) => Some(request.from.released),
-        _ => cluster.spec.bootstrap.as_ref()?.from.clone(),
-    }
-}
-
-/// Returns the added fields of [`first_data`].
-pub(super) fn first_data_fields(cluster: &EtcdCluster, added: &added::ClusterSpec) -> added::BackupSource {
-    match RestoreRequest::from_cluster(cluster) {
-        Some(Ok(request)) => request.from.added,
-        _ => added.bootstrap.from.clone(),
+        Some(Ok(request)) => Some(request.from),
+        _ => cluster.spec.source().cloned(),
     }
 }
 
@@ -91,7 +80,7 @@ pub fn lineage(cluster: &EtcdCluster) -> Provenance {
     }
 
     match status.get(ConditionType::Restored) {
-        Some(condition) => backup::compat::lineage_in_message(&condition.message).into(),
+        Some(condition) => backup::timeline::Lineage::from_message(&condition.message).into(),
         None => Provenance::default(),
     }
 }

@@ -12,15 +12,15 @@ use super::meta;
 use crate::labels;
 
 /// The contents of a Secret, by entry name.
-pub type SecretData = BTreeMap<String, String>;
+pub(crate) type SecretData = BTreeMap<String, String>;
 
-/// Renders the Secret with the peer or client CAs. The cluster owns it.
+/// Renders the Secret with the peer or client CAs. The cluster owns it until it has data to keep.
 pub fn authority_secret(cluster: &EtcdCluster, name: String, data: SecretData) -> Secret {
     secret(meta::for_cluster(name, cluster), "Opaque", data)
 }
 
-/// Renders the client Secret. The cluster owns it.
-pub fn client_secret(cluster: &EtcdCluster, name: String, data: SecretData) -> Secret {
+/// Renders the client Secret. The cluster owns it until it has data to keep.
+pub(crate) fn client_secret(cluster: &EtcdCluster, name: String, data: SecretData) -> Secret {
     secret(meta::for_cluster(name, cluster), "kubernetes.io/tls", data)
 }
 
@@ -29,6 +29,15 @@ pub fn client_secret(cluster: &EtcdCluster, name: String, data: SecretData) -> S
 pub fn login_secret(cluster: &EtcdCluster, name: String, data: SecretData) -> Secret {
     let metadata = ObjectMeta { name: Some(name), namespace: cluster.namespace(), ..ObjectMeta::default() };
     secret(metadata, "kubernetes.io/basic-auth", data)
+}
+
+/// The entry of [`digest_key_secret`].
+pub(super) const DIGEST_KEY_ENTRY: &str = "key";
+
+/// Renders the Secret with the key that masks the digests in encrypted backups. The cluster owns it, because a cluster
+/// with another UID masks them differently anyway.
+pub(crate) fn digest_key_secret(cluster: &EtcdCluster, name: String, key: &str) -> Secret {
+    secret(meta::for_cluster(name, cluster), "Opaque", [(DIGEST_KEY_ENTRY.to_owned(), key.to_owned())].into())
 }
 
 /// Renders a member's Secret. The EtcdMember owns it.
@@ -44,7 +53,12 @@ pub fn member_secret(member: &EtcdMember, name: String, data: SecretData) -> Sec
 }
 
 /// Renders a user's Secret. The EtcdUser with this name and UID owns it.
-pub fn user_secret(namespace: &str, name: String, (user, uid): (&str, &str), data: SecretData) -> Secret {
+pub(crate) fn user_secret(
+    namespace: &str,
+    name: String,
+    (user, uid): (&str, &str),
+    data: SecretData,
+) -> Secret {
     let mut owner = meta::blocking_reference::<EtcdUser>(user.to_owned(), uid.to_owned());
     owner.block_owner_deletion = None;
     let metadata = ObjectMeta {
@@ -69,7 +83,7 @@ fn secret(metadata: ObjectMeta, kind: &str, secret_data: SecretData) -> Secret {
 
 /// Returns the subject alternative names of a member's peer or client certificate. The fully qualified name
 /// comes first, because etcd resolves the names in order until one matches the connecting peer's address.
-pub fn certificate_names(
+pub(crate) fn certificate_names(
     cluster: &str,
     namespace: &str,
     cluster_domain: &str,

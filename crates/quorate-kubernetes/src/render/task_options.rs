@@ -19,7 +19,7 @@ pub struct TaskOptions {
 
 impl TaskOptions {
     /// Returns the options with which a check tells the store of a restore.
-    pub fn announcing(provenance: Provenance) -> Self {
+    pub(crate) fn announcing(provenance: Provenance) -> Self {
         if provenance.is_successor() {
             Self { arguments: provenance.flags(), writes: true, cluster_id: None }
         } else {

@@ -84,7 +84,7 @@ fn name(item: &Value) -> &str {
 ///
 /// # Errors
 /// See [`check`].
-pub fn check_service(template: &Value) -> Result<(), String> {
+pub(crate) fn check_service(template: &Value) -> Result<(), String> {
     /// The parts of a Service that users may set. Deserialized only for validation.
     #[derive(Deserialize)]
     struct ServiceTemplate {

@@ -114,7 +114,6 @@ async fn create_on_pvc(
             .insert(labels::SOLE_VOLUME.to_owned(), "true".to_owned());
     }
 
-    let member = render::with_added_fields(member, cluster, &objects.added().spec);
     Ok(objects.writer.create_member(&member).await?)
 }
 

@@ -46,27 +46,27 @@ pub(crate) struct Reservation<'a> {
 
 impl Reservation<'_> {
     /// Returns the resources that reserve the room, for each container that needs more.
-    pub fn outstanding(&self, pod: &PodView) -> BTreeMap<String, Value> {
+    pub(crate) fn outstanding(&self, pod: &PodView) -> BTreeMap<String, Value> {
         let stored = self.member.object.spec.pod_template.as_ref();
         let recorded = InPlaceFields::read(pod.in_place.as_deref());
 
-        let containers = self.objects.pod_resources(pod).applied.into_iter();
+        let containers = pod.resources.applied.iter();
         containers
             .filter_map(|(name, running)| {
                 let resources = render::reservation(
                     stored,
                     self.desired,
-                    &name,
+                    name,
                     &json!(running),
-                    &recorded.resources(&name),
+                    &recorded.resources(name),
                 )?;
-                Some((name, resources))
+                Some((name.clone(), resources))
             })
             .collect()
     }
 
     /// Returns whether the operator has already requested the room for this Pod.
-    pub fn is_requested(&self, pod: &PodView) -> bool {
+    pub(crate) fn is_requested(&self, pod: &PodView) -> bool {
         let recorded = InPlaceFields::read(pod.in_place.as_deref());
         self.outstanding(pod)
             .iter()
@@ -74,7 +74,7 @@ impl Reservation<'_> {
     }
 
     /// Requests the room unless that has been done, and waits for the result.
-    pub async fn make(&self, pod: &PodView) -> Result<Room, CallError> {
+    pub(crate) async fn make(&self, pod: &PodView) -> Result<Room, CallError> {
         if !self.is_requested(pod) {
             match self.request(pod).await {
                 Err(error) if error.exceeds_node() => return Ok(Room::Lacking(error.to_string())),
@@ -128,7 +128,7 @@ impl Reservation<'_> {
             };
         }
 
-        let requested = self.objects.pod_resources(pod).resize.and_then(|resize| resize.requested);
+        let requested = pod.resources.resize.and_then(|resize| resize.requested);
         let is_overdue = requested.is_none_or(|at| elapsed(at, Timestamp::now()) >= RESIZE_TIMEOUT);
         if is_overdue { Room::NotLacking } else { Room::Unknown }
     }

@@ -19,7 +19,7 @@ use crate::{
     cache::{
         cached::{MemberView, PodView},
         partial_types::Pod,
-        pod_resources::{PodResources, Resize},
+        pod_resources::Resize,
     },
     error::{CallError, KubernetesError},
     labels,
@@ -36,7 +36,7 @@ pub(super) const RESIZE_TIMEOUT: Duration = Duration::from_secs(60);
 /// An EtcdMember gets the new template only when its Pod runs with it. A template with which no Pod can be created or
 /// scheduled is thus left to a rolling update, where it affects only one member.
 #[derive(Debug, Default)]
-pub struct InPlaceUpdates {
+pub(crate) struct InPlaceUpdates {
     /// The rejected updates, by member name. A restarted operator tries each once more.
     refusals: Mutex<BTreeMap<String, Refusal>>,
     last_failure: Mutex<Option<(Instant, String)>>,
@@ -73,10 +73,9 @@ impl InPlaceUpdates {
             return InPlace { due, changed: recorded };
         };
 
-        let state = objects.pod_resources(&pod);
         let current = InPlaceFields::read(pod.in_place.as_deref());
         if current == desired {
-            let is_applying = current != stored || has_open_resize(member, &pod, &state);
+            let is_applying = current != stored || has_open_resize(member, &pod);
             // The member may have got the change with a new Pod.
             let changed = if is_applying {
                 Some(Timestamp::now())
@@ -89,7 +88,7 @@ impl InPlaceUpdates {
         let is_due = self.may_update(member, cluster)
             && !resize_needs_new_pod(member, &pod, cluster)
             && self.obstacle(member, &pod, &desired).is_none();
-        let running = running_fields(member, &pod, &state, &desired);
+        let running = running_fields(member, &pod, &desired);
         InPlace {
             due: is_due.then(|| render::in_place_change(defaults, &running, &desired)),
             changed: recorded,
@@ -146,15 +145,12 @@ impl InPlaceUpdates {
     /// Returns why a member's Pod must be recreated for a change that is normally applied in place.
     pub(crate) fn recreate_reason(
         &self,
-        objects: &ClusterObjects,
         member: &MemberView,
         pod: &PodView,
         cluster: &EtcdCluster,
     ) -> Option<String> {
-        let state = objects.pod_resources(pod);
-
         // The container may also have been killed between the resize and the kubelet's reaction to it.
-        let missed_resize = state.resize.is_some()
+        let missed_resize = pod.resources.resize.is_some()
             && is_down_with_volume(member, pod)
             && pod.container.oom_killed().is_some();
         if missed_resize || resize_needs_new_pod(member, pod, cluster) {
@@ -166,7 +162,7 @@ impl InPlaceUpdates {
         let desired = InPlaceFields::of(cluster.spec.pod_template.as_ref());
         let reason = self
             .obstacle(member, pod, &desired)
-            .or_else(|| overdue_resize(member, pod, &state, cluster))?;
+            .or_else(|| overdue_resize(member, pod, cluster))?;
         Some(format!("podTemplate cannot be applied to the running Pod: {reason}"))
     }
 
@@ -197,19 +193,18 @@ pub(crate) async fn record_applied(
         let Some(pod) = own_pod(objects, &member) else {
             continue;
         };
-        let state = objects.pod_resources(&pod);
 
         let is_recorded =
-            member.object.spec.pod_template.as_ref() == template && !has_open_resize(&member, &pod, &state);
+            member.object.spec.pod_template.as_ref() == template && !has_open_resize(&member, &pod);
         if is_recorded || !needs_no_restart(&member, cluster) {
             continue;
         }
 
         let is_applied = InPlaceFields::read(pod.in_place.as_deref()) == InPlaceFields::of(template)
-            && unconfirmed_resize(&member, &pod, &state).is_none();
+            && unconfirmed_resize(&member, &pod).is_none();
         if is_applied {
             // An operator with a faster clock may have requested the resize.
-            let requested = state.resize.and_then(|resize| resize.requested).unwrap_or_default();
+            let requested = pod.resources.resize.and_then(|resize| resize.requested).unwrap_or_default();
             record_template(objects, cluster, &member, Timestamp::now().max(requested)).await?;
         }
     }
@@ -230,27 +225,23 @@ fn unrecorded_containers(member: &MemberView, pod: &PodView) -> Vec<String> {
 
 /// Returns whether the operator has requested a resize whose end it has not recorded. At any other time, a pending
 /// resize is someone else's.
-fn has_open_resize(member: &MemberView, pod: &PodView, state: &PodResources) -> bool {
-    let Some(resize) = state.resize else {
+fn has_open_resize(member: &MemberView, pod: &PodView) -> bool {
+    let Some(resize) = pod.resources.resize else {
         return false;
     };
     resize.requested > last_update(member) || !unrecorded_containers(member, pod).is_empty()
 }
 
 /// Returns why the operator's own resize is not in effect yet.
-pub(crate) fn unconfirmed_resize(member: &MemberView, pod: &PodView, state: &PodResources) -> Option<String> {
-    let cause = state.unapplied.as_ref()?;
-    has_open_resize(member, pod, state).then(|| cause.clone())
+pub(crate) fn unconfirmed_resize(member: &MemberView, pod: &PodView) -> Option<String> {
+    let cause = pod.resources.unapplied.as_ref()?;
+    has_open_resize(member, pod).then(|| cause.clone())
 }
 
 /// Returns why the resize to the spec's values was not confirmed within [`RESIZE_TIMEOUT`].
-fn overdue_resize(
-    member: &MemberView,
-    pod: &PodView,
-    state: &PodResources,
-    cluster: &EtcdCluster,
-) -> Option<String> {
-    let is_recent = state
+fn overdue_resize(member: &MemberView, pod: &PodView, cluster: &EtcdCluster) -> Option<String> {
+    let is_recent = pod
+        .resources
         .resize?
         .requested
         .is_some_and(|at| elapsed(at, Timestamp::now()) < RESIZE_TIMEOUT);
@@ -258,20 +249,15 @@ fn overdue_resize(
         return None;
     }
 
-    unconfirmed_resize(member, pod, state)
+    unconfirmed_resize(member, pod)
 }
 
 /// Returns the fields that a Pod runs with. The containers that the update to `desired` resizes have their real resources.
-pub(crate) fn running_fields(
-    member: &MemberView,
-    pod: &PodView,
-    state: &PodResources,
-    desired: &InPlaceFields,
-) -> InPlaceFields {
+pub(crate) fn running_fields(member: &MemberView, pod: &PodView, desired: &InPlaceFields) -> InPlaceFields {
     let mut fields = InPlaceFields::read(pod.in_place.as_deref());
     let resized = [desired.resized(&fields), unrecorded_containers(member, pod)].concat();
 
-    for (container, resources) in &state.applied {
+    for (container, resources) in &pod.resources.applied {
         if resized.contains(container) {
             fields.set_resources(container.clone(), json!(resources));
         }
@@ -350,7 +336,7 @@ async fn change_pod(
 
     let resized = desired.resized(current);
     if !resized.is_empty() {
-        let running = running_fields(member, pod, &objects.pod_resources(pod), desired);
+        let running = running_fields(member, pod, desired);
         let raises_limit = ["cpu", "memory"]
             .iter()
             .any(|kind| running.has_lower_limit(desired, labels::CONTAINER, kind));

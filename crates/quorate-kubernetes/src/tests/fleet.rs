@@ -20,7 +20,7 @@ async fn of_many_due_backups_only_as_many_are_created_as_there_are_slots() {
             .learn(ClusterView::of(Ok(serde_json::from_value(due).unwrap())));
     }
     let queue = Arc::new(WorkQueue::new(mpsc::unbounded_channel().0, shared.members_due.clone()));
-    let (shared, client) = (OperatorState::new(Arc::new(shared)), server.client.get().unwrap());
+    let (shared, client) = (Arc::new(shared), server.client.get().unwrap());
     tokio::spawn(backup::run::run(Arc::clone(&shared), queue, None, client.clone(), Vec::new(), 3));
     let reconciled = async {
         while shared.backups.lock().len() <= 100 {

@@ -6,10 +6,7 @@ use quorate_engine::{Engine, Platform};
 use quorate_plan::{Blocker, ClusterId, MemberName, Policy, restore::Withdrawal};
 
 use super::*;
-use crate::{
-    cache::{cached::PvcView, store::Entry},
-    compat, labels,
-};
+use crate::{cache::cached::PvcView, labels};
 
 /// A request whose member is refused, because `at` is not a point in time.
 const REQUEST: &str = r#"{"asked":"first","from":{"store":{"url":"s3://a"},"at":"never"}}"#;
@@ -92,9 +89,7 @@ impl Api {
     /// Sends the EtcdCluster to the cache, as the watch does.
     fn deliver(&self) {
         let cluster = serde_json::from_value(self.cluster.lock().clone()).unwrap();
-        self.stores
-            .clusters
-            .learn_entry(Entry::from_parsed(Ok(cluster), ClusterView::of));
+        self.stores.clusters.learn(ClusterView::of(Ok(cluster)));
     }
 
     fn annotation(&self, name: &str) -> Value {
@@ -150,55 +145,19 @@ async fn the_previous_data_is_kept_if_a_restore_is_canceled_during_the_switch() 
 }
 
 #[tokio::test]
-async fn a_new_member_gets_the_observed_spec() {
-    let (api, platform) = Api::start(None, &[]).await;
-    let template = platform.observe().await.unwrap().members[0].template();
-    api.edit(&json!({ "spec": { "imagePullPolicy": "Never" } }));
-    api.deliver();
-    let name = MemberName("demo-b".into());
-    platform
-        .reserve(&name, 2, &quorate_plan::compat::member_config(template), None)
-        .await
-        .unwrap();
-    assert_eq!(platform.objects.member(&name).unwrap().object.spec.image_pull_policy, None);
-}
-
-#[tokio::test]
-async fn the_released_platform_withdraws_a_refused_restore() {
+async fn a_decision_is_written_once() {
     let (api, platform) = Api::start(Some(REQUEST), &[]).await;
-    let mut successor = member(1, false);
-    let metadata = json!({ "name": "demo-b", "uid": "n", "annotations": { labels::REPLACE_DATA: REQUEST } });
-    let from = &serde_json::from_str::<Value>(REQUEST).unwrap()["from"];
-    merge(&mut successor, &json!({ "metadata": metadata, "spec": { "serial": 2, "restores": from } }));
-    api.stores
-        .members
-        .learn(MemberEntry::of(Ok(serde_json::from_value(successor).unwrap())));
-    compat::ensure(&platform).await.unwrap();
-    assert_eq!(api.annotation(labels::REPLACE_DATA), Value::Null);
-    assert!(api.annotation(labels::REPLACE_DATA_REFUSED).to_string().contains("invalid at"));
-    assert_eq!(api.take_writes("DELETE"), ["DELETE etcdmembers/demo-b"]);
-}
-
-#[tokio::test]
-async fn a_decision_is_written_once_and_can_be_read_with_an_older_crd() {
-    for pruned in [&[][..], &["decision", "restore"]] {
-        let (api, platform) = Api::start(Some(REQUEST), pruned).await;
-        api.edit(&json!({ "spec": { "paused": true } }));
-        api.deliver();
-        let mut engine = Engine::new(platform, Policy::kubernetes(), Arc::default(), None);
-        for _ in 0..3 {
-            engine.pass().await.unwrap();
-        }
-        assert_eq!(api.take_writes(""), ["PATCH etcdclusters/demo", "PATCH etcdclusters/demo/status"]);
-        assert_eq!(api.annotation(labels::DECISION), r#"{"rule":"paused"}"#);
-        let added = crate::admin::added_status(&serde_json::from_value(api.cluster.lock().clone()).unwrap());
-        let decision = added.decision.unwrap();
-        assert_eq!(
-            (decision.rule.as_deref(), decision.waiting_on.is_some()),
-            (Some("paused"), pruned.is_empty())
-        );
-        assert_eq!(added.restore.unwrap().asked, "first");
+    api.edit(&json!({ "spec": { "paused": true } }));
+    api.deliver();
+    let mut engine = Engine::new(platform, Policy::kubernetes(), Arc::default(), None);
+    for _ in 0..3 {
+        engine.pass().await.unwrap();
     }
+
+    assert_eq!(api.take_writes(""), ["PATCH etcdclusters/demo/status"]);
+    let status = api.cluster.lock()["status"].clone();
+    assert_eq!(status["decision"]["rule"], "paused");
+    assert_eq!(status["restore"]["asked"], "first");
 }
 
 #[tokio::test]

@@ -38,14 +38,14 @@ pub(super) struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    pub fn open(path: &'a Path, canceled: &'a AtomicBool) -> Result<Self, InspectionError> {
+    pub(crate) fn open(path: &'a Path, canceled: &'a AtomicBool) -> Result<Self, InspectionError> {
         let open_error = |error| FileError::io("opening", path, error);
         let file = File::open(path).map_err(open_error)?;
         let length = file.metadata().map_err(open_error)?.len();
         Ok(Self { path, length, file, canceled })
     }
 
-    pub fn read(&self, offset: u64, length: u64) -> Result<Vec<u8>, InspectionError> {
+    pub(crate) fn read(&self, offset: u64, length: u64) -> Result<Vec<u8>, InspectionError> {
         if self.canceled.load(Ordering::Relaxed) {
             return Err(InspectionError::Inconclusive);
         }
@@ -58,7 +58,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Proves that every byte of the file can be read.
-    pub fn read_all(&self) -> Result<(), InspectionError> {
+    pub(crate) fn read_all(&self) -> Result<(), InspectionError> {
         for offset in (0..self.length.div_ceil(CHUNK)).map(|index| index * CHUNK) {
             self.read(offset, CHUNK.min(self.length - offset))?;
         }

@@ -27,7 +27,7 @@ const SNAPSHOTS: &str = "member/snap";
 pub(super) struct Listing(BTreeMap<PathBuf, (u64, u64, i64, i64)>);
 
 impl Listing {
-    pub fn read(data: &Path) -> Result<Self, InspectionError> {
+    pub(crate) fn read(data: &Path) -> Result<Self, InspectionError> {
         let mut entries = BTreeMap::new();
         for dir in [data.join(LOG), data.join(SNAPSHOTS)] {
             for path in files::names(&dir)?.iter().map(|name| dir.join(name)) {

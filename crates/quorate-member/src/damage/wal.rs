@@ -44,7 +44,7 @@ enum RecordOutcome {
 
 impl Log {
     /// Reads the next segment. Only the last segment may end in a torn write, which etcd cuts off.
-    pub fn read(&mut self, segment: &Reader<'_>, is_last: bool) -> Result<(), InspectionError> {
+    pub(crate) fn read(&mut self, segment: &Reader<'_>, is_last: bool) -> Result<(), InspectionError> {
         let mut offset = 0;
         while offset < segment.length {
             match self.read_record(segment, offset)? {
@@ -107,7 +107,7 @@ impl Log {
 
     /// Returns the index of the raft snapshot from which etcd starts, or 0, and checks that the log continues from there.
     /// `is_available` receives the term and the index of a snapshot.
-    pub fn start(&self, is_available: impl Fn(u64, u64) -> bool) -> Result<u64, InspectionError> {
+    pub(crate) fn start(&self, is_available: impl Fn(u64, u64) -> bool) -> Result<u64, InspectionError> {
         let committed = self.snapshots.iter().filter(|snapshot| snapshot.index <= self.commit);
         let available = committed.filter(|snapshot| is_available(snapshot.term, snapshot.index));
         let start = available.map(|snapshot| snapshot.index).max().unwrap_or(0);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::{StreamExt, stream::FuturesUnordered};
-use quorate_etcd::{Credentials, Endpoint, MemberClient, PATIENCE, PeerMember, http::Http, patient};
+use quorate_etcd::{Credentials, Endpoint, MemberClient, PATIENCE, PeerMember, http::Http};
 use quorate_plan::{MemberId, Report, Scheme};
 use tokio::time::{Instant, timeout_at};
 
@@ -34,7 +34,7 @@ async fn try_transfer(http: &Http, addresses: &Addresses) -> Result<Option<Membe
         metrics_url: Some(to_loopback(&addresses.listen_metrics_url)),
     };
     let members_url = format!("{}/members", endpoint.peer_url.trim_end_matches('/'));
-    let client = patient(MemberClient::new(endpoint, http.clone(), None));
+    let client = MemberClient::new(endpoint, http.clone(), None).patient();
 
     // The member's own readiness is irrelevant, and checking it takes seconds without a quorum.
     let report = client.report_of_ready().await.map_err(|failure| failure.to_string())?;
@@ -84,7 +84,7 @@ async fn query(http: &Http, member: &PeerMember) -> Option<Report> {
         peer_url: member.peer_urls.first()?.clone(),
         metrics_url: None,
     };
-    let client = patient(MemberClient::new(endpoint, http.clone(), None));
+    let client = MemberClient::new(endpoint, http.clone(), None).patient();
 
     let report = client.report().await.ok()?;
     if report.id.0 != member.id {

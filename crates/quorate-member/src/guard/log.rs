@@ -33,7 +33,7 @@ pub(super) struct EtcdLog(Mutex<Option<oneshot::Receiver<RecentLines>>>);
 
 impl EtcdLog {
     /// Returns the stderr for a new process. A thread reads it, so that a guard that waits for a disk never blocks etcd.
-    pub fn pipe(&self) -> io::Result<Stdio> {
+    pub(crate) fn pipe(&self) -> io::Result<Stdio> {
         let (reader, writer) = io::pipe()?;
         let (sender, receiver) = oneshot::channel();
         std::thread::Builder::new().spawn(move || sender.send(forward(reader, io::stderr())))?;
@@ -42,13 +42,13 @@ impl EtcdLog {
     }
 
     /// Waits until the log of a process that has exited is passed on.
-    pub async fn finish(&self) -> Option<RecentLines> {
+    pub(crate) async fn finish(&self) -> Option<RecentLines> {
         let receiver = self.0.lock().take()?;
         tokio::time::timeout(END_TIMEOUT, receiver).await.ok()?.ok()
     }
 
     /// Returns the lines that explain the exit.
-    pub async fn cause(&self, status: ExitStatus) -> RecentLines {
+    pub(crate) async fn cause(&self, status: ExitStatus) -> RecentLines {
         let mut recent = self.finish().await.unwrap_or_default();
         if let Some(signal) = status.signal() {
             recent.push(&format!("etcd was killed by signal {signal}"));
@@ -82,13 +82,13 @@ pub(super) struct RecentLines {
 
 impl RecentLines {
     /// Prints `report`, followed by these lines.
-    pub fn print(&self, report: &ExitReport) {
+    pub(crate) fn print(&self, report: &ExitReport) {
         // There is nowhere to report that the log is broken.
         let _ = io::stderr().write_all(self.clone().summary(report).as_bytes());
     }
 
     /// See [`check_log::has_single_dissenter`].
-    pub fn has_single_dissenter(&self) -> bool {
+    pub(crate) fn has_single_dissenter(&self) -> bool {
         check_log::has_single_dissenter(&self.checks.concat())
     }
 
@@ -162,13 +162,13 @@ mod tests {
         let others = format!("{{\"level\":\"info\",\"msg\":\"{}\"}}\n", "ü".repeat(500)).repeat(5);
         let trace = "goroutine 1 [running]:\n\tmain.go:1\n".repeat(500);
         let words = last_words(&format!("{others}{entry}\n{others}panic: failed\n\n{trace}"));
-        assert!(evidence::of_corruption(&words).is_some() && words.ends_with("panic: failed\n"), "{words}");
+        assert!(words.contains("walpb: crc mismatch") && words.ends_with("panic: failed\n"), "{words}");
     }
 
     #[test]
     fn an_old_line_is_not_taken_for_the_cause() {
         let later = "{\"level\":\"info\"}\n".repeat(RECENT_LINES);
         let words = last_words(&format!("{{\"key\":\"panic: invalid database\"}}\n{later}the end"));
-        assert_eq!((evidence::of_corruption(&words), evidence::exit_cause(&words)), (None, Some("the end")));
+        assert_eq!(evidence::exit_cause(&words), Some("the end"));
     }
 }

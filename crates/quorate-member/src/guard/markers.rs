@@ -20,40 +20,40 @@ use crate::data;
 
 /// The paths of the guard's files on the volume and in the Pod directory.
 #[derive(Debug, Clone)]
-pub struct Markers {
+pub(crate) struct Markers {
     volume: PathBuf,
     pod: PathBuf,
 }
 
 impl Markers {
     /// Creates the paths from the volume's mount point and the directory that lasts as long as the Pod.
-    pub fn new(volume: &Path, pod: &Path) -> Self {
+    pub(crate) fn new(volume: &Path, pod: &Path) -> Self {
         let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
         Self { volume: absolute(volume), pod: absolute(pod) }
     }
 
     /// Returns etcd's data directory.
-    pub fn data(&self) -> PathBuf {
+    pub(crate) fn data(&self) -> PathBuf {
         self.volume.join("data")
     }
 
     /// Returns the directory for snapshots.
-    pub fn snapshots(&self) -> PathBuf {
+    pub(crate) fn snapshots(&self) -> PathBuf {
         self.volume.join("snapshots")
     }
 
     /// Returns the staging directory for a restore.
-    pub fn restoring(&self) -> PathBuf {
+    pub(crate) fn restoring(&self) -> PathBuf {
         self.volume.join(".restore")
     }
 
     /// Returns the file that describes the restored data.
-    pub fn restored(&self) -> PathBuf {
+    pub(crate) fn restored(&self) -> PathBuf {
         self.volume.join("restored.txt")
     }
 
     /// Returns the file that holds the lineage of the restored data, as JSON.
-    pub fn lineage(&self) -> PathBuf {
+    pub(crate) fn lineage(&self) -> PathBuf {
         self.volume.join("lineage.json")
     }
 
@@ -70,7 +70,7 @@ impl Markers {
     }
 
     /// Observes the data directory, and whether a new etcd process could start on it.
-    pub fn inspect(&self) -> DataReport {
+    pub(crate) fn inspect(&self) -> DataReport {
         let path = self.data();
         let contents = data::contents(&path);
         let access = data::check_access(&path);
@@ -87,7 +87,7 @@ impl Markers {
     }
 
     /// Reads the owner of the volume from its marker.
-    pub fn owner(&self) -> Owner {
+    pub(crate) fn owner(&self) -> Owner {
         let path = self.volume_mark();
         let text = match files::read(&path) {
             Ok(Some(text)) => text,
@@ -108,7 +108,7 @@ impl Markers {
     ///
     /// # Errors
     /// Fails if the marker cannot be checked.
-    pub fn started_in_pod(&self) -> Result<bool, FileError> {
+    pub(crate) fn started_in_pod(&self) -> Result<bool, FileError> {
         files::exists(&self.pod_mark())
     }
 
@@ -143,7 +143,7 @@ impl Markers {
     }
 
     /// Returns the bootstrap settings from an earlier start request in this Pod.
-    pub fn saved_admission(&self) -> Option<Admission> {
+    pub(crate) fn saved_admission(&self) -> Option<Admission> {
         read_json(&self.admission()).unwrap_or_else(|error| {
             tracing::warn!(error, "failed to read the saved start request; waiting for a new one");
             None
@@ -154,7 +154,7 @@ impl Markers {
     ///
     /// # Errors
     /// Fails if the file cannot be written.
-    pub fn save_admission(&self, admission: &Admission) -> Result<(), FileError> {
+    pub(crate) fn save_admission(&self, admission: &Admission) -> Result<(), FileError> {
         write_json(&self.admission(), admission)
     }
 
@@ -162,7 +162,7 @@ impl Markers {
     ///
     /// # Errors
     /// Fails if a marker cannot be written.
-    pub fn mark(&self, mark: &VolumeMark) -> Result<(), FileError> {
+    pub(crate) fn mark(&self, mark: &VolumeMark) -> Result<(), FileError> {
         if self.owner() != Owner::Marked(mark.clone()) {
             write_json(&self.volume_mark(), mark)?;
         }
@@ -174,7 +174,7 @@ impl Markers {
 
     /// Describes a failed access to the volume, with its owner if permission was denied. Kubernetes does not
     /// change the ownership of some volume types, such as hostPath and NFS.
-    pub fn describe_error(&self, error: &FileError) -> String {
+    pub(crate) fn describe_error(&self, error: &FileError) -> String {
         // A container that starts on a read-only mount keeps that flag after the node has remounted the volume.
         if let FileError::Io { doing, path, source } = error
             && source.kind() == ErrorKind::ReadOnlyFilesystem
@@ -206,7 +206,7 @@ impl Markers {
     ///
     /// # Errors
     /// Fails if a marker cannot be deleted.
-    pub fn unmark(&self) -> Result<(), FileError> {
+    pub(crate) fn unmark(&self) -> Result<(), FileError> {
         files::remove(&self.volume_mark())?;
         files::remove(&self.pod_mark())
     }

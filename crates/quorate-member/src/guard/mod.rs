@@ -29,7 +29,7 @@ mod version;
 
 pub use certificates::validate as validate_certificate;
 pub use command::{addresses, flags, wildcard_address};
-pub use install::{InstallError, install};
+pub use install::install;
 pub use restore::is_refusal;
 pub use run::{GuardError, Setup, run};
-pub use start_check::{Facts, Owner, Peers, Verdict, VolumeMark, check_start};
+pub use start_check::{Facts, Owner, Verdict};

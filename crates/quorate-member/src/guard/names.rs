@@ -26,7 +26,7 @@ const LOOK_UP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A host and port.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Host {
+pub(crate) struct Host {
     /// A DNS name or an IP address.
     pub name: String,
     pub port: u16,
@@ -34,14 +34,14 @@ pub struct Host {
 
 impl Host {
     /// Parses the host and port of a URL. Returns `None` if either is missing.
-    pub fn from_url(url: &str) -> Option<Self> {
+    pub(crate) fn from_url(url: &str) -> Option<Self> {
         let uri: Uri = url.parse().ok()?;
         let name = uri.host()?.trim_start_matches('[').trim_end_matches(']');
         Some(Self { name: name.to_owned(), port: uri.port_u16()? })
     }
 
     /// Resolves the host. Returns no addresses if the lookup fails.
-    pub async fn addresses(&self) -> Vec<SocketAddr> {
+    pub(crate) async fn addresses(&self) -> Vec<SocketAddr> {
         match tokio::net::lookup_host((self.name.as_str(), self.port)).await {
             Ok(addresses) => addresses.collect(),
             Err(_) => Vec::new(),
@@ -72,7 +72,7 @@ async fn count_pods(name: &str) -> usize {
 }
 
 /// Waits until the hosts of all these URLs resolve.
-pub async fn resolve(urls: impl Iterator<Item = &str>) {
+pub(crate) async fn resolve(urls: impl Iterator<Item = &str>) {
     let mut missing: BTreeSet<Host> = urls.filter_map(Host::from_url).collect();
     let start = Instant::now();
     let mut last_warning = start;

@@ -22,7 +22,7 @@ const PEERS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The combined responses of the peers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct PeerReport {
+pub(crate) struct PeerReport {
     /// This member's state according to its peers.
     pub peers: Peers,
     /// Whether a quorum responded, so that the initial corruption check has peers to compare with.
@@ -30,7 +30,7 @@ pub struct PeerReport {
 }
 
 /// Queries all possible peer addresses concurrently.
-pub async fn query(http: &Http, assignment: &Assignment, admission: Option<&Admission>) -> PeerReport {
+pub(crate) async fn query(http: &Http, assignment: &Assignment, admission: Option<&Admission>) -> PeerReport {
     let queries = [Scheme::Http, Scheme::Https].map(async |scheme| {
         let lists = lists(http, scheme, hosts(assignment, admission, scheme)).await;
         combine(assignment, admission, &lists)

@@ -59,7 +59,7 @@ pub(super) struct Pressure {
 
 impl Pressure {
     /// Takes the next sample into account, and returns the current shortages.
-    pub fn update(&mut self, sample: Sample) -> BTreeSet<Shortage> {
+    pub(crate) fn update(&mut self, sample: Sample) -> BTreeSet<Shortage> {
         let previous = std::mem::replace(&mut self.previous, sample);
         let mut shortages = BTreeSet::new();
         self.update_memory(&sample, &mut shortages);

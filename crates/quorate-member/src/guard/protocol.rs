@@ -1,5 +1,5 @@
-//! The protocol between the operator and a member's guard. The two may be from different releases, so fields
-//! can be added but never renamed.
+//! The protocol between the operator and a member's guard. An upgrade restarts no member, so the guard may
+//! have any protocol from [`OLDEST_PROTOCOL`] on. Fields can be added, but never renamed.
 
 use std::collections::BTreeSet;
 
@@ -8,9 +8,15 @@ use quorate_backup::Source;
 use quorate_pki::{Password, SecretKey, seal, unseal};
 use quorate_plan::{
     Admission, Blocker, Contents, EtcdOptions, EtcdVersion, MemberName, Shortage, Side, Snapshot, Space,
-    Transport, compat, evidence::Integrity, version::Minor,
+    Transport, evidence::Integrity, version::Minor,
 };
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+/// The protocol number in this program's reports.
+const PROTOCOL: u64 = 2;
+/// The oldest protocol whose reports are used.
+const OLDEST_PROTOCOL: u64 = 1;
 
 /// The environment variable of the container that holds the [`Assignment`] as JSON.
 pub const ASSIGNMENT: &str = "QUORATE_MEMBER";
@@ -68,7 +74,7 @@ pub fn authorities_file(side: Side) -> &'static str {
 
 /// A minimal [`Assignment`], for tests.
 #[cfg(test)]
-pub const MINIMAL: &str = r#"{"name":"demo-a","uid":"u-1","version":"3.6.16","peerUrl":"http://a.demo:2380","clientUrl":"http://a.demo:2379","peers":"demo"}"#;
+pub(crate) const MINIMAL: &str = r#"{"name":"demo-a","uid":"u-1","version":"3.6.16","peerUrl":"http://a.demo:2380","clientUrl":"http://a.demo:2379","peers":"demo"}"#;
 
 /// The guard's configuration, which the operator sets when it creates the Pod.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -142,7 +148,7 @@ pub struct TryOptions {
     pub may_write: bool,
 }
 
-/// The body of `POST /snapshot`, which saves a snapshot on the member's volume. [`GuardState::snapshots`]
+/// The body of `POST /snapshot`, which saves a snapshot on the member's volume. [`GuardReport::snapshots`]
 /// reports the result.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -189,24 +195,110 @@ impl SnapshotCredentials {
     }
 }
 
-/// The response to `GET /state`.
+/// The response to `GET /state`. It is sent with [`Self::to_json`] and read with [`Self::from_json`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct GuardReport {
-    /// The part that every release reports.
-    #[serde(flatten)]
-    pub state: GuardState,
-    /// What [`GuardState::why`] is about. A guard up to 08effe3 sends no code.
-    pub code: Option<ReasonCode>,
-    /// Empty for a guard up to 08effe3.
-    #[serde(default)]
-    pub resources: ResourceReport,
-    /// A guard up to 7304d5e sends only [`GuardState::present`], which it also sets to `false` after an error.
-    pub data: Option<DataReport>,
-    /// The capacity of the volume. A guard up to 7304d5e sends none.
+    /// The guard's current phase.
+    pub phase: Phase,
+    /// The reason why etcd is not running, for display only.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub why: Option<String>,
+    /// What [`Self::why`] is about.
+    pub code: ReasonCode,
+    /// In [`Phase::Waiting`], the reason why etcd could not start even after a start request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unfit: Option<String>,
+    /// Whether the guard has evidence that the member has started before.
+    pub started: bool,
+    /// What the guard finds on its volume.
+    pub data: DataReport,
+    /// The capacity of the volume, if it can be read.
     pub space: Option<Space>,
+    /// The time when etcd was started.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub since: Option<Timestamp>,
+    /// The bootstrap settings, once the guard is allowed to start with them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub told: Option<Admission>,
+    /// The snapshots on the member's volume.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub snapshots: Vec<Snapshot>,
+    /// A description of the restored data, if the member was restored from a backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restored: Option<String>,
+    /// What the guard has measured about etcd's CPU and memory.
+    pub resources: ResourceReport,
     /// The names of the container's `ETCD_*` variables, which etcd does not get.
-    #[serde(rename = "ignoredVariables", default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ignored_variables: Vec<String>,
+}
+
+impl GuardReport {
+    /// Returns the report of a guard that has nothing else to say.
+    pub fn new(phase: Phase, started: bool, data: DataReport) -> Self {
+        Self {
+            phase,
+            why: None,
+            code: ReasonCode::Other,
+            unfit: None,
+            started,
+            data,
+            space: None,
+            since: None,
+            told: None,
+            snapshots: Vec::new(),
+            restored: None,
+            resources: ResourceReport::default(),
+            ignored_variables: Vec::new(),
+        }
+    }
+
+    /// Returns the report with its protocol number, and with the field `present` that an operator of protocol 1 requires.
+    pub fn to_json(&self) -> Value {
+        let mut json = serde_json::json!(self);
+        if let Value::Object(fields) = &mut json {
+            fields.insert("protocol".to_owned(), PROTOCOL.into());
+            fields.insert("present".to_owned(), self.has_data().into());
+        }
+        json
+    }
+
+    /// Parses a report. Returns `None` if the guard is too old, because it reports an unreadable volume as empty.
+    ///
+    /// # Errors
+    /// Returns an error if the JSON is not a guard's report.
+    pub fn from_json(json: &[u8]) -> serde_json::Result<Option<Self>> {
+        let report: Value = serde_json::from_slice(json)?;
+        if protocol_of(&report) < OLDEST_PROTOCOL {
+            return Ok(None);
+        }
+        serde_json::from_value(report).map(Some)
+    }
+
+    /// Returns whether the volume has both a write-ahead log and a database. Unreadable data counts as present.
+    pub fn has_data(&self) -> bool {
+        self.data != DataReport::Absent
+    }
+
+    /// Returns what keeps etcd from starting, if the planner treats it specially.
+    pub fn blocker(&self) -> Option<Blocker> {
+        let reason = self.why.as_ref()?;
+        match self.code {
+            ReasonCode::Restoring => Some(Blocker::Restoring),
+            ReasonCode::RestoreRefused => Some(Blocker::RestoreRefused(reason.clone())),
+            ReasonCode::Other => None,
+        }
+    }
+}
+
+/// Returns the protocol of a report. A report of protocol 1 has no number, and is recognized by its field `data`.
+fn protocol_of(report: &Value) -> u64 {
+    match report.get("protocol").and_then(Value::as_u64) {
+        Some(number) => number,
+        None if report.get("data").is_some() => 1,
+        None => 0,
+    }
 }
 
 /// What a guard finds on its volume. A new variant would make the whole report invalid for an older operator.
@@ -240,9 +332,9 @@ impl From<DataReport> for Contents {
 pub struct ExitReport {
     /// The state of the volume.
     pub data_after_exit: DataReport,
-    /// What the inspection of present data found. A guard up to 2b27563 inspects nothing.
+    /// What the inspection of present data found.
     pub integrity: Option<Integrity>,
-    /// The revision in the database file while etcd is not running. A guard up to a7114d8 sends none.
+    /// The revision in the database file while etcd is not running.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub database_revision: Option<i64>,
 }
@@ -257,7 +349,7 @@ impl ExitReport {
     }
 
     /// Splits a container's termination message into the last report and etcd's log. There is no report if the guard was
-    /// killed, or is from a release up to 7304d5e.
+    /// killed.
     pub fn split(message: &str) -> (Option<Self>, &str) {
         for line in message.split_inclusive('\n').rev() {
             if let Ok(report) = serde_json::from_str(line)
@@ -282,7 +374,7 @@ pub struct ResourceReport {
     /// What etcd was waiting for.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stall: Option<quorate_plan::Stall>,
-    /// The revision in the database file while etcd is not running. A guard up to a7114d8 sends none.
+    /// The revision in the database file while etcd is not running.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub database_revision: Option<i64>,
 }
@@ -299,49 +391,6 @@ pub enum ReasonCode {
     Other,
 }
 
-impl GuardReport {
-    /// Returns what keeps etcd from starting, if the planner treats it specially.
-    pub fn blocker(&self) -> Option<Blocker> {
-        let reason = self.state.why.as_ref()?;
-        match self.code {
-            Some(ReasonCode::Restoring) => Some(Blocker::Restoring),
-            Some(ReasonCode::RestoreRefused) => Some(Blocker::RestoreRefused(reason.clone())),
-            Some(ReasonCode::Other) => None,
-            None => compat::blocker(reason),
-        }
-    }
-}
-
-/// The state of a guard and its member.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct GuardState {
-    /// The guard's current phase.
-    pub phase: Phase,
-    /// The reason why etcd is not running, for display only.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub why: Option<String>,
-    /// In [`Phase::Waiting`], the reason why etcd could not start even after a start request.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub unfit: Option<String>,
-    /// Whether the guard has evidence that the member has started before.
-    pub started: bool,
-    /// Whether the data directory has both a write-ahead log and a database. Unreadable data counts as present.
-    pub present: bool,
-    /// The time when etcd was started.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub since: Option<Timestamp>,
-    /// The bootstrap settings, once the guard is allowed to start with them.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub told: Option<Admission>,
-    /// The snapshots on the member's volume.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub snapshots: Vec<Snapshot>,
-    /// A description of the restored data, if the member was restored from a backup.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub restored: Option<String>,
-}
-
 /// The phases of a guard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Phase {
@@ -349,7 +398,7 @@ pub enum Phase {
     Waiting,
     /// The guard is waiting for the DNS names of the peers to resolve.
     Resolving,
-    /// The guard refuses to start etcd for the reason in [`GuardState::why`], and keeps checking.
+    /// The guard refuses to start etcd for the reason in [`GuardReport::why`], and keeps checking.
     Refused,
     /// etcd is running.
     Running,
@@ -378,20 +427,40 @@ mod tests {
         }
     }
 
+    fn parse(report: &Value) -> Option<GuardReport> {
+        GuardReport::from_json(report.to_string().as_bytes()).unwrap()
+    }
+
     #[test]
-    fn the_code_decides_and_only_an_old_guards_message_is_parsed() {
+    fn the_code_decides_and_not_the_message() {
         let refused = "the restore is refused: no backup in s3://a/b";
         for (reason, code, expected) in [
-            ("q8zt", json!("Restoring"), Some(Blocker::Restoring)),
-            ("q8zt", json!("RestoreRefused"), Some(Blocker::RestoreRefused("q8zt".into()))),
-            (refused, json!("Other"), None),
-            (refused, json!("OfALaterRelease"), None),
-            (refused, json!(null), Some(Blocker::RestoreRefused(refused.into()))),
+            ("q8zt", "Restoring", Some(Blocker::Restoring)),
+            ("q8zt", "RestoreRefused", Some(Blocker::RestoreRefused("q8zt".into()))),
+            (refused, "Other", None),
+            (refused, "OfALaterRelease", None),
         ] {
-            let sent = json!({ "phase": "Waiting", "why": reason, "started": false, "present": false, "code": code });
-            assert_eq!(serde_json::from_value::<GuardReport>(sent.clone()).unwrap().blocker(), expected);
-            // An operator of 08effe3 reads the same response.
-            assert_eq!(serde_json::from_value::<GuardState>(sent).unwrap().why.as_deref(), Some(reason));
+            let mut sent = GuardReport::new(Phase::Waiting, false, DataReport::Absent).to_json();
+            (sent["why"], sent["code"]) = (json!(reason), json!(code));
+            assert_eq!(parse(&sent).unwrap().blocker(), expected);
         }
+    }
+
+    #[test]
+    fn a_report_of_protocol_1_is_read_and_an_older_one_is_not() {
+        let mut sent = json!({ "phase": "Refused", "started": true, "present": false });
+        assert_eq!(parse(&sent), None, "the volume may only be unreadable");
+
+        sent["code"] = json!("Other");
+        sent["resources"] = json!({ "shortages": [], "needsRestart": false });
+        assert_eq!(parse(&sent), None);
+
+        (sent["data"], sent["space"]) = (json!("Absent"), json!(null));
+        let report = parse(&sent).unwrap();
+        assert_eq!(report, GuardReport::new(Phase::Refused, true, DataReport::Absent));
+
+        // An operator of protocol 1 finds all of its fields.
+        sent["protocol"] = json!(PROTOCOL);
+        assert_eq!(report.to_json(), sent);
     }
 }

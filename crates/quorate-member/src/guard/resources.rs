@@ -30,7 +30,7 @@ pub(super) struct Monitor {
 }
 
 impl Monitor {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let cgroup = Cgroup::for_process(process::id());
         let go_memory_limit = go_memory_limit(cgroup.as_ref().and_then(Cgroup::memory_limit));
         Self {
@@ -43,7 +43,7 @@ impl Monitor {
     }
 
     /// Takes a sample of the container and of the etcd process `pid`, which runs on `data` and serves `metrics_url`.
-    pub async fn sample(&mut self, pid: u32, data: &Path, metrics_url: &str) -> ResourceReport {
+    pub(crate) async fn sample(&mut self, pid: u32, data: &Path, metrics_url: &str) -> ResourceReport {
         let cgroup = self.cgroup.as_ref();
         let (cpu_wait, time_slices) = scheduler_statistics(pid);
         let mut sample = Sample {

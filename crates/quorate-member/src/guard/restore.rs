@@ -8,7 +8,7 @@ use std::{env, error::Error, fs, path::Path, time::Duration};
 use futures::future::join_all;
 use quorate_backup::{
     ClientAccess, EtcdBinaries, KeyError, RestoreError, Restored, SalvageError, Seed, SelectError, Source,
-    SourceError,
+    SourceError, ToolError,
     credentials_pod::select_in_pod,
     in_pod, pod, progress_text,
     store::StoreError,
@@ -91,7 +91,7 @@ impl Guard {
         let access = client_access(assignment)?;
         let clients = async { access.with_reports(&former_members(assignment).await) };
         let (mut restored, parent) = origin
-            .restore_with_parent(&binaries, &seed, source.seen, Box::pin(clients), &report_progress)
+            .restore(&binaries, &seed, source.seen, Box::pin(clients), &report_progress)
             .await?;
 
         restored.notes.extend(Lineage::replacing(selection.replaces));
@@ -178,6 +178,7 @@ pub fn is_refusal(error: &(dyn Error + 'static)) -> bool {
         Some(
             RestoreError::Several(_)
             | RestoreError::OneMoment(_)
+            | RestoreError::Tool(ToolError::OverQuota(_))
             | RestoreError::Source(SourceError::Damaged(_))
             | RestoreError::Store(StoreError::Damaged { .. }),
         ) => true,

@@ -61,13 +61,10 @@ fn status_code(ready: bool) -> StatusCode {
 }
 
 async fn state(State(shared): State<Arc<SharedState>>) -> Response {
-    match serde_json::to_string(&shared.report()) {
-        Ok(text) => ([(header::CONTENT_TYPE, "application/json")], text).into_response(),
-        Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
-    }
+    ([(header::CONTENT_TYPE, "application/json")], shared.report().to_json().to_string()).into_response()
 }
 
-/// Responds like a guard without this route if the member was not restored, or was restored by such a guard.
+/// Responds with 404 if the volume has no record of a restore.
 async fn lineage(State(shared): State<Arc<SharedState>>) -> Response {
     match files::read(&shared.markers.lineage()) {
         Ok(Some(text)) => ([(header::CONTENT_TYPE, "application/json")], text).into_response(),

@@ -90,7 +90,7 @@ pub enum Verdict {
 ///
 /// A member that has started before never starts on an empty data directory. It would vote under its old ID
 /// without its log, which can lose acknowledged writes. A member also never starts on another member's data.
-pub fn check_start(facts: &Facts<'_>) -> Verdict {
+pub(crate) fn check_start(facts: &Facts<'_>) -> Verdict {
     match &facts.owner {
         Owner::Unreadable(reason) => return Verdict::Refuse(reason.clone()),
         // The EtcdMember was recreated on its original volume, and the operator confirms the earlier start.

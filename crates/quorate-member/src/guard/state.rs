@@ -18,7 +18,7 @@ use tokio::sync::Notify;
 use super::{
     certificates, etcd,
     markers::Markers,
-    protocol::{Assignment, DataReport, GuardReport, GuardState, Phase, ReasonCode, ResourceReport, Start},
+    protocol::{Assignment, DataReport, GuardReport, Phase, ReasonCode, ResourceReport, Start},
     start_check::{Facts, Owner, Peers, Verdict, VolumeMark, check_start},
 };
 use crate::{Snapshots, trial::TrialRunner};
@@ -235,23 +235,19 @@ impl SharedState {
             None
         };
 
-        let state = GuardState {
+        GuardReport {
             phase: current.phase,
             why: current.reason.clone(),
+            code: current.code,
             unfit: certificate_error,
             started: has_started,
-            present: data != DataReport::Absent,
+            data,
+            space,
             since: current.since,
             told: accepted_admission,
             snapshots: self.snapshots.seen(),
             restored,
-        };
-        GuardReport {
-            state,
-            code: Some(current.code),
             resources,
-            data: Some(data),
-            space,
             ignored_variables: etcd::ignored_variables(),
         }
     }
@@ -389,12 +385,8 @@ mod tests {
             } else {
                 DataReport::Unreadable(error)
             };
-            assert_eq!(report.data, Some(expected));
-            assert_eq!(
-                (report.state.started, report.state.present),
-                (false, !is_absent),
-                "for an old operator"
-            );
+            assert_eq!(report.data, expected);
+            assert!(!report.started);
             std::fs::remove_file(dir.path().join(broken)).unwrap();
             assert_eq!(state.check_start(Peers::Silent), Verdict::Start { first: true });
         }
@@ -404,8 +396,8 @@ mod tests {
     fn a_start_reported_by_peers_is_shown_in_the_state() {
         let dir = tempfile::tempdir().unwrap();
         let state = state(dir.path(), None);
-        assert!(!state.report().state.started);
+        assert!(!state.report().started);
         assert!(matches!(state.check_start(Peers::Started), Verdict::Refuse(_)));
-        assert!(state.report().state.started);
+        assert!(state.report().started);
     }
 }

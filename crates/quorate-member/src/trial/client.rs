@@ -4,7 +4,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use quorate_etcd::{Credentials, Endpoint, MemberClient, PATIENCE, handshake_alert, http::Http, patient};
+use quorate_etcd::{Credentials, Endpoint, MemberClient, PATIENCE, handshake_alert, http::Http};
 use quorate_plan::TrialError;
 use rustls::{AlertDescription, ClientConfig};
 use tokio::time::sleep;
@@ -55,7 +55,7 @@ pub(super) async fn until_serving(
 }
 
 async fn serves_read(endpoint: &Endpoint, config: &Arc<ClientConfig>) -> bool {
-    let client = patient(MemberClient::new(endpoint.clone(), http_client(config), None));
+    let client = MemberClient::new(endpoint.clone(), http_client(config), None).patient();
     let Ok((cluster, _)) = client.members().await else {
         return false;
     };

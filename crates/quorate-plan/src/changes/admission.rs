@@ -7,13 +7,13 @@ use crate::{
 
 /// Returns whether a learner's initial member list is missing or out of date. etcd refuses to start with a
 /// stale list, and the new member would have to be discarded.
-pub fn needs_admission(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
+pub(crate) fn needs_admission(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
     entry.listed.learner && entry.member.is_some_and(|member| admission_due(view, entry, member).is_some())
 }
 
 /// Returns the configuration to give to a learner, if it has none yet or if the membership changed before its
 /// first start.
-pub fn admission_due(view: &View<'_>, entry: &ListedMember<'_>, member: &Member) -> Option<Admission> {
+pub(crate) fn admission_due(view: &View<'_>, entry: &ListedMember<'_>, member: &Member) -> Option<Admission> {
     let mut initial_cluster: Vec<Peer> = view.listed_members().flat_map(initial_cluster_entries).collect();
     initial_cluster.sort();
 

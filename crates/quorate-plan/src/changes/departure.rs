@@ -16,7 +16,7 @@ use crate::{
 
 /// Why a voter is taken down.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Purpose {
+pub(crate) enum Purpose {
     /// The cluster has more voters than desired.
     ScaleIn,
     /// A new member replaces the voter after its removal.
@@ -31,7 +31,7 @@ pub enum Purpose {
 }
 
 /// Returns the next step of taking `entry` down.
-pub fn decide(view: &View<'_>, entry: &ListedMember<'_>, purpose: Purpose, cause: &str) -> Decision {
+pub(crate) fn decide(view: &View<'_>, entry: &ListedMember<'_>, purpose: Purpose, cause: &str) -> Decision {
     if let Some(preparation) = prepare(view, entry, purpose, cause) {
         return preparation;
     }
@@ -58,7 +58,12 @@ pub fn decide(view: &View<'_>, entry: &ListedMember<'_>, purpose: Purpose, cause
 
 /// Returns the next step before `entry` may go down, or `None` if it may go down now. The quorum check
 /// ([`View::may_lose`]) always comes first.
-pub fn prepare(view: &View<'_>, entry: &ListedMember<'_>, purpose: Purpose, cause: &str) -> Option<Decision> {
+pub(crate) fn prepare(
+    view: &View<'_>,
+    entry: &ListedMember<'_>,
+    purpose: Purpose,
+    cause: &str,
+) -> Option<Decision> {
     let wait = |on, reason: String| Some(Decision::wait(on, operation(view, entry, purpose), reason));
 
     // The restart would take effect when the machine returns, possibly together with that of another member.
@@ -183,7 +188,7 @@ fn step_down(view: &View<'_>, entry: &ListedMember<'_>, purpose: Purpose, cause:
 }
 
 /// Returns a wait if a comparison is running. Without `entry`, the voter that hashes may be needed for the quorum.
-pub fn yield_to_comparison(
+pub(crate) fn yield_to_comparison(
     view: &View<'_>,
     entry: &ListedMember<'_>,
     operation: Operation,
@@ -204,7 +209,7 @@ fn wait_for_comparison(operation: Operation, cause: &str) -> Decision {
 
 /// Like [`decide`], for removals that are not urgent: no voter is removed until the members' data has been
 /// compared once. A previous operator process may have found a divergence that this one does not know about.
-pub fn decide_after_comparison(
+pub(crate) fn decide_after_comparison(
     view: &View<'_>,
     entry: &ListedMember<'_>,
     purpose: Purpose,
@@ -221,7 +226,7 @@ pub fn decide_after_comparison(
 }
 
 /// Returns a wait if the members' data has not been compared yet.
-pub fn await_comparison(
+pub(crate) fn await_comparison(
     view: &View<'_>,
     entry: &ListedMember<'_>,
     purpose: Purpose,
@@ -306,7 +311,7 @@ fn back_since(member: &Member, counts_only_start: bool) -> Option<Timestamp> {
 
 /// Transfers leadership to the oldest healthy voter that is not due for a move, which is the last to be taken down
 /// itself. That voter must be [connected](links) to the other followers.
-pub fn transfer_leadership(
+pub(crate) fn transfer_leadership(
     view: &View<'_>,
     entry: &ListedMember<'_>,
     purpose: Purpose,

@@ -10,9 +10,9 @@ use crate::{
 };
 
 /// Creates the missing CAs as a part of `operation`, or waits until the certificates are available.
-pub fn prepare(world: &World, operation: Operation) -> Option<Decision> {
+pub(crate) fn prepare(world: &World, operation: Operation) -> Option<Decision> {
     if let Some(reason) = &world.desired.awaited_credentials {
-        let reason = format!("waiting for the credentials in the backup: {reason}");
+        let reason = format!("waiting for the version or the credentials in the backup: {reason}");
         return Some(Decision::wait(WaitingOn::Restore, operation, reason));
     }
 
@@ -35,7 +35,7 @@ pub fn prepare(world: &World, operation: Operation) -> Option<Decision> {
 
 /// Returns whether the first CA of `side` can be created. If members trust a CA that was lost, no running
 /// member would trust a new CA.
-pub fn can_create_first(world: &World, side: Side) -> bool {
+pub(crate) fn can_create_first(world: &World, side: Side) -> bool {
     let certificates = world.certificates.get(side);
     *world.desired.tls.get(side) == Source::Managed
         && certificates.problem.is_none()

@@ -20,7 +20,7 @@ const RECOVERY_DELAY: Duration = Duration::from_secs(40);
 
 /// Why a member is no proof yet that its last change works.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Unproven {
+pub(crate) enum Unproven {
     NotServing,
     /// The platform is still applying the change, in place or with a new Pod.
     Unapplied,
@@ -29,7 +29,12 @@ pub enum Unproven {
 }
 
 /// Returns why `member` holds up this change of another member.
-pub fn unproven(world: &World, member: &Member, next: InPlaceChange, now: Timestamp) -> Option<Unproven> {
+pub(crate) fn unproven(
+    world: &World,
+    member: &Member,
+    next: InPlaceChange,
+    now: Timestamp,
+) -> Option<Unproven> {
     let needs_new_pod = member
         .drift
         .as_ref()
@@ -88,7 +93,7 @@ fn may_report_old_shortage(member: &Member, now: Timestamp) -> bool {
 /// Returns the evidence that a lower limit hurts `member`, while other members have yet to get that limit.
 ///
 /// A restart of the member erases this evidence, so the caller has to store it.
-pub fn harm(world: &World, member: &Member, now: Timestamp) -> Option<String> {
+pub(crate) fn harm(world: &World, member: &Member, now: Timestamp) -> Option<String> {
     let resources = &member.resources;
     let lacks_change = member.in_place.due.is_some()
         || resources.awaits_lower_cpu_limit
@@ -135,7 +140,7 @@ fn is_lowering_cpu_limit(world: &World) -> bool {
 }
 
 /// Returns when a member last got new settings. A recreated member stays drained until it serves.
-pub fn changed_at(member: &Member) -> Option<Timestamp> {
+pub(crate) fn changed_at(member: &Member) -> Option<Timestamp> {
     if serves(member) {
         member.in_place.changed
     } else {
@@ -144,12 +149,12 @@ pub fn changed_at(member: &Member) -> Option<Timestamp> {
 }
 
 /// Returns whether a member serves. Unlike the health of a listed member, this needs no member list.
-pub fn serves(member: &Member) -> bool {
+pub(crate) fn serves(member: &Member) -> bool {
     member.running() && member.report.as_ref().is_some_and(|report| report.ready)
 }
 
 /// Returns why the change does not go on to the remaining members, if an updated member fails with it.
-pub fn stopped(view: &View<'_>) -> Option<String> {
+pub(crate) fn stopped(view: &View<'_>) -> Option<String> {
     if configuration::is_rejected(view.world) {
         return None;
     }
@@ -170,7 +175,7 @@ pub fn stopped(view: &View<'_>) -> Option<String> {
 }
 
 /// Names a member that does not have these settings of the spec yet. A member that holds up the others comes first.
-pub fn unfinished(world: &World) -> Option<String> {
+pub(crate) fn unfinished(world: &World) -> Option<String> {
     if configuration::is_rejected(world) {
         return None;
     }

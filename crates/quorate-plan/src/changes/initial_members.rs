@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// Returns the number of initial members.
-pub fn initial_size(world: &World) -> usize {
+pub(crate) fn initial_size(world: &World) -> usize {
     if world.desired.restores {
         1
     } else {
@@ -20,7 +20,7 @@ pub fn initial_size(world: &World) -> usize {
 
 /// Returns the steps that reserve the initial members with their full bootstrap configuration. This is for
 /// platforms where member addresses are known in advance.
-pub fn reserve_all(world: &World, domain: &PeerDomain) -> Vec<Step> {
+pub(crate) fn reserve_all(world: &World, domain: &PeerDomain) -> Vec<Step> {
     let initial_members: Vec<_> = names(world).take(initial_size(world)).collect();
 
     let scheme = match member_config(world).transport.peer.listen {
@@ -44,13 +44,17 @@ pub fn reserve_all(world: &World, domain: &PeerDomain) -> Vec<Step> {
 }
 
 /// Returns the next member names to allocate, each with its serial.
-pub fn names(world: &World) -> impl Iterator<Item = (u64, MemberName)> {
+pub(crate) fn names(world: &World) -> impl Iterator<Item = (u64, MemberName)> {
     let serials = (1..).map(|n| world.record.serial + n);
     serials.map(|serial| (serial, MemberName::nth(&world.cluster, &world.uid, serial)))
 }
 
 /// Returns the step that reserves an initial member.
-pub fn reserve(world: &World, (serial, name): (u64, MemberName), admission: Option<&Admission>) -> Step {
+pub(crate) fn reserve(
+    world: &World,
+    (serial, name): (u64, MemberName),
+    admission: Option<&Admission>,
+) -> Step {
     Step::Reserve {
         name,
         serial,
@@ -73,7 +77,7 @@ fn member_config(world: &World) -> Box<MemberConfig> {
 
 /// Returns a cluster token that is unique to this bootstrap attempt. etcd derives IDs from the token, so a
 /// leftover process of another attempt is never mistaken for a member.
-pub fn token(world: &World, first: Option<&MemberName>) -> String {
+pub(crate) fn token(world: &World, first: Option<&MemberName>) -> String {
     let attempt = first.map_or("", MemberName::suffix);
     format!("{}-{}-{attempt}", world.desired.token.as_ref().unwrap_or(&world.cluster), world.uid)
 }

@@ -13,7 +13,7 @@ use crate::{
 const MIN_TRANSFER_RATE: u64 = 5_000_000;
 
 /// Returns how a learner has failed, with a description.
-pub fn failure(view: &View<'_>, learner: &Member) -> Option<(Failure, String)> {
+pub(crate) fn failure(view: &View<'_>, learner: &Member) -> Option<(Failure, String)> {
     if let Some(evidence) = learner.data_loss_evidence() {
         return Some((Failure::Data, evidence));
     }
@@ -29,7 +29,7 @@ pub fn failure(view: &View<'_>, learner: &Member) -> Option<(Failure, String)> {
 }
 
 /// Describes a learner that has failed but is kept, because its predecessor has failed too.
-pub fn hold_reason(view: &View<'_>, learner: &Member) -> Option<String> {
+pub(crate) fn hold_reason(view: &View<'_>, learner: &Member) -> Option<String> {
     let (failure, cause) = failure(view, learner)?;
     let hold = retries::hold(view.world, learner, failure, view.now)?;
 

@@ -1,19 +1,19 @@
 //! Logic that several rules share to start, update or take down a member.
 
-pub mod admission;
-pub mod departure;
-pub mod first_certificates;
-pub mod in_place;
-pub mod initial_members;
-pub mod learners;
-pub mod moves;
-pub mod obstacles;
-pub mod outgoing;
-pub mod recreate;
-pub mod reservation;
-pub mod roll;
-pub mod stall;
-pub mod start;
-pub mod surplus;
-pub mod template;
-pub mod upgrade;
+pub(crate) mod admission;
+pub(crate) mod departure;
+pub(crate) mod first_certificates;
+pub(crate) mod in_place;
+pub(crate) mod initial_members;
+pub(crate) mod learners;
+pub(crate) mod moves;
+pub(crate) mod obstacles;
+pub(crate) mod outgoing;
+pub(crate) mod recreate;
+pub(crate) mod reservation;
+pub(crate) mod roll;
+pub(crate) mod stall;
+pub(crate) mod start;
+pub(crate) mod surplus;
+pub(crate) mod template;
+pub(crate) mod upgrade;

@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// The state of a move in a cluster whose voters are all healthy.
-pub enum Move {
+pub(crate) enum Move {
     /// The move continues, or waits for something that is about to happen.
     Advancing(Decision),
     /// The move may wait indefinitely, so all other changes come first.
@@ -30,7 +30,7 @@ pub enum Move {
 
 impl Move {
     /// Returns the decision unless the move has stalled.
-    pub fn advancing(self) -> Option<Decision> {
+    pub(crate) fn advancing(self) -> Option<Decision> {
         match self {
             Self::Advancing(decision) => Some(decision),
             Self::Stalled(_) => None,
@@ -53,7 +53,7 @@ enum Room<'a> {
 }
 
 /// Returns the next step until the successor is a learner, or `None` if no voter is due for a cause in `causes`.
-pub fn begin(view: &View<'_>, causes: &[Cause]) -> Option<Move> {
+pub(crate) fn begin(view: &View<'_>, causes: &[Cause]) -> Option<Move> {
     let world = view.world;
     let outgoing = outgoing::awaiting_successor(view)?;
     if !causes.contains(&outgoing.cause) || view.unhealthy_managed().next().is_some() {
@@ -120,14 +120,14 @@ fn obstacle(view: &View<'_>, outgoing: Outgoing<'_>) -> Option<String> {
 }
 
 /// Returns whether a successor that is a learner keeps failing to start.
-pub fn is_failing(view: &View<'_>, learner: &Member) -> bool {
+pub(crate) fn is_failing(view: &View<'_>, learner: &Member) -> bool {
     let is_blocked = matches!(learner.process, Process::Blocked { .. });
     learner.crash_loop_log().is_some() || (is_blocked && reservation::is_overdue(view, learner))
 }
 
 /// Returns the next step that prepares the removal of `outgoing`, or `None` if its successor can be promoted. With the
 /// additional voter, one zone may hold half of the votes, so nothing but the removal is left until after the promotion.
-pub fn hand_over(view: &View<'_>, outgoing: Outgoing<'_>) -> Option<Decision> {
+pub(crate) fn hand_over(view: &View<'_>, outgoing: Outgoing<'_>) -> Option<Decision> {
     let reason = outgoing.reason(view.world);
     departure::prepare(view, &outgoing.entry, Purpose::Move, &reason)
         .or_else(|| departure::await_comparison(view, &outgoing.entry, Purpose::Move, &reason))
@@ -135,7 +135,7 @@ pub fn hand_over(view: &View<'_>, outgoing: Outgoing<'_>) -> Option<Decision> {
 
 /// Replaces a voter that is down. etcd accepts no learner until that voter is removed, so the successor is only
 /// provisioned first. Returns `None` while that fails, because the voter may still return with its data.
-pub fn replace_down(view: &View<'_>, outgoing: Outgoing<'_>) -> Option<Decision> {
+pub(crate) fn replace_down(view: &View<'_>, outgoing: Outgoing<'_>) -> Option<Decision> {
     let reason = outgoing.reason(view.world);
     let remove = || departure::decide_after_comparison(view, &outgoing.entry, Purpose::Replace, &reason);
 
@@ -157,7 +157,7 @@ pub fn replace_down(view: &View<'_>, outgoing: Outgoing<'_>) -> Option<Decision>
 }
 
 /// Returns whether the successor of a move exists, as a reserved member or a learner.
-pub fn has_successor(view: &View<'_>) -> bool {
+pub(crate) fn has_successor(view: &View<'_>) -> bool {
     if outgoing::awaiting_successor(view).is_none() {
         return false;
     }
@@ -167,7 +167,7 @@ pub fn has_successor(view: &View<'_>) -> bool {
 }
 
 /// Returns an operation on the successor. A drained voter gets its clients back meanwhile.
-pub fn operation(successor: &Member) -> Operation {
+pub(crate) fn operation(successor: &Member) -> Operation {
     Operation {
         kind: OperationKind::Replace,
         member: Some(successor.name.clone()),

@@ -9,7 +9,7 @@ use crate::{
 };
 
 /// Returns why a running voter must not be restarted or updated.
-pub fn to_restart(view: &View<'_>, entry: &ListedMember<'_>) -> Option<String> {
+pub(crate) fn to_restart(view: &View<'_>, entry: &ListedMember<'_>) -> Option<String> {
     let member = entry.member.filter(|member| member.running())?;
     if !is_repair(view, entry, member)
         && let Some(risk) = voters(view).find_map(data_risk)
@@ -21,7 +21,7 @@ pub fn to_restart(view: &View<'_>, entry: &ListedMember<'_>) -> Option<String> {
 }
 
 /// Asks for the trials that the restart or update of a running voter still lacks.
-pub fn missing_trials(view: &View<'_>, entry: &ListedMember<'_>) -> Option<Decision> {
+pub(crate) fn missing_trials(view: &View<'_>, entry: &ListedMember<'_>) -> Option<Decision> {
     let world = view.world;
     let member = entry.member.filter(|member| member.running())?;
 
@@ -36,7 +36,7 @@ pub fn missing_trials(view: &View<'_>, entry: &ListedMember<'_>) -> Option<Decis
 }
 
 /// Returns the step that tries a change, unless there is a result.
-pub fn trial(world: &World, member: &Member, change: Change) -> Option<Step> {
+pub(crate) fn trial(world: &World, member: &Member, change: Change) -> Option<Step> {
     if world.trials.result(&member.name, &change).is_some() {
         return None;
     }
@@ -45,7 +45,7 @@ pub fn trial(world: &World, member: &Member, change: Change) -> Option<Step> {
 }
 
 /// Describes the failed trial of a member's next start.
-pub fn failed_restart(world: &World, member: &Member) -> Option<String> {
+pub(crate) fn failed_restart(world: &World, member: &Member) -> Option<String> {
     Some(match restart_error(world, member)? {
         TrialError::Rejected(cause) | TrialError::NoRoom(cause) => would_fail(member, cause),
         TrialError::Unknown(cause) => {
@@ -56,7 +56,7 @@ pub fn failed_restart(world: &World, member: &Member) -> Option<String> {
 }
 
 /// Like [`to_restart`], but only if a trial has proven that the change would fail.
-pub fn rejection(view: &View<'_>, entry: &ListedMember<'_>) -> Option<String> {
+pub(crate) fn rejection(view: &View<'_>, entry: &ListedMember<'_>) -> Option<String> {
     members_to_try(view, entry, entry.member?).find_map(|member| match restart_error(view.world, member)? {
         TrialError::Rejected(cause) | TrialError::NoRoom(cause) => Some(would_fail(member, cause)),
         TrialError::Unknown(_) | TrialError::Skipped => None,
@@ -68,7 +68,7 @@ fn restart_error<'w>(world: &'w World, member: &Member) -> Option<&'w TrialError
 }
 
 /// Returns why a healthy voter must not be removed before its successor exists.
-pub fn to_removal(view: &View<'_>, member: &Member) -> Option<String> {
+pub(crate) fn to_removal(view: &View<'_>, member: &Member) -> Option<String> {
     match view.world.trials.result(&member.name, &replacement(view.world)) {
         Some(Err(TrialError::Rejected(cause) | TrialError::NoRoom(cause))) => {
             return Some(format!("its successor could not start: {cause}"));
@@ -85,12 +85,12 @@ pub fn to_removal(view: &View<'_>, member: &Member) -> Option<String> {
 }
 
 /// Returns what follows the removal of a voter.
-pub fn replacement(world: &World) -> Change {
+pub(crate) fn replacement(world: &World) -> Change {
     Change::Replace(reservation::member_config(world, None))
 }
 
 /// Returns what follows the stop of a member.
-pub fn restart(world: &World, member: &Member) -> Change {
+pub(crate) fn restart(world: &World, member: &Member) -> Change {
     Change::Restart(template::next(world, member).unwrap_or_else(|| member.config()))
 }
 

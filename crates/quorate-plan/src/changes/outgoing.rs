@@ -10,7 +10,7 @@ use crate::{
 
 /// Why a member is due for a move, in order of urgency.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Cause {
+pub(crate) enum Cause {
     /// The member still serves from a PVC that is being deleted.
     Rescue,
     /// An administrator requested the replacement.
@@ -23,7 +23,7 @@ pub enum Cause {
 
 /// A voter that is due for a move.
 #[derive(Clone, Copy)]
-pub struct Outgoing<'a> {
+pub(crate) struct Outgoing<'a> {
     pub entry: ListedMember<'a>,
     pub member: &'a Member,
     pub cause: Cause,
@@ -31,13 +31,13 @@ pub struct Outgoing<'a> {
 
 impl<'a> Outgoing<'a> {
     /// Returns `None` if the voter is not due for a move.
-    pub fn from_voter(view: &View<'a>, entry: &ListedMember<'a>) -> Option<Self> {
+    pub(crate) fn from_voter(view: &View<'a>, entry: &ListedMember<'a>) -> Option<Self> {
         let member = entry.member?;
         Some(Self { entry: *entry, member, cause: cause(view.world, member)? })
     }
 
     /// Returns the start of every decision reason in this move.
-    pub fn reason(&self, world: &World) -> String {
+    pub(crate) fn reason(&self, world: &World) -> String {
         let Member { name, node, misplaced, .. } = self.member;
         match self.cause {
             Cause::Rescue => format!("replacing {name} because its PVC is being deleted"),
@@ -52,7 +52,7 @@ impl<'a> Outgoing<'a> {
 }
 
 /// Returns why a member is due for a move, if it is.
-pub fn cause(world: &World, member: &Member) -> Option<Cause> {
+pub(crate) fn cause(world: &World, member: &Member) -> Option<Cause> {
     if member.data.contents == Contents::Terminating {
         Some(Cause::Rescue)
     } else if member.replace_requested {
@@ -67,12 +67,12 @@ pub fn cause(world: &World, member: &Member) -> Option<Cause> {
 }
 
 /// Returns whether the member's Kubernetes node is being drained, and the spec moves members off such nodes.
-pub fn is_on_drained_node(world: &World, member: &Member) -> bool {
+pub(crate) fn is_on_drained_node(world: &World, member: &Member) -> bool {
     !world.assigns_hosts() && world.host_of(member).is_some_and(|host| host.leaving)
 }
 
 /// Returns whether the member is misplaced, and the spec allows replacing it.
-pub fn is_misplaced(world: &World, member: &Member) -> bool {
+pub(crate) fn is_misplaced(world: &World, member: &Member) -> bool {
     member.misplaced.is_some() && world.desired.replaces_misplaced && missing_space(world, member).is_none()
 }
 
@@ -96,7 +96,7 @@ fn missing_space(world: &World, member: &Member) -> Option<u64> {
 ///
 /// The successor counts toward its zone and node. If several voters are due, the choice therefore follows the
 /// scheduler, and the members stay spread out. No voter is chosen while the members' data differs.
-pub fn next<'a>(view: &View<'a>) -> Option<Outgoing<'a>> {
+pub(crate) fn next<'a>(view: &View<'a>) -> Option<Outgoing<'a>> {
     if view.data_differs() {
         return None;
     }
@@ -118,7 +118,7 @@ pub fn next<'a>(view: &View<'a>) -> Option<Outgoing<'a>> {
 }
 
 /// Returns the voter that a new member would replace. That is none while the cluster has to grow or shrink anyway.
-pub fn awaiting_successor<'a>(view: &View<'a>) -> Option<Outgoing<'a>> {
+pub(crate) fn awaiting_successor<'a>(view: &View<'a>) -> Option<Outgoing<'a>> {
     if view.managed_voters().count() != view.world.desired_size() {
         return None;
     }
@@ -127,7 +127,7 @@ pub fn awaiting_successor<'a>(view: &View<'a>) -> Option<Outgoing<'a>> {
 }
 
 /// Returns the `SpecApplied` message about misplaced members that are not going to be replaced.
-pub fn refusal(world: &World) -> Option<String> {
+pub(crate) fn refusal(world: &World) -> Option<String> {
     let misplaced = list_misplaced(world)?;
     if !world.desired.replaces_misplaced {
         return Some(format!(
@@ -146,7 +146,7 @@ pub fn refusal(world: &World) -> Option<String> {
 }
 
 /// Returns the `SpecApplied` message about misplaced members, or `None` if there are none.
-pub fn pending(world: &World) -> Option<String> {
+pub(crate) fn pending(world: &World) -> Option<String> {
     list_misplaced(world).map(|misplaced| format!("{}; still to be replaced: {misplaced}", progress(world)))
 }
 

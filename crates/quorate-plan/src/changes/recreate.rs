@@ -17,7 +17,7 @@ const SUPERVISED_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Recreates all outdated members that fail to start, at once. Before the cluster has formed, no quorum
 /// depends on them.
-pub fn before_formed(world: &World, now: Timestamp) -> Option<Decision> {
+pub(crate) fn before_formed(world: &World, now: Timestamp) -> Option<Decision> {
     let steps: Vec<_> = world
         .members
         .iter()
@@ -46,29 +46,29 @@ fn step_before_formed(world: &World, member: &Member) -> Option<Step> {
 }
 
 /// Returns the step that recreates a member from `config`.
-pub fn step(member: &Member, config: MemberConfig) -> Step {
+pub(crate) fn step(member: &Member, config: MemberConfig) -> Step {
     Step::Recreate { name: member.name.clone(), config: Box::new(config) }
 }
 
 /// Returns whether recreating the member would destroy its data. If so, the other voters must form a quorum
 /// without it even if it is failing, because it may hold one of the last copies.
-pub fn loses_data(member: &Member) -> bool {
+pub(crate) fn loses_data(member: &Member) -> bool {
     (member.ephemeral && !member.data.is_absent()) || member.data.contents == Contents::Terminating
 }
 
 /// Returns whether the member is crash looping or cannot start with its current template.
-pub fn is_failing_to_start(member: &Member) -> bool {
+pub(crate) fn is_failing_to_start(member: &Member) -> bool {
     member.crash_loop_log().is_some() || matches!(member.process, Process::Blocked { .. })
 }
 
 /// Returns whether a rolling update has reached the member. An updated member stays drained until it is
 /// healthy again, which identifies it even if the spec has changed again in the meantime.
-pub fn is_reached_by_update(world: &World, member: &Member) -> bool {
+pub(crate) fn is_reached_by_update(world: &World, member: &Member) -> bool {
     member.draining.is_some() || difference(world, member).is_none()
 }
 
 /// Returns whether the member is down and the platform is not about to start it.
-pub fn stays_down(member: &Member, now: Timestamp) -> bool {
+pub(crate) fn stays_down(member: &Member, now: Timestamp) -> bool {
     match member.process {
         Process::Running { .. } => false,
         Process::Blocked { .. } if member.blocker == Some(Blocker::Stopping) => false,
@@ -80,7 +80,7 @@ pub fn stays_down(member: &Member, now: Timestamp) -> bool {
 }
 
 /// Returns the step that updates or restarts a member once it is safe to take down.
-pub fn change(world: &World, member: &Member) -> Step {
+pub(crate) fn change(world: &World, member: &Member) -> Step {
     match template::next(world, member) {
         Some(config) => step(member, config),
         None => Step::Stop { name: member.name.clone() },

@@ -18,7 +18,7 @@ use crate::{
 const PROVISIONING_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns a step for each member that is needed but not reserved yet.
-pub fn missing(view: &View<'_>) -> Vec<Step> {
+pub(crate) fn missing(view: &View<'_>) -> Vec<Step> {
     let at_once = if configuration::edit(view.world).is_undecided() {
         needed(view).min(1)
     } else {
@@ -39,7 +39,7 @@ pub fn missing(view: &View<'_>) -> Vec<Step> {
 }
 
 /// Returns the step that adds a reserved member to etcd.
-pub fn add_learner(world: &World, member: &Member) -> Step {
+pub(crate) fn add_learner(world: &World, member: &Member) -> Step {
     let peer_url = tls_migration::joining_url(world, member).to_owned();
     Step::AddLearner { name: member.name.clone(), peer_url }
 }
@@ -60,7 +60,7 @@ fn needed(view: &View<'_>) -> usize {
 }
 
 /// Returns the reserved members that are still needed and usable, in the order in which they join.
-pub fn usable<'a>(view: &View<'a>) -> Vec<&'a Member> {
+pub(crate) fn usable<'a>(view: &View<'a>) -> Vec<&'a Member> {
     let mut members: Vec<_> = view
         .unlisted()
         .filter(|member| member.admission.is_none() && may_join(view, member))
@@ -107,7 +107,7 @@ fn may_join(view: &View<'_>, member: &Member) -> bool {
 
 /// Returns how a reserved member has failed, if Kubernetes has placed it where it cannot run. The next member may be
 /// placed in the same way, for example because its Pod tolerates every taint.
-pub fn failure(view: &View<'_>, member: &Member) -> Option<Failure> {
+pub(crate) fn failure(view: &View<'_>, member: &Member) -> Option<Failure> {
     let world = view.world;
     if member.admission.is_some() || delay(world, member).is_none() {
         return None;
@@ -130,7 +130,7 @@ fn hold_reason(view: &View<'_>, member: &Member) -> Option<String> {
 }
 
 /// Adds to the [`delay`] of a reserved member what ends it, if the member is kept although it has failed.
-pub fn with_remedy(view: &View<'_>, member: &Member, delay: String) -> String {
+pub(crate) fn with_remedy(view: &View<'_>, member: &Member, delay: String) -> String {
     match hold_reason(view, member) {
         Some(hold) => format!("{delay}; {hold}"),
         None => delay,
@@ -159,7 +159,7 @@ fn is_outgoing_voter(view: &View<'_>, name: &MemberName) -> bool {
 /// Returns why a reserved member is not provisioned yet. It is added to etcd only afterward, so that an
 /// unschedulable Pod does not occupy the learner slot and peers do not look up a name that does not exist
 /// yet.
-pub fn delay(world: &World, member: &Member) -> Option<String> {
+pub(crate) fn delay(world: &World, member: &Member) -> Option<String> {
     if outgoing::is_on_drained_node(world, member) {
         return Some(format!("its node {} is being drained", member.node));
     }
@@ -171,13 +171,13 @@ pub fn delay(world: &World, member: &Member) -> Option<String> {
 }
 
 /// Returns whether a new member has had the usual time to be provisioned.
-pub fn is_overdue(view: &View<'_>, member: &Member) -> bool {
+pub(crate) fn is_overdue(view: &View<'_>, member: &Member) -> bool {
     elapsed(member.created, view.now) >= PROVISIONING_TIMEOUT
 }
 
 /// Returns what a new member is built from, or what `reserved` would be built from now. Its timing is compatible with
 /// all other members, at any stage of a rolling update.
-pub fn member_config(world: &World, reserved: Option<&Member>) -> MemberConfig {
+pub(crate) fn member_config(world: &World, reserved: Option<&Member>) -> MemberConfig {
     let mut chosen = configuration::choose(world, Subject::Joining(reserved)).configuration;
     chosen.options = timing::joining(world.others(reserved).map(|member| &member.options), &chosen.options);
 

@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// Describes the progress of the rolling update, such as `1 of 3 members updated`.
-pub fn progress(view: &View<'_>) -> String {
+pub(crate) fn progress(view: &View<'_>) -> String {
     let world = view.world;
     let members = || world.members.iter().filter(|member| member.admission.is_some());
     let updated = members().filter(|member| is_updated(world, member)).count();
@@ -20,7 +20,7 @@ pub fn progress(view: &View<'_>) -> String {
 }
 
 /// Returns whether a member has the spec's settings.
-pub fn is_updated(world: &World, member: &Member) -> bool {
+pub(crate) fn is_updated(world: &World, member: &Member) -> bool {
     let lacks_rejected_edit =
         configuration::is_rejected(world) && !configuration::matches_spec(world, member);
 
@@ -28,7 +28,7 @@ pub fn is_updated(world: &World, member: &Member) -> bool {
 }
 
 /// Returns the decision reason for recreating a member.
-pub fn recreate_reason(view: &View<'_>, member: &Member) -> String {
+pub(crate) fn recreate_reason(view: &View<'_>, member: &Member) -> String {
     let world = view.world;
     let difference = difference(world, member).unwrap_or_default();
     if template::is_falling_back(world, member) {
@@ -39,7 +39,7 @@ pub fn recreate_reason(view: &View<'_>, member: &Member) -> String {
 }
 
 /// Says which configuration a member is recreated from.
-pub fn recreate_action(world: &World, member: &Member) -> String {
+pub(crate) fn recreate_action(world: &World, member: &Member) -> String {
     let name = &member.name;
     if !template::is_falling_back(world, member) {
         format!("recreating {name} to apply the spec")
@@ -51,12 +51,12 @@ pub fn recreate_action(world: &World, member: &Member) -> String {
 }
 
 /// Returns the operation that the status shows for the update of a member.
-pub fn operation(view: &View<'_>, entry: &ListedMember<'_>) -> Operation {
+pub(crate) fn operation(view: &View<'_>, entry: &ListedMember<'_>) -> Operation {
     Operation::on_draining(template::kind(view.world, entry.member), entry.member)
 }
 
 /// Returns whether the member's template is unproven, that is, no healthy voter runs with the same template.
-pub fn is_unproven(view: &View<'_>, member: &Member) -> bool {
+pub(crate) fn is_unproven(view: &View<'_>, member: &Member) -> bool {
     let template = |member: &Member| (member.template(), member.drift.clone().map(|drift| drift.cause));
     !view
         .healthy()
@@ -65,7 +65,7 @@ pub fn is_unproven(view: &View<'_>, member: &Member) -> bool {
 }
 
 /// Returns whether `entry` may be updated next, because no other updated member is still unhealthy.
-pub fn may_update_next(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
+pub(crate) fn may_update_next(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
     let world = view.world;
     let mut other_learners = view
         .learners
@@ -97,7 +97,7 @@ fn is_down_for_update(world: &World, entry: &ListedMember<'_>) -> bool {
 
 /// Returns a reason to wait if a healthy voter is lagging. A restarted member must catch up before the next
 /// member is taken down.
-pub fn lagging(view: &View<'_>) -> Option<String> {
+pub(crate) fn lagging(view: &View<'_>) -> Option<String> {
     let reports = || view.healthy().filter_map(|entry| Some((entry, entry.member?.report.as_ref()?)));
     let newest = reports().map(|(_, report)| report.raft_index).max()?;
     let (entry, behind) = reports()

@@ -19,7 +19,7 @@ use crate::{
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns why the rolling update has stopped, or `None` if it is still progressing.
-pub fn stopped(view: &View<'_>) -> Option<String> {
+pub(crate) fn stopped(view: &View<'_>) -> Option<String> {
     let Some(entry) = blocking_voter(view) else {
         return unprepared(view).or_else(|| in_place::stopped(view));
     };
@@ -79,7 +79,7 @@ fn remedy(world: &World, member: &Member) -> String {
 }
 
 /// Returns whether a voter is out of service only for a planned restart, which is not overdue.
-pub fn is_restarting(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
+pub(crate) fn is_restarting(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
     let Some(member) = entry.member else {
         return false;
     };
@@ -110,7 +110,7 @@ fn unprepared(view: &View<'_>) -> Option<String> {
 }
 
 /// Returns the log lines before the last log line of the member that stopped the update, if it exited.
-pub fn last_log(view: &View<'_>) -> Option<String> {
+pub(crate) fn last_log(view: &View<'_>) -> Option<String> {
     let Process::Exited { last_words: log_tail, .. } = &blocking_voter(view)?.member?.process else {
         return None;
     };
@@ -120,7 +120,7 @@ pub fn last_log(view: &View<'_>) -> Option<String> {
 }
 
 /// Describes why an updated member is not serving clients.
-pub fn unready_reason(member: &Member, otherwise: &str) -> String {
+pub(crate) fn unready_reason(member: &Member, otherwise: &str) -> String {
     let closed = member
         .closed
         .as_ref()
@@ -138,7 +138,7 @@ fn has_outdated_member(view: &View<'_>) -> bool {
 
 /// Returns the updated voter that holds up the rolling update by not serving clients. The last member of an
 /// update counts too, and is recognized by still being drained.
-pub fn blocking_voter<'v, 'a>(view: &'v View<'a>) -> Option<&'v ListedMember<'a>> {
+pub(crate) fn blocking_voter<'v, 'a>(view: &'v View<'a>) -> Option<&'v ListedMember<'a>> {
     let is_unfinished = has_outdated_member(view);
     view.voters.iter().find(|entry| blocks_update(view, entry, is_unfinished))
 }

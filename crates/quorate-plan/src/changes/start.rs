@@ -19,7 +19,7 @@ use crate::{
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Starts each of `members` that is admitted and not running, once its backoff has elapsed.
-pub fn decide(world: &World, members: &[&Member], now: Timestamp) -> Option<Decision> {
+pub(crate) fn decide(world: &World, members: &[&Member], now: Timestamp) -> Option<Decision> {
     let mut due: Vec<_> = members
         .iter()
         .copied()
@@ -87,7 +87,7 @@ fn step(world: &World, member: &Member) -> Step {
 
 /// Returns whether Quorate has taken a member down, and its return shows no sign of a failure. Such a member stays
 /// drained until it serves again.
-pub fn is_planned(world: &World, member: &Member) -> bool {
+pub(crate) fn is_planned(world: &World, member: &Member) -> bool {
     let Some(drained_at) = member.draining_since() else {
         return false;
     };
@@ -111,7 +111,7 @@ pub fn is_planned(world: &World, member: &Member) -> bool {
 
 /// Returns the operation that a member's return to service belongs to. Once every member has the new template, a
 /// rolling update looks like any other restart.
-pub fn return_kind(world: &World, member: &Member) -> OperationKind {
+pub(crate) fn return_kind(world: &World, member: &Member) -> OperationKind {
     if !is_planned(world, member) {
         return OperationKind::Recover;
     }
@@ -121,7 +121,7 @@ pub fn return_kind(world: &World, member: &Member) -> OperationKind {
 }
 
 /// Returns the advice for running members that find no leader.
-pub fn network_advice(world: &World) -> &'static str {
+pub(crate) fn network_advice(world: &World) -> &'static str {
     match world.platform {
         PlatformKind::Kubernetes => {
             "check that NetworkPolicies let the members reach each other's peer ports"
@@ -158,7 +158,7 @@ fn is_due(world: &World, member: &Member, now: Timestamp) -> bool {
 
 /// Describes why a member is not running, starting with its name. Returns `None` if it is running or was
 /// never started, and its data is readable.
-pub fn obstacle(member: &Member) -> Option<String> {
+pub(crate) fn obstacle(member: &Member) -> Option<String> {
     match &member.process {
         Process::Blocked { why: reason, .. } if !member.data.is_unreadable() => {
             Some(format!("{} {}", member.name, describe_blocked(member, reason)))
@@ -168,7 +168,7 @@ pub fn obstacle(member: &Member) -> Option<String> {
 }
 
 /// Like [`obstacle`], for messages that already name the member.
-pub fn cause(member: &Member) -> Option<String> {
+pub(crate) fn cause(member: &Member) -> Option<String> {
     if member.data.is_unreadable() {
         return member.data.risk();
     }
@@ -185,7 +185,7 @@ pub fn cause(member: &Member) -> Option<String> {
 }
 
 /// Describes what a running member that is not serving waits for, as the predicate of a sentence.
-pub fn stall(member: &Member) -> Option<&'static str> {
+pub(crate) fn stall(member: &Member) -> Option<&'static str> {
     let is_serving = member.report.as_ref().is_some_and(|report| report.ready);
     if !member.running() || is_serving {
         return None;

@@ -6,7 +6,7 @@ use super::outgoing;
 use crate::view::{ListedMember, View};
 
 /// Returns the surplus voters, in the order of their removal.
-pub fn surplus<'v, 'a>(view: &'v View<'a>) -> Vec<&'v ListedMember<'a>> {
+pub(crate) fn surplus<'v, 'a>(view: &'v View<'a>) -> Vec<&'v ListedMember<'a>> {
     let mut staying: Vec<_> = view.managed_voters().collect();
     let mut departing = Vec::new();
 

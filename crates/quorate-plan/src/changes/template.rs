@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// Describes the first change that a member has yet to receive. A rejected edit is no such change.
-pub fn difference(world: &World, member: &Member) -> Option<String> {
+pub(crate) fn difference(world: &World, member: &Member) -> Option<String> {
     let goal = configuration::goal(world, member);
     let version = goal.configuration.version;
 
@@ -34,13 +34,13 @@ pub fn difference(world: &World, member: &Member) -> Option<String> {
 }
 
 /// Returns the member's drift, unless it is only a difference from a rejected edit.
-pub fn drift<'m>(world: &World, member: &'m Member) -> Option<&'m Drift> {
+pub(crate) fn drift<'m>(world: &World, member: &'m Member) -> Option<&'m Drift> {
     drift_from(&configuration::goal(world, member), member)
 }
 
 /// Returns what a member is recreated from next. Returns `None` if the member is up to date, or if it must wait for
 /// a trial or for other members.
-pub fn next(world: &World, member: &Member) -> Option<MemberConfig> {
+pub(crate) fn next(world: &World, member: &Member) -> Option<MemberConfig> {
     let is_up_to_date = difference(world, member).is_none();
     if is_up_to_date {
         return None;
@@ -52,7 +52,7 @@ pub fn next(world: &World, member: &Member) -> Option<MemberConfig> {
 }
 
 /// Returns whether recreating the member from `config` would change it.
-pub fn would_change(world: &World, config: &MemberConfig, member: &Member) -> bool {
+pub(crate) fn would_change(world: &World, config: &MemberConfig, member: &Member) -> bool {
     let choice = configuration::choose(world, Subject::Existing(member));
     config.template != member.template()
         || drift_from(&choice, member).is_some()
@@ -60,7 +60,7 @@ pub fn would_change(world: &World, config: &MemberConfig, member: &Member) -> bo
 }
 
 /// Returns whether a member does not serve, and is due to get the other configuration outside a rolling update.
-pub fn is_falling_back(world: &World, member: &Member) -> bool {
+pub(crate) fn is_falling_back(world: &World, member: &Member) -> bool {
     let goal = configuration::goal(world, member);
     !goal.follows_spec && goal.configuration != member.configuration()
 }
@@ -78,7 +78,7 @@ fn falls_back_to_other_pod(choice: &Choice, member: &Member) -> bool {
 }
 
 /// Returns the kind of operation that the status shows for the update of a member.
-pub fn kind(world: &World, member: Option<&Member>) -> OperationKind {
+pub(crate) fn kind(world: &World, member: Option<&Member>) -> OperationKind {
     let Some(member) = member.filter(|member| difference(world, member).is_some()) else {
         return OperationKind::Restart;
     };

@@ -37,7 +37,7 @@ const LONG_LOG: u64 = 2000;
 const MAX_PADDING_ENTRIES: i64 = 100_000;
 
 /// Returns why `spec.version` is rejected, or `None` if it is accepted.
-pub fn refusal(world: &World) -> Option<String> {
+pub(crate) fn refusal(world: &World) -> Option<String> {
     let has_formed = world.record.cluster_id.is_some();
     if !has_formed {
         return None;
@@ -48,7 +48,7 @@ pub fn refusal(world: &World) -> Option<String> {
 }
 
 /// Returns whether the cluster has to be prepared before the member moves to the minor version of `to`.
-pub fn needs_preparation(world: &World, member: &Member, to: EtcdVersion) -> bool {
+pub(crate) fn needs_preparation(world: &World, member: &Member, to: EtcdVersion) -> bool {
     if world.record.cluster_id.is_none() || member.version.minor() == to.minor() {
         return false;
     }
@@ -70,7 +70,7 @@ pub fn needs_preparation(world: &World, member: &Member, to: EtcdVersion) -> boo
 }
 
 /// Returns what must happen before the member moves to version `to`, or `None` if it can proceed.
-pub fn prepare(view: &View<'_>, entry: &ListedMember<'_>, to: EtcdVersion) -> Option<Decision> {
+pub(crate) fn prepare(view: &View<'_>, entry: &ListedMember<'_>, to: EtcdVersion) -> Option<Decision> {
     let member = entry.member?;
     if !needs_preparation(view.world, member, to) {
         return None;
@@ -107,7 +107,7 @@ pub fn prepare(view: &View<'_>, entry: &ListedMember<'_>, to: EtcdVersion) -> Op
 
 /// Finishes a minor version change after the last member is updated. The change is complete when the storage
 /// version matches and no downgrade is enabled.
-pub fn finish(view: &View<'_>) -> Option<Decision> {
+pub(crate) fn finish(view: &View<'_>) -> Option<Decision> {
     let members = || view.voters.iter().filter_map(|entry| entry.member);
     // While `spec.version` is rejected, the members' current version is the target.
     let desired = configuration::goal(view.world, members().next()?).configuration.version.minor();

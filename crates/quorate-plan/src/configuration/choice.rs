@@ -21,7 +21,7 @@ use crate::{
 
 /// The member for which a configuration is chosen.
 #[derive(Debug, Clone, Copy)]
-pub enum Subject<'a> {
+pub(crate) enum Subject<'a> {
     /// A member that starts again with its data.
     Existing(&'a Member),
     /// A member that joins the cluster, in a repair, a move or a scale-out. It may be reserved already.
@@ -34,7 +34,7 @@ pub enum Subject<'a> {
 
 /// A chosen configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Choice {
+pub(crate) struct Choice {
     pub configuration: Configuration,
     /// Whether the configuration is the spec's, possibly with a version that is held back.
     pub follows_spec: bool,
@@ -51,7 +51,7 @@ impl Choice {
 }
 
 /// Returns the configuration that a member gets if it is created or recreated now.
-pub fn choose(world: &World, subject: Subject<'_>) -> Choice {
+pub(crate) fn choose(world: &World, subject: Subject<'_>) -> Choice {
     match subject {
         Subject::Existing(member) => for_existing(world, member),
         Subject::Joining(reserved) => for_joining(world, reserved),
@@ -61,7 +61,7 @@ pub fn choose(world: &World, subject: Subject<'_>) -> Choice {
 }
 
 /// Returns the configuration that an existing member should end up with, even if it has to wait for a trial.
-pub fn goal(world: &World, member: &Member) -> Choice {
+pub(crate) fn goal(world: &World, member: &Member) -> Choice {
     if member.has_unknown_template {
         return Choice::other(member.configuration());
     }
@@ -97,7 +97,7 @@ fn during_rejection(world: &World, member: &Member) -> Configuration {
 }
 
 /// Returns the candidate, with the member's own version if the cluster cannot move to the spec's version.
-pub fn candidate_for(world: &World, member: &Member) -> Choice {
+pub(crate) fn candidate_for(world: &World, member: &Member) -> Choice {
     Choice::spec(world, world.target_version().unwrap_or(member.version))
 }
 
@@ -157,7 +157,7 @@ fn may_join_with_candidate(world: &World, reserved: Option<&Member>) -> bool {
 }
 
 /// Returns whether an administrator moves a member whose volume kept it from the nodes that the edit selects.
-pub fn is_retry_on_new_volume(world: &World) -> bool {
+pub(crate) fn is_retry_on_new_volume(world: &World) -> bool {
     edit(world) != Edit::Unfit
         && last_failure(world).is_some_and(|failure| failure.kind == FailureKind::Placement)
         && world.members.iter().any(|member| member.replace_requested)
@@ -200,7 +200,7 @@ fn for_adopted(world: &World, version: Option<EtcdVersion>) -> Choice {
 }
 
 /// Returns whether a reserved member may join with the configuration that it has.
-pub fn is_usable_reservation(world: &World, member: &Member) -> bool {
+pub(crate) fn is_usable_reservation(world: &World, member: &Member) -> bool {
     let choice = choose(world, Subject::Joining(Some(member)));
 
     // A Pod from an outdated template is not reused, because the edit may be the fix for its failure to get ready.
@@ -214,13 +214,13 @@ pub fn is_usable_reservation(world: &World, member: &Member) -> bool {
 }
 
 /// Returns whether the first member of restored data would get another configuration now.
-pub fn is_outdated_founder(world: &World, member: &Member) -> bool {
+pub(crate) fn is_outdated_founder(world: &World, member: &Member) -> bool {
     let chosen = choose(world, Subject::Founding).configuration;
     member.version != chosen.version || !have_same_settings(&member.configuration(), &chosen)
 }
 
 /// Completes a configuration with the TLS settings.
-pub fn build(
+pub(crate) fn build(
     world: &World,
     configuration: Configuration,
     transport: Transport,
@@ -278,7 +278,7 @@ pub fn assumed(desired: &Desired, record: &ConfigurationRecord, transport: Trans
 }
 
 /// Returns what an existing member is recreated from if it gets `configuration` now.
-pub fn for_restart(world: &World, member: &Member, mut configuration: Configuration) -> MemberConfig {
+pub(crate) fn for_restart(world: &World, member: &Member, mut configuration: Configuration) -> MemberConfig {
     // Members that are only reserved count too, because they start with the options that they were created with.
     let others = world.others(Some(member)).map(|other| &other.options);
     if configuration.options != member.options {

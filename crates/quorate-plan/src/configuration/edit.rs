@@ -12,7 +12,7 @@ use crate::{
 
 /// How far the spec's configuration is trusted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Edit<'a> {
+pub(crate) enum Edit<'a> {
     /// The spec has the known-good configuration, or nothing has served yet.
     Unchanged,
     /// The edit is known not to work, without a trial. It reaches no member.
@@ -29,18 +29,18 @@ pub enum Edit<'a> {
 
 impl Edit<'_> {
     /// Returns whether the edit must not reach a member that serves.
-    pub const fn is_rejected(self) -> bool {
+    pub(crate) const fn is_rejected(self) -> bool {
         matches!(self, Self::Unfit | Self::Rejected(_))
     }
 
     /// Returns whether the edit has yet to show if it works.
-    pub const fn is_undecided(self) -> bool {
+    pub(crate) const fn is_undecided(self) -> bool {
         matches!(self, Self::Untried | Self::Unproven)
     }
 }
 
 /// Returns the state of the spec's configuration.
-pub fn edit(world: &World) -> Edit<'_> {
+pub(crate) fn edit(world: &World) -> Edit<'_> {
     if world.desired.is_unfit() {
         return Edit::Unfit;
     }
@@ -68,13 +68,13 @@ pub fn is_rejected(world: &World) -> bool {
 }
 
 /// Returns the spec's configuration.
-pub fn candidate(world: &World) -> Configuration {
+pub(crate) fn candidate(world: &World) -> Configuration {
     let desired = &world.desired;
     Configuration { version: desired.version, options: desired.options.clone(), pod: desired.pod.clone() }
 }
 
 /// Returns the known-good configuration, or `None` if nothing has served yet.
-pub fn known_good(world: &World) -> Option<Configuration> {
+pub(crate) fn known_good(world: &World) -> Option<Configuration> {
     let recorded = world.configurations.known_good.as_deref();
     if let Some(recorded) = recorded
         && !is_too_old(world, recorded.version)
@@ -89,7 +89,7 @@ pub fn known_good(world: &World) -> Option<Configuration> {
 
 /// Returns the member whose configuration is the most likely to work. During a rolling update, that is a member which
 /// the update has not reached.
-pub fn best_proven_member(world: &World) -> Option<&Member> {
+pub(crate) fn best_proven_member(world: &World) -> Option<&Member> {
     let has_formed = world.record.cluster_id.is_some();
     if !has_formed {
         return None;
@@ -108,7 +108,7 @@ pub fn best_proven_member(world: &World) -> Option<&Member> {
 }
 
 /// Returns the admitted members whose configuration is known.
-pub fn admitted(world: &World) -> impl Iterator<Item = &Member> {
+pub(crate) fn admitted(world: &World) -> impl Iterator<Item = &Member> {
     world
         .members
         .iter()
@@ -116,23 +116,23 @@ pub fn admitted(world: &World) -> impl Iterator<Item = &Member> {
 }
 
 /// Returns the record of the candidate, unless the spec has changed since.
-pub fn recorded_candidate(world: &World) -> Option<&Candidate> {
+pub(crate) fn recorded_candidate(world: &World) -> Option<&Candidate> {
     let recorded = world.configurations.candidate.as_deref()?;
     (recorded.configuration == candidate(world)).then_some(recorded)
 }
 
 /// Returns the last failure of the candidate, also during a retry.
-pub fn last_failure(world: &World) -> Option<&CandidateFailure> {
+pub(crate) fn last_failure(world: &World) -> Option<&CandidateFailure> {
     recorded_candidate(world)?.failure.as_ref()
 }
 
 /// Returns the members that cannot serve without the rejected candidate. See [`Candidate::needed_by`].
-pub fn needed_by(world: &World) -> impl Iterator<Item = &MemberName> {
+pub(crate) fn needed_by(world: &World) -> impl Iterator<Item = &MemberName> {
     recorded_candidate(world).into_iter().flat_map(|recorded| &recorded.needed_by)
 }
 
 /// Returns whether a member has received the edit. Its version or its timing may still be held back.
-pub fn has_candidate(world: &World, member: &Member) -> bool {
+pub(crate) fn has_candidate(world: &World, member: &Member) -> bool {
     let Some(known_good) = known_good(world) else {
         return false;
     };
@@ -149,7 +149,7 @@ pub fn has_candidate(world: &World, member: &Member) -> bool {
 }
 
 /// Returns whether a member has received the edit, and has yet to show whether it works.
-pub fn is_testing_candidate(world: &World, member: &Member) -> bool {
+pub(crate) fn is_testing_candidate(world: &World, member: &Member) -> bool {
     has_candidate(world, member)
         && !is_open(member)
         && !is_waiting_for_administrator(member)
@@ -157,12 +157,12 @@ pub fn is_testing_candidate(world: &World, member: &Member) -> bool {
 }
 
 /// Returns whether a member has exactly the spec's configuration.
-pub fn matches_spec(world: &World, member: &Member) -> bool {
+pub(crate) fn matches_spec(world: &World, member: &Member) -> bool {
     member.configuration() == candidate(world) && !member.drift.as_ref().is_some_and(Drift::is_from_spec)
 }
 
 /// Compares everything but the version and the timing, which depend on the other members.
-pub fn have_same_settings(left: &Configuration, right: &Configuration) -> bool {
+pub(crate) fn have_same_settings(left: &Configuration, right: &Configuration) -> bool {
     let without_timing = |options: &EtcdOptions| EtcdOptions {
         heartbeat_interval: None,
         election_timeout: None,

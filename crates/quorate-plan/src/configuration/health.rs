@@ -18,12 +18,12 @@ const SLOW_START_TIMEOUT: Duration = Duration::from_secs(600);
 const OUTAGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns whether a member serves, and nothing in its Pod keeps clients away.
-pub fn is_open(member: &Member) -> bool {
+pub(crate) fn is_open(member: &Member) -> bool {
     is_etcd_ready(member) && member.closed.is_none()
 }
 
 /// Returns whether etcd is healthy, but something else in its Pod keeps clients away.
-pub fn is_shut_off(member: &Member) -> bool {
+pub(crate) fn is_shut_off(member: &Member) -> bool {
     is_etcd_ready(member) && member.closed.is_some() && !member.awaits_probe
 }
 
@@ -32,7 +32,7 @@ fn is_etcd_ready(member: &Member) -> bool {
 }
 
 /// Returns whether a member is down in a way that its configuration could cause.
-pub fn is_suspect(member: &Member) -> bool {
+pub(crate) fn is_suspect(member: &Member) -> bool {
     match member.process {
         Process::Exited { .. } => member.crash_loop_log().is_some(),
         Process::Blocked { .. } => {
@@ -43,13 +43,13 @@ pub fn is_suspect(member: &Member) -> bool {
 }
 
 /// Returns whether a member would stay down with any configuration.
-pub fn is_waiting_for_administrator(member: &Member) -> bool {
+pub(crate) fn is_waiting_for_administrator(member: &Member) -> bool {
     let lacks_its_volume = member.data.started && member.blocker == Some(Blocker::Volume);
     lacks_its_volume || matches!(member.blocker, Some(Blocker::Manual | Blocker::Stopped))
 }
 
 /// Returns whether a member has had its time to start with its configuration, and has not come to serve.
-pub fn has_failed(world: &World, member: &Member, now: Timestamp) -> bool {
+pub(crate) fn has_failed(world: &World, member: &Member, now: Timestamp) -> bool {
     // Such a Pod shows the state of the member's previous configuration.
     let has_stale_pod = member
         .drift

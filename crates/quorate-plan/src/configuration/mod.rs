@@ -34,6 +34,5 @@ pub use self::{
     choice::{assumed, for_restore, for_volume},
     edit::{is_rejected, options_in_effect},
 };
-pub use crate::world::{
-    Candidate, CandidateFailure, Configuration, ConfigurationRecord, FailureKind, MemberConfig, PodSettings,
-};
+pub(crate) use crate::world::FailureKind;
+pub use crate::world::{Candidate, Configuration, ConfigurationRecord, MemberConfig, PodSettings};

@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// Returns why an edit does not reach the members.
-pub fn rejection(world: &World, now: Timestamp) -> Option<String> {
+pub(crate) fn rejection(world: &World, now: Timestamp) -> Option<String> {
     let problems = Vec::from_iter(world.desired.unfit());
     if !problems.is_empty() && !admitted(world).all(|member| matches_spec(world, member)) {
         return Some(problems.join("; "));
@@ -25,7 +25,7 @@ pub fn rejection(world: &World, now: Timestamp) -> Option<String> {
 
 /// Names a valid edit that has failed, and its error. The message stays during a retry, until a member serves with the
 /// edit.
-pub fn rejection_by_failure(world: &World, now: Timestamp) -> Option<String> {
+pub(crate) fn rejection_by_failure(world: &World, now: Timestamp) -> Option<String> {
     let failure = last_failure(world)?;
     let CandidateFailure { kind, member, message, .. } = failure;
 

@@ -11,14 +11,14 @@ use crate::{
 
 /// Returns the highest cluster version that a member reports. The storage version follows the cluster version, and is
 /// reported without a further request.
-pub fn cluster_version(world: &World) -> Option<Minor> {
+pub(crate) fn cluster_version(world: &World) -> Option<Minor> {
     reports(world)
         .filter_map(|report| report.cluster_version.max(report.storage))
         .max()
 }
 
 /// Returns whether `version` is proven to be too old for the data, and a member is configured for the data's version.
-pub fn is_too_old(world: &World, version: EtcdVersion) -> bool {
+pub(crate) fn is_too_old(world: &World, version: EtcdVersion) -> bool {
     let Some(reported) = cluster_version(world) else {
         return false;
     };
@@ -29,7 +29,7 @@ pub fn is_too_old(world: &World, version: EtcdVersion) -> bool {
 
 /// Returns whether the cluster is still, or already, at the minor version of `version`, so that a member can start with
 /// that version without any preparation.
-pub fn is_cluster_at(world: &World, version: EtcdVersion) -> bool {
+pub(crate) fn is_cluster_at(world: &World, version: EtcdVersion) -> bool {
     let is_downgrading = reports(world).any(|report| report.downgrade.is_some());
     let is_confirmed = world.members.iter().any(confirms_cluster_version);
     cluster_version(world) == Some(version.minor()) && is_confirmed && !is_downgrading
@@ -43,7 +43,7 @@ fn confirms_cluster_version(member: &Member) -> bool {
 }
 
 /// Returns whether a member can go back to the version `to`.
-pub fn can_return(world: &World, member: &Member, to: EtcdVersion) -> bool {
+pub(crate) fn can_return(world: &World, member: &Member, to: EtcdVersion) -> bool {
     if member.version.minor() == to.minor() {
         return true;
     }

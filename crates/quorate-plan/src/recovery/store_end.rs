@@ -72,8 +72,12 @@ mod tests {
             (None, Some("denied"), Some(&with_log), earlier(end(55, "10:00"), "10:01")),
             (Some(&with_log), Some("denied"), Some(&snapshot), earlier(end(55, "10:00"), "10:01")),
         ] {
-            let check =
-                StoreCheck { expected: None, newest: found.cloned(), problem: problem.map(Into::into) };
+            let check = StoreCheck {
+                access: None,
+                expected: None,
+                newest: found.cloned(),
+                problem: problem.map(Into::into),
+            };
             assert_eq!(store_end(Some(check), known.cloned()), Some(expected));
         }
 

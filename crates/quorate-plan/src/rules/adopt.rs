@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// Handles leftover volumes and the members that adopted them. Returns `None` if there are neither.
-pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
+pub(crate) fn decide(world: &World, now: Timestamp) -> Option<Decision> {
     let adopted_members = adopted_members(world);
     let has_orphans = !world.orphaned_volumes.is_empty();
     if !has_orphans && adopted_members.is_empty() {
@@ -92,7 +92,7 @@ fn wait_for_quorum(adopted_members: &[&Member]) -> Decision {
 }
 
 /// Explains why the leftover volumes keep the cluster from forming, and how to proceed. Returns `None` if they do not.
-pub fn refusal(world: &World, now: Timestamp) -> Option<String> {
+pub(crate) fn refusal(world: &World, now: Timestamp) -> Option<String> {
     if world.record.cluster_id.is_some() {
         return None;
     }

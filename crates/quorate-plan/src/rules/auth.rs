@@ -16,6 +16,7 @@ use crate::{
         departure::{self, Purpose},
         roll::lagging,
     },
+    creations,
     decision::{Decision, Operation, OperationKind, WaitingOn},
     passwords,
     probe_errors::OPERATOR,
@@ -33,7 +34,7 @@ const MAX_BATCH_COST: usize = 200;
 const PASSWORD_COST: usize = 10;
 
 /// Applies the next batch of changes to the auth store.
-pub fn decide(view: &View<'_>) -> Option<Decision> {
+pub(crate) fn decide(view: &View<'_>) -> Option<Decision> {
     let changes = changes(view.world, view.now);
     let reason = match changes.last()? {
         AuthChange::Switch(true) => "enabling etcd authentication once all users exist",
@@ -45,7 +46,7 @@ pub fn decide(view: &View<'_>) -> Option<Decision> {
 }
 
 /// Applies the pending changes early if a user has permissions that are no longer desired.
-pub fn revoke(view: &View<'_>) -> Option<Decision> {
+pub(crate) fn revoke(view: &View<'_>) -> Option<Decision> {
     let store = view.world.auth.as_deref()?;
     let users = view.world.desired.users.as_ref()?;
     if !store.enabled || !has_excess_access(store, users) {
@@ -65,7 +66,7 @@ fn has_excess_access(store: &AuthStore, users: &Users) -> bool {
 }
 
 /// Restarts the members that may still serve a watch that is no longer authorized, the leader last.
-pub fn close_watches(view: &View<'_>) -> Option<Decision> {
+pub(crate) fn close_watches(view: &View<'_>) -> Option<Decision> {
     let store = view.world.auth.as_deref()?;
     // Ignore timestamps in the future, which no restart could satisfy.
     let (revoked_at, role) = store.revocations().filter(|(at, _)| *at <= view.now).max()?;
@@ -138,6 +139,14 @@ pub fn changes(world: &World, now: Timestamp) -> Vec<AuthChange> {
     let Some(users) = &world.desired.users else {
         return changes;
     };
+
+    // The other changes depend on which users these leave.
+    let creation_changes = creations::changes(world, store, users);
+    if !creation_changes.is_empty() {
+        changes.extend(creation_changes);
+        return changes;
+    }
+
     let users = passwords::feasible(world, store, users);
     changes.extend(revocation_marks(store, &users, now));
     changes.extend(delete_surplus_users(store, &users));

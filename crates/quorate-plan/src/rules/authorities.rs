@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// Creates the CAs that the initial members need, or waits until their certificates are available.
-pub fn first(world: &World, _: Timestamp) -> Option<Decision> {
+pub(crate) fn first(world: &World, _: Timestamp) -> Option<Decision> {
     // Create nothing while a previous cluster's volumes exist, unless they are to be adopted.
     if !world.orphaned_volumes.is_empty() && !world.desired.adopt {
         return None;
@@ -35,12 +35,12 @@ pub fn first(world: &World, _: Timestamp) -> Option<Decision> {
 }
 
 /// Returns the next step that changes a CA. Such steps are never disruptive.
-pub fn act(view: &View<'_>) -> Option<Decision> {
+pub(crate) fn act(view: &View<'_>) -> Option<Decision> {
     decide(view).find(|decision| matches!(decision, Decision::Act { .. }))
 }
 
 /// Returns what a CA rotation is waiting for.
-pub fn wait(view: &View<'_>) -> Option<Decision> {
+pub(crate) fn wait(view: &View<'_>) -> Option<Decision> {
     decide(view).find(|decision| matches!(decision, Decision::Wait { .. }))
 }
 
@@ -285,7 +285,7 @@ fn trusts_all(world: &World, member: &Member, side: Side, certificates: &Certifi
 }
 
 /// The progress of a CA rotation.
-pub struct Rotation {
+pub(crate) struct Rotation {
     /// `Pending`, `Trust`, `Reissue` or `Drop`.
     pub step: &'static str,
     /// A description of the progress within the step.
@@ -293,7 +293,7 @@ pub struct Rotation {
 }
 
 /// Returns the progress of the CA rotation on `side`, or `None` if none is in progress.
-pub fn rotation(view: &View<'_>, side: Side) -> Option<Rotation> {
+pub(crate) fn rotation(view: &View<'_>, side: Side) -> Option<Rotation> {
     let certificates = view.world.certificates.get(side);
     let source = *view.world.desired.tls.get(side);
     let members = tls_members(view, side).count();

@@ -31,7 +31,7 @@ const UNREACHABLE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Waits if members exist although the record has allocated no name. A serial is always recorded before its
 /// member is created, so the record must have been lost.
-pub fn wait_for_record(world: &World, _: Timestamp) -> Option<Decision> {
+pub(crate) fn wait_for_record(world: &World, _: Timestamp) -> Option<Decision> {
     if world.record.serial != 0 {
         return None;
     }
@@ -48,7 +48,7 @@ pub fn wait_for_record(world: &World, _: Timestamp) -> Option<Decision> {
 }
 
 /// Returns the next step of the bootstrap.
-pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
+pub(crate) fn decide(world: &World, now: Timestamp) -> Option<Decision> {
     Some(next(world, now))
 }
 

@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// Updates a member that has nothing to lose, and adds resources to a degraded cluster. Neither needs a quorum.
-pub fn update_early(world: &World, now: Timestamp) -> Option<Decision> {
+pub(crate) fn update_early(world: &World, now: Timestamp) -> Option<Decision> {
     if configuration::is_rejected(world) {
         return None;
     }
@@ -71,7 +71,7 @@ fn has_nothing_to_lose(world: &World, member: &Member, change: InPlaceChange, no
 }
 
 /// Updates the next healthy voter, the leader last.
-pub fn next(view: &View<'_>) -> Option<Decision> {
+pub(crate) fn next(view: &View<'_>) -> Option<Decision> {
     if configuration::is_rejected(view.world) {
         return None;
     }
@@ -113,7 +113,7 @@ pub fn next(view: &View<'_>) -> Option<Decision> {
 }
 
 /// Reports an update that cannot go on yet.
-pub fn wait(view: &View<'_>) -> Option<Decision> {
+pub(crate) fn wait(view: &View<'_>) -> Option<Decision> {
     if let Some(reason) = stopped(view) {
         return Some(Decision::wait(WaitingOn::Administrator, None, reason));
     }

@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// Prevents bootstrapping a new cluster when the spec asks for a migration.
-pub fn wait_to_begin(world: &World, _: Timestamp) -> Option<Decision> {
+pub(crate) fn wait_to_begin(world: &World, _: Timestamp) -> Option<Decision> {
     if !world.desired.joins {
         return None;
     }
@@ -27,7 +27,7 @@ pub fn wait_to_begin(world: &World, _: Timestamp) -> Option<Decision> {
 }
 
 /// Takes no further action once a migration has been abandoned.
-pub fn abandoned(world: &World, _: Timestamp) -> Option<Decision> {
+pub(crate) fn abandoned(world: &World, _: Timestamp) -> Option<Decision> {
     let join = world.record.join()?;
     if !world.is_abandoned() {
         return None;
@@ -51,7 +51,7 @@ pub fn abandoned(world: &World, _: Timestamp) -> Option<Decision> {
 }
 
 /// Removes Quorate's members, and then the key and the user that it created in the source cluster.
-pub fn abandon(view: &View<'_>) -> Option<Decision> {
+pub(crate) fn abandon(view: &View<'_>) -> Option<Decision> {
     let join = view.world.record.open_join()?;
     if view.world.desired_size() != 0 {
         return None;
@@ -73,7 +73,7 @@ pub fn abandon(view: &View<'_>) -> Option<Decision> {
 }
 
 /// Waits instead of adding a member while a source member is unhealthy.
-pub fn wait_for_old(view: &View<'_>) -> Option<Decision> {
+pub(crate) fn wait_for_old(view: &View<'_>) -> Option<Decision> {
     let is_migrating = view.world.record.open_join().is_some();
     if !is_migrating || view.managed_voters().count() >= view.world.desired_size() {
         return None;
@@ -93,7 +93,7 @@ pub fn wait_for_old(view: &View<'_>) -> Option<Decision> {
 }
 
 /// Removes the source members, unhealthy members first and the leader last.
-pub fn retire(view: &View<'_>) -> Option<Decision> {
+pub(crate) fn retire(view: &View<'_>) -> Option<Decision> {
     let world = view.world;
     let join = world.record.open_join()?;
 

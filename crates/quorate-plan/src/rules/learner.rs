@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// Admits, promotes or removes the learner. etcd allows at most one learner.
-pub fn decide(view: &View<'_>) -> Option<Decision> {
+pub(crate) fn decide(view: &View<'_>) -> Option<Decision> {
     let entry = view.learners.iter().find(|entry| !entry.unmanaged)?;
     let Some(member) = entry.member else {
         let reason =

@@ -21,7 +21,7 @@ use crate::{
 const SNAPSHOT_GRACE_PERIOD: Duration = Duration::from_secs(30);
 
 /// Waits for a running defragmentation. A second request would make the member start over.
-pub fn wait(view: &View<'_>) -> Option<Decision> {
+pub(crate) fn wait(view: &View<'_>) -> Option<Decision> {
     let name = view.world.findings.defragmenting.as_ref()?;
     let member = view
         .world
@@ -36,7 +36,7 @@ pub fn wait(view: &View<'_>) -> Option<Decision> {
 
 /// Compacts, defragments and then disarms NOSPACE. In any other order, the next put would raise the alarm
 /// again.
-pub fn reclaim_space(view: &View<'_>) -> Option<Decision> {
+pub(crate) fn reclaim_space(view: &View<'_>) -> Option<Decision> {
     let world = view.world;
     if !world.desired.maintenance.make_space || !world.is_full() {
         return None;
@@ -95,7 +95,7 @@ fn abort_snapshot(view: &View<'_>) -> Option<Decision> {
 }
 
 /// Defragments the next member that has enough free space to reclaim.
-pub fn defragment(view: &View<'_>) -> Option<Decision> {
+pub(crate) fn defragment(view: &View<'_>) -> Option<Decision> {
     next(view, |member, report| is_fragmented(view.world, member, report, view.now))
 }
 

@@ -8,7 +8,7 @@ use crate::{
 
 /// Replaces a decision with a wait if etcd would reject its steps. This includes preparatory steps, such as
 /// reserving a member that cannot be added or draining a member that cannot be removed.
-pub fn defer(view: &View<'_>, decision: &Decision) -> Option<Decision> {
+pub(crate) fn defer(view: &View<'_>, decision: &Decision) -> Option<Decision> {
     let missing = view.world.missing_role.as_ref()?;
     let kind = decision.operation().map(|operation| operation.kind);
     if !decision.steps().iter().any(|step| needs_root_role(step, kind)) {

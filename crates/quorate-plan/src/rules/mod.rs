@@ -3,27 +3,27 @@
 //! The first rule that returns a decision wins. `quorate explain`, the simulator's trace and the architecture
 //! page take the names and reasons from here. No rule calls another rule, and shared logic is in `changes`.
 
-pub mod adopt;
-pub mod auth;
-pub mod authorities;
-pub mod bootstrap;
-pub mod in_place;
-pub mod join;
-pub mod learner;
-pub mod maintenance;
-pub mod missing_role;
-pub mod moves;
-pub mod outage;
-pub mod peer_urls;
-pub mod recreate;
-pub mod repair;
-pub mod replace_data;
-pub mod resize;
-pub mod rollout;
+pub(crate) mod adopt;
+pub(crate) mod auth;
+pub(crate) mod authorities;
+pub(crate) mod bootstrap;
+pub(crate) mod in_place;
+pub(crate) mod join;
+pub(crate) mod learner;
+pub(crate) mod maintenance;
+pub(crate) mod missing_role;
+pub(crate) mod moves;
+pub(crate) mod outage;
+pub(crate) mod peer_urls;
+pub(crate) mod recreate;
+pub(crate) mod repair;
+pub(crate) mod replace_data;
+pub(crate) mod resize;
+pub(crate) mod rollout;
 mod rule;
-pub mod sleep;
-pub mod start;
-pub mod undrain;
+pub(crate) mod sleep;
+pub(crate) mod start;
+pub(crate) mod undrain;
 
 use jiff::Timestamp;
 
@@ -427,7 +427,7 @@ pub fn apply_rules(world: &World, now: Timestamp) -> Ruling {
 }
 
 /// Evaluates `rules` in order.
-pub fn apply(rules: impl Iterator<Item = &'static Rule>, world: &World, now: Timestamp) -> Ruling {
+pub(crate) fn apply(rules: impl Iterator<Item = &'static Rule>, world: &World, now: Timestamp) -> Ruling {
     let view = confirmed_view(world, now);
 
     let mut ruling = Ruling { rule: None, decision: Decision::Settled };

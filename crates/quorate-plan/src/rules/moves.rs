@@ -21,7 +21,7 @@ use crate::{
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Removes the outgoing voter once its successor serves as a voter.
-pub fn finish(view: &View<'_>) -> Option<Decision> {
+pub(crate) fn finish(view: &View<'_>) -> Option<Decision> {
     let world = view.world;
     if view.managed_voters().count() != world.desired_size() + 1 {
         return None;
@@ -70,7 +70,7 @@ fn may_recover(entry: &ListedMember<'_>) -> bool {
 }
 
 /// Replaces an unhealthy voter on request. It is removed at once, unless its move has already begun.
-pub fn replace_unhealthy(view: &View<'_>) -> Option<Decision> {
+pub(crate) fn replace_unhealthy(view: &View<'_>) -> Option<Decision> {
     let outgoing = requested(view, view.unhealthy_managed())?;
     if moves::has_successor(view) {
         moves::replace_down(view, outgoing)
@@ -84,7 +84,7 @@ pub fn replace_unhealthy(view: &View<'_>) -> Option<Decision> {
 ///
 /// Does nothing while the members' data diverges, because this voter may hold the correct copy. Also does
 /// nothing if the spec may be the cause of the crash, because the replacement would fail too.
-pub fn replace_stranded(view: &View<'_>) -> Option<Decision> {
+pub(crate) fn replace_stranded(view: &View<'_>) -> Option<Decision> {
     if view.data_differs() {
         return None;
     }
@@ -122,7 +122,7 @@ fn is_stranded(view: &View<'_>, voter: &Outgoing<'_>) -> bool {
 ///
 /// While the members' data differs, a request names the voter with the wrong data. That voter is removed first, so that
 /// no successor copies from it.
-pub fn replace_healthy(view: &View<'_>) -> Option<Decision> {
+pub(crate) fn replace_healthy(view: &View<'_>) -> Option<Decision> {
     if view.data_differs() {
         return requested(view, view.healthy()).map(|outgoing| remove(view, outgoing));
     }
@@ -131,12 +131,12 @@ pub fn replace_healthy(view: &View<'_>) -> Option<Decision> {
 }
 
 /// Moves the next misplaced voter.
-pub fn replace_misplaced(view: &View<'_>) -> Option<Decision> {
+pub(crate) fn replace_misplaced(view: &View<'_>) -> Option<Decision> {
     moves::begin(view, &[Cause::Misplaced])?.advancing()
 }
 
 /// Reports a move that has stalled.
-pub fn wait(view: &View<'_>) -> Option<Decision> {
+pub(crate) fn wait(view: &View<'_>) -> Option<Decision> {
     match moves::begin(view, &[Cause::Rescue, Cause::Request, Cause::Drain, Cause::Misplaced])? {
         Move::Stalled(decision) => Some(decision),
         Move::Advancing(_) => None,

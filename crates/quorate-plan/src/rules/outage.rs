@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use jiff::Timestamp;
 
-pub use crate::voters::{Voters, voters};
+pub(crate) use crate::voters::{Voters, voters};
 use crate::{
     changes::{recreate, start, template},
     decision::{Decision, WaitingOn},
@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Waits for quorum, with a reason that explains the outage.
-pub fn wait_for_quorum(world: &World, _: Timestamp) -> Option<Decision> {
+pub(crate) fn wait_for_quorum(world: &World, _: Timestamp) -> Option<Decision> {
     let Membership::Unknown { why: reason, hearsay: unconfirmed_members } = &world.membership else {
         return None;
     };
@@ -27,13 +27,13 @@ pub fn wait_for_quorum(world: &World, _: Timestamp) -> Option<Decision> {
 
 /// Blocks all removals while a majority of the voters has lost its data, even if their processes are still
 /// serving.
-pub fn wait_after_data_loss(view: &View<'_>) -> Option<Decision> {
+pub(crate) fn wait_after_data_loss(view: &View<'_>) -> Option<Decision> {
     majority_data_lost(view).map(|reason| Decision::wait(WaitingOn::Administrator, None, reason))
 }
 
 /// The kind of quorum loss.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Outage {
+pub(crate) enum Outage {
     /// Too few voters have their data to form a quorum. An administrator must intervene.
     DataLost,
     /// Too few voters are running, or on machines that respond. They are restarted automatically.
@@ -44,7 +44,7 @@ pub enum Outage {
     NoLeader,
 }
 
-pub fn kind(world: &World, voters: &Voters<'_>) -> Outage {
+pub(crate) fn kind(world: &World, voters: &Voters<'_>) -> Outage {
     let needed = quorum(voters.count);
     let maybe_running = voters.running + voters.unobserved.len();
     let silent = voters
@@ -76,7 +76,7 @@ pub fn kind(world: &World, voters: &Voters<'_>) -> Outage {
 }
 
 /// Describes the outage and what to do about it, for the status and the CLI.
-pub fn explain(world: &World, reason: &str, unconfirmed_members: &[Listed]) -> String {
+pub(crate) fn explain(world: &World, reason: &str, unconfirmed_members: &[Listed]) -> String {
     if let Some(join) = world.record.open_join() {
         let old = join.endpoints.join(", ");
         return format!(
@@ -287,7 +287,7 @@ fn data_loss_message(lost: &[String], voters: usize) -> String {
 
 /// Returns the message for the loss of a majority's data while the affected processes are still running. The
 /// cluster fails as soon as they exit.
-pub fn majority_data_lost(view: &View<'_>) -> Option<String> {
+pub(crate) fn majority_data_lost(view: &View<'_>) -> Option<String> {
     if !view.majority_data_lost() {
         return None;
     }

@@ -13,7 +13,7 @@ use crate::{
 
 /// Updates the peer URL of a member whose host has a new address. The member listens on all addresses of its
 /// host.
-pub fn follow_address(view: &View<'_>) -> Option<Decision> {
+pub(crate) fn follow_address(view: &View<'_>) -> Option<Decision> {
     if !view.world.assigns_hosts() {
         return None;
     }
@@ -41,7 +41,7 @@ fn update_address(world: &World, entry: &ListedMember<'_>) -> Option<Decision> {
 
 /// Switches the next peer URL to the desired scheme, once every member listens on it. Each update is read
 /// back before the next.
-pub fn update(view: &View<'_>) -> Option<Decision> {
+pub(crate) fn update(view: &View<'_>) -> Option<Decision> {
     let scheme = peer_scheme(view.world)?;
     let all_listen = view
         .listed_members()
@@ -74,7 +74,7 @@ fn listens_on(world: &World, member: &Member, scheme: Scheme) -> bool {
 }
 
 /// Describes the peer URLs that still have the old scheme, or returns `None` if there are none.
-pub fn unfinished(world: &World) -> Option<String> {
+pub(crate) fn unfinished(world: &World) -> Option<String> {
     let scheme = peer_scheme(world)?;
     let Membership::Known(list) = &world.membership else {
         return None;

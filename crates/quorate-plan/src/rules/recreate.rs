@@ -29,7 +29,7 @@ const LASTING_FAILURES: u32 = 6;
 const LASTING_BLOCK: Duration = Duration::from_secs(300);
 
 /// Recreates a stopped member, if the other voters form a quorum without it or if it is failing anyway.
-pub fn stopped(view: &View<'_>) -> Option<Decision> {
+pub(crate) fn stopped(view: &View<'_>) -> Option<Decision> {
     let world = view.world;
     let (entry, config) = view
         .listed_members()
@@ -105,7 +105,7 @@ fn next_without_quorum(world: &World, member: &Member) -> Option<MemberConfig> {
 
 /// Recreates one member while there is no quorum, in case its configuration is the cause. No minor version change
 /// begins or continues.
-pub fn without_quorum(world: &World, now: Timestamp) -> Option<Decision> {
+pub(crate) fn without_quorum(world: &World, now: Timestamp) -> Option<Decision> {
     let members: Vec<_> = world
         .members
         .iter()

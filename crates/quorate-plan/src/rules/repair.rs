@@ -16,7 +16,7 @@ use crate::{
 
 /// Replaces a voter whose data is lost or corrupt. The voter is removed first, and its replacement is added
 /// afterward under a new name. Voters that are not serving go first.
-pub fn replace_lost(view: &View<'_>) -> Option<Decision> {
+pub(crate) fn replace_lost(view: &View<'_>) -> Option<Decision> {
     let (entry, evidence) = view
         .voters
         .iter()
@@ -56,7 +56,7 @@ fn replace(view: &View<'_>, entry: &ListedMember<'_>, reason: &str) -> Decision 
 
 /// Waits while a voter is unhealthy for a reason that is transient or needs an administrator. Scaling in does
 /// not wait if it removes that voter.
-pub fn wait_for_unhealthy(view: &View<'_>) -> Option<Decision> {
+pub(crate) fn wait_for_unhealthy(view: &View<'_>) -> Option<Decision> {
     let member = view.unhealthy_managed().next()?.member?;
 
     let cause = unhealthy_cause(view.world, member);
@@ -90,7 +90,7 @@ fn unhealthy_cause(world: &World, member: &Member) -> String {
 
 /// Replaces a voter whose data differs from that of a quorum. The leader goes first, because it would copy
 /// its data to new members.
-pub fn replace_corrupt(view: &View<'_>) -> Option<Decision> {
+pub(crate) fn replace_corrupt(view: &View<'_>) -> Option<Decision> {
     let Outcome::Differ(hashes) = &view.world.divergence.as_ref()?.outcome else {
         return None;
     };
@@ -125,7 +125,7 @@ fn find_hash(hashes: &[(MemberName, u32)], entry: &ListedMember<'_>) -> Option<u
 }
 
 /// Replaces a voter that fails etcd's initial corruption check, once the hashes of all other voters match.
-pub fn replace_outvoted(view: &View<'_>) -> Option<Decision> {
+pub(crate) fn replace_outvoted(view: &View<'_>) -> Option<Decision> {
     let (divergent, others): (Vec<&ListedMember<'_>>, Vec<_>) =
         view.voters.iter().partition(|entry| entry.awaits_comparison(view.world));
     let entry = divergent.first()?;
@@ -170,7 +170,7 @@ fn is_initial_member(member: &Member) -> bool {
 }
 
 /// Blocks planned changes while it is unknown which data is correct. A member is removed only on request.
-pub fn wait_while_data_differs(view: &View<'_>) -> Option<Decision> {
+pub(crate) fn wait_while_data_differs(view: &View<'_>) -> Option<Decision> {
     if !view.data_differs() {
         return None;
     }

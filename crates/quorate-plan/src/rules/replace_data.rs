@@ -20,7 +20,7 @@ use crate::{
 
 /// Withdraws a refused request. A member that was refused its data is discarded first: after a crash between the two
 /// steps, a new member is refused again.
-pub fn withdraw(world: &World, now: Timestamp) -> Option<Decision> {
+pub(crate) fn withdraw(world: &World, now: Timestamp) -> Option<Decision> {
     let successor = world.successor.as_ref()?;
 
     let mut steps = Vec::new();
@@ -47,7 +47,7 @@ pub fn withdraw(world: &World, now: Timestamp) -> Option<Decision> {
 
 /// Returns the next step of the restore. While there is no step and the existing cluster has quorum, or if the
 /// request is refused, returns `None` so that the other rules keep managing the existing members.
-pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
+pub(crate) fn decide(world: &World, now: Timestamp) -> Option<Decision> {
     let Successor { member, waits_for_volume } = world.successor.as_ref()?;
     let report = member
         .as_ref()
@@ -126,7 +126,7 @@ fn wait_without_quorum(world: &World, member: &Member, now: Timestamp) -> Option
 
 /// Reports the progress of the restore if no other rule acts. `quorate restore` reads the guard's message from
 /// the reason, so another wait must not hide it.
-pub fn wait(view: &View<'_>, decision: &Decision) -> Option<Decision> {
+pub(crate) fn wait(view: &View<'_>, decision: &Decision) -> Option<Decision> {
     let member = view.world.successor.as_ref()?.member.as_ref()?;
     let restore = waiting(view.world, member, view.now);
 

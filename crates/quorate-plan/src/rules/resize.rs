@@ -20,7 +20,7 @@ use crate::{
 
 /// Removes one surplus voter. All surplus voters are drained together, so that clients move only once and
 /// have left the second voter by the time the first is removed.
-pub fn shrink(view: &View<'_>) -> Option<Decision> {
+pub(crate) fn shrink(view: &View<'_>) -> Option<Decision> {
     let surplus = surplus(view);
     let leaving = surplus.first()?;
 
@@ -42,7 +42,7 @@ pub fn shrink(view: &View<'_>) -> Option<Decision> {
 
 /// Scales in without waiting if a voter is unhealthy or closed to clients, and removes that voter first. Does
 /// nothing while the members' data diverges, because that voter may hold the correct copy.
-pub fn shrink_by_unhealthy(view: &View<'_>) -> Option<Decision> {
+pub(crate) fn shrink_by_unhealthy(view: &View<'_>) -> Option<Decision> {
     let all_in_service = view.voters.iter().all(|entry| {
         let is_open = entry.member.is_none_or(|member| member.closed.is_none());
         entry.is_healthy(view.world) && is_open
@@ -59,7 +59,7 @@ pub fn shrink_by_unhealthy(view: &View<'_>) -> Option<Decision> {
 ///
 /// Below the minimum cluster size, this applies even while the members' data diverges, because no replacement
 /// request can be carried out without a third voter.
-pub fn scale_out(view: &View<'_>) -> Option<Decision> {
+pub(crate) fn scale_out(view: &View<'_>) -> Option<Decision> {
     if view.data_differs() && !is_below_minimum(view) {
         return None;
     }
@@ -115,12 +115,12 @@ fn open_sole_voter(view: &View<'_>) -> Option<Decision> {
 
 /// Returns whether a scale-out is waiting although the cluster already has the minimum size. The new member
 /// may never get a node or host, so urgent work does not wait for it.
-pub fn waits_for_more(view: &View<'_>) -> bool {
+pub(crate) fn waits_for_more(view: &View<'_>) -> bool {
     !is_below_minimum(view) && matches!(scale_out(view), Some(Decision::Wait { .. }))
 }
 
 /// Describes a cluster that cannot get its next member, or else has too few voters to tolerate a failure.
-pub fn shortage(view: &View<'_>) -> Option<(Reason, String)> {
+pub(crate) fn shortage(view: &View<'_>) -> Option<(Reason, String)> {
     let voters = view.voters.len();
     let desired = view.world.desired_size();
     if voters == 0 || view.managed_voters().count() >= desired {
@@ -204,7 +204,7 @@ fn grow(view: &View<'_>) -> Option<Decision> {
 }
 
 /// Deletes members that are not in the confirmed member list, because they were removed or never added.
-pub fn delete_removed(view: &View<'_>) -> Option<Decision> {
+pub(crate) fn delete_removed(view: &View<'_>) -> Option<Decision> {
     let reserved = reservation::usable(view);
     let removed: Vec<_> = view
         .unlisted()

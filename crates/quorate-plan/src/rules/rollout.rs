@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// Updates a running but unhealthy voter before any healthy voter, because the update may fix it.
-pub fn update_unhealthy(view: &View<'_>) -> Option<Decision> {
+pub(crate) fn update_unhealthy(view: &View<'_>) -> Option<Decision> {
     let entry = view
         .voters
         .iter()
@@ -38,7 +38,7 @@ fn is_running_but_unhealthy(world: &World, entry: &ListedMember<'_>) -> bool {
 }
 
 /// Waits for an updated voter to become healthy while other members still have to be updated.
-pub fn wait(view: &View<'_>) -> Option<Decision> {
+pub(crate) fn wait(view: &View<'_>) -> Option<Decision> {
     let outdated_member = view
         .listed_members()
         .filter_map(|entry| entry.member)
@@ -63,7 +63,7 @@ pub fn wait(view: &View<'_>) -> Option<Decision> {
 }
 
 /// Updates or restarts the next healthy voter, the leader last.
-pub fn next(view: &View<'_>) -> Option<Decision> {
+pub(crate) fn next(view: &View<'_>) -> Option<Decision> {
     let leader = view.leader();
     let entry = view.voters.iter().filter(|entry| can_change(view, entry)).min_by_key(|entry| {
         let member = entry.member;
@@ -91,7 +91,7 @@ pub fn next(view: &View<'_>) -> Option<Decision> {
 }
 
 /// Reports an update or restart that does not begin, because a member could not start again.
-pub fn wait_for_preparation(view: &View<'_>) -> Option<Decision> {
+pub(crate) fn wait_for_preparation(view: &View<'_>) -> Option<Decision> {
     let mut due = view.voters.iter().filter(|entry| is_due(view, entry));
     let Some(obstacle) = due.find_map(|entry| obstacles::to_restart(view, entry)) else {
         let rejection = configuration::rejection_by_failure(view.world, view.now)?;

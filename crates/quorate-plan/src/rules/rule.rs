@@ -70,7 +70,6 @@ impl Rule {
 
 /// A group of consecutive rules with a common purpose. Phases are ordered as they are evaluated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Phase {
     /// Pauses, creates, hibernates or restores the cluster as a whole.
     Lifecycle,

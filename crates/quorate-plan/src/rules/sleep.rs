@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// Stops all members, once no member is being added or removed.
-pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
+pub(crate) fn decide(world: &World, now: Timestamp) -> Option<Decision> {
     if !world.desired.asleep {
         return None;
     }

@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// Starts the stopped members that are in etcd's member list.
-pub fn listed(view: &View<'_>) -> Option<Decision> {
+pub(crate) fn listed(view: &View<'_>) -> Option<Decision> {
     let listed: Vec<_> = view
         .listed_members()
         .filter(|entry| !admission::needs_admission(view, entry))
@@ -20,6 +20,6 @@ pub fn listed(view: &View<'_>) -> Option<Decision> {
 }
 
 /// Starts all stopped members that were admitted, because no confirmed member list is available.
-pub fn without_quorum(world: &World, now: Timestamp) -> Option<Decision> {
+pub(crate) fn without_quorum(world: &World, now: Timestamp) -> Option<Decision> {
     start::decide(world, &world.members.iter().collect::<Vec<_>>(), now)
 }

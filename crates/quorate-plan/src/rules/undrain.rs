@@ -11,7 +11,7 @@ use crate::{
 
 /// Undrains a member that has restarted or is no longer due to go down. This happens once the member is
 /// healthy, so that the delay before taking down the next member counts from then.
-pub fn decide(view: &View<'_>, decision: &Decision) -> Option<Decision> {
+pub(crate) fn decide(view: &View<'_>, decision: &Decision) -> Option<Decision> {
     let leaving = decision
         .operation()
         .map(|operation| leaving_members(view, operation))

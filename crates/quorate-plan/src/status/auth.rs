@@ -6,7 +6,9 @@ use jiff::Timestamp;
 use super::{ConditionType::AuthReady, Reason, fact::Fact};
 use crate::{
     World,
-    auth::{ADMIN, AuthStore, MAX_PASSWORD_BYTES, Permission, UserState, Users, password_marks},
+    auth::{
+        ADMIN, AuthStore, MAX_PASSWORD_BYTES, NOT_ENFORCED, Permission, UserState, Users, password_marks,
+    },
     passwords,
     rules::auth,
 };
@@ -85,6 +87,10 @@ fn problem(world: &World, store: &AuthStore, users: &Users, now: Timestamp) -> O
     if store.enabled && world.desired.auth == Some(false) {
         let message = "authentication stays enabled until all members require client certificates";
         return Some((Reason::Changing, message.into()));
+    }
+
+    if !users.is_empty() && !store.may_issue_credentials(world.desired.auth) {
+        return Some((Reason::NotEnforced, NOT_ENFORCED.into()));
     }
 
     None

@@ -13,12 +13,16 @@ use crate::{
     backups::{self, Backups},
 };
 
-/// The condition for whether the last backup succeeded.
-pub const BACKED_UP: &str = BackedUp.name();
-/// The condition for whether the change log is being written to the backup store.
-pub const RECORDING: &str = Recording.name();
 /// The condition that describes the source and the contents of restored data.
 pub const RESTORED: &str = Restored.name();
+
+impl ClusterStatus {
+    /// Returns the size of the newest backup, if it lacks a change that only another backup can store.
+    pub fn outdated_backup_bytes(&self) -> Option<i64> {
+        let condition = self.get(BackedUp)?;
+        (condition.reason == Reason::Outdated.name()).then_some(self.backup.as_ref()?.bytes)
+    }
+}
 
 /// Adds the backup conditions to `status`. Values that were not observed are copied from `previous`.
 pub(super) fn add(
@@ -34,7 +38,7 @@ pub(super) fn add(
     match &world.backups {
         Some(backups) => {
             status.backup.clone_from(&backups.newest);
-            status.conditions.extend(backed_up(backups).map(to_condition));
+            status.conditions.extend(backed_up(backups, world).map(to_condition));
             if let Some(state) = &backups.recording {
                 status.conditions.push(to_condition(recording(state, world)));
             }
@@ -56,12 +60,29 @@ pub(super) fn add(
     }
 }
 
-fn backed_up(backups: &Backups) -> Option<Fact> {
+/// Describes what has changed since the newest backup, if a restore is meant to bring that back and cannot.
+fn unrecorded_change(backups: &Backups, world: &World) -> Option<&'static str> {
+    let access = backups.access.as_ref()?;
+    if access.has_replaced_ca(&world.certificates) {
+        return Some("the CAs have");
+    }
+
+    // Otherwise the users are as old as the keys, which is what a schedule alone means.
+    let is_expected = backups.recording.is_some() || access.authorities.is_some();
+    (is_expected && access.precedes(world.auth.as_ref()?)).then_some("users, roles or passwords have")
+}
+
+fn backed_up(backups: &Backups, world: &World) -> Option<Fact> {
     if let Some(reason) = &backups.failure {
         return Some(Fact::new(BackedUp, false, Reason::BackupFailed, reason));
     }
 
     let newest = backups.newest.as_ref()?;
+    if let Some(change) = unrecorded_change(backups, world) {
+        let message = format!("{change} changed since backup {}, so another backup is due", newest.place);
+        return Some(Fact::new(BackedUp, false, Reason::Outdated, message));
+    }
+
     let mut message = format!(
         "backup {} is verified at revision {} ({})",
         newest.place,

@@ -2,13 +2,14 @@
 //!
 //! No decision depends on the status.
 
-mod added;
 mod applied;
 mod auth;
 pub mod backups;
 mod conditions;
+mod decision;
 mod fact;
 mod join;
+mod losses;
 mod maintenance;
 mod members;
 mod optional;
@@ -16,6 +17,7 @@ mod placement;
 pub mod rate_limit;
 pub mod rejections;
 mod resources;
+mod restore;
 mod stalled;
 mod typed;
 mod unobserved;
@@ -24,27 +26,19 @@ use jiff::Timestamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use self::rejections::Rejection;
 pub use self::{
-    added::{
-        AddedStatus, DecisionStatus, LossesStatus, RestorePhase, RestoreStatus, Status, StepStatus, Survivor,
-    },
+    decision::{DecisionStatus, StepStatus},
+    losses::{LossesStatus, Survivor},
     optional::{OptionalPart, add_failures},
+    restore::{RestorePhase, RestoreStatus},
     typed::{ConditionType, Reason, Role, quorum_serves},
     unobserved::{MAX_AGE, invalid_spec, unobserved, with_age},
 };
 use super::{
-    Decision, Member, MemberName, Membership, Side, World, backups::VerifiedBackup, certificates::Source,
-    changes::roll, join::Join, rules::authorities, view::View,
+    Decision, Member, MemberName, Membership, Ruling, Side, World, backups::VerifiedBackup,
+    certificates::Source, changes::roll, divergence::Outcome, join::Join, rules::authorities, view::View,
 };
-
-/// The condition of a hibernating cluster.
-pub const ASLEEP: &str = ConditionType::Asleep.name();
-/// The condition that warns of upcoming problems.
-pub const AT_RISK: &str = ConditionType::AtRisk.name();
-/// The condition for whether a migration is finished.
-pub const JOINED: &str = ConditionType::Joined.name();
-/// The condition for whether authentication and users match the spec.
-pub const AUTH_READY: &str = ConditionType::AuthReady.name();
 
 /// The status of an EtcdCluster.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -104,6 +98,27 @@ pub struct ClusterStatus {
     pub conditions: Vec<Condition>,
     /// The label selector for the cluster's objects, used by the scale subresource.
     pub selector: String,
+    /// The last decision, as `quorate explain` prints it. Absent while the cluster matches the spec.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub decision: Option<DecisionStatus>,
+    /// What `quorate recover` can start from. Absent unless a majority of the voters has lost its data.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub losses: Option<LossesStatus>,
+    /// The progress of the last `quorate restore` or `quorate recover`. Kubernetes only.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restore: Option<RestoreStatus>,
+    /// Whether the members were found to have different data.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub data_diverged: bool,
+    /// Whether etcd refuses Quorate's requests because Quorate's user lacks the root role.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub role_missing: bool,
+    /// The changes that cannot proceed until you correct the spec or remove the cause.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub rejections: Vec<Rejection>,
+    /// The operator's Lease, as NAMESPACE/NAME. The status is current only while that Lease is renewed. Kubernetes only.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub operator_lease: Option<String>,
 }
 
 /// The status of a member.
@@ -237,6 +252,18 @@ impl ClusterStatus {
         self.get(ConditionType::Joined).filter(|condition| !condition.is_true())
     }
 
+    /// Adds what the reconciler reports about its own ruling. [`describe`] leaves that out, because commands call it too.
+    pub fn add_ruling(&mut self, world: &World, ruling: &Ruling, now: Timestamp) {
+        self.decision = DecisionStatus::from_ruling(ruling);
+        self.losses = LossesStatus::from_world(world);
+        self.rejections = rejections::all(world, &ruling.decision, now);
+        self.role_missing = world.missing_role.is_some();
+        self.data_diverged = world
+            .divergence
+            .as_ref()
+            .is_some_and(|last| matches!(last.outcome, Outcome::Differ(_)));
+    }
+
     /// Returns whether the members were found to have different data.
     pub fn data_differ(&self) -> bool {
         self.reason(ConditionType::Degraded) == Some(Reason::DataDiverged)
@@ -331,6 +358,7 @@ fn without_conditions(
         }),
         conditions: Vec::new(),
         selector: format!("quorate.dev/cluster={}", world.cluster),
+        ..ClusterStatus::default()
     }
 }
 

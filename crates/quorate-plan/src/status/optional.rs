@@ -8,7 +8,6 @@ use super::{ClusterStatus, ConditionType, Reason, fact::Fact};
 
 /// A part of Quorate that members do not depend on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum OptionalPart {
     /// Shares credentials with the services on a host, and runs their hooks.
     Hooks,

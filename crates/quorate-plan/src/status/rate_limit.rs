@@ -2,35 +2,25 @@
 
 use std::time::Duration;
 
-use super::{ClusterStatus, Status};
+use super::ClusterStatus;
 use crate::Policy;
 
-/// Returns the minimum delay between publishing `old` and `new`.
-pub fn delay(old: &Status, new: &Status, policy: &Policy) -> Duration {
+/// Returns the minimum delay between publishing `old` and `new`. A change to a condition's status or reason is
+/// published immediately.
+pub fn delay(old: &ClusterStatus, new: &ClusterStatus, policy: &Policy) -> Duration {
     // `quorate recover` chooses its data from the losses.
-    if old.added.losses != new.added.losses {
+    if old.losses != new.losses {
         return Duration::ZERO;
     }
 
-    let delay = due_after(old, new, policy);
-    if old.added == new.added {
-        delay
-    } else {
-        delay.min(policy.words)
-    }
-}
-
-/// Returns the minimum delay between two values of the released fields. A change to a condition's status or reason
-/// is published immediately.
-pub fn due_after(old: &ClusterStatus, new: &ClusterStatus, policy: &Policy) -> Duration {
     let old = without_sizes(old);
     let new = without_sizes(new);
     if old == new {
         return policy.sizes;
     }
 
-    let old = without_messages(old);
-    let new = without_messages(new);
+    let old = without_explanations(old);
+    let new = without_explanations(new);
     if old == new {
         return policy.words;
     }
@@ -57,7 +47,7 @@ fn without_sizes(status: &ClusterStatus) -> ClusterStatus {
     status
 }
 
-fn without_messages(mut status: ClusterStatus) -> ClusterStatus {
+fn without_explanations(mut status: ClusterStatus) -> ClusterStatus {
     for member in &mut status.members {
         member.message = None;
     }
@@ -68,6 +58,12 @@ fn without_messages(mut status: ClusterStatus) -> ClusterStatus {
         operation.reason.clear();
     }
 
+    status.decision = None;
+    status.restore = None;
+    status.rejections.clear();
+    status.data_diverged = false;
+    status.role_missing = false;
+    status.operator_lease = None;
     status
 }
 
@@ -111,11 +107,13 @@ mod tests {
         let due = |change: &dyn Fn(&mut ClusterStatus)| {
             let mut new = status();
             change(&mut new);
-            due_after(&status(), &new, &policy)
+            delay(&status(), &new, &policy)
         };
         assert_eq!(due(&|new| new.members[0].raft_index = Some(7)), policy.sizes);
         assert_eq!(due(&|new| new.db = "20.00 KiB".into()), policy.sizes);
         assert_eq!(due(&|new| new.conditions[0].message = "2 of 3".into()), policy.words);
+        assert_eq!(due(&|new| new.decision = Some(Default::default())), policy.words);
+        assert_eq!(due(&|new| new.losses = Some(Default::default())), Duration::ZERO);
         assert_eq!(due(&|new| new.members[0].ready = true), policy.members);
         assert_eq!(due(&|new| new.ready = "2/3".into()), policy.members);
         assert_eq!(due(&|new| new.certificates = Some(CertificatesStatus::default())), policy.members);

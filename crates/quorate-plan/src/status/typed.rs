@@ -10,7 +10,6 @@ use crate::{OperationKind, named::named_enum};
 
 named_enum! {
     /// The type of a cluster condition. Each variant describes the condition when it is `True`.
-    #[non_exhaustive]
     pub enum ConditionType {
         /// All desired members are ready, and the spec is applied.
         Ready,

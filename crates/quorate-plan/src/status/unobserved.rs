@@ -7,9 +7,10 @@ use jiff::{SignedDuration, Timestamp};
 use super::{
     ClusterStatus,
     ConditionType::{Recording, SpecApplied, Stalled},
-    Reason, conditions,
+    DecisionStatus, Reason, conditions,
     fact::Fact,
 };
+use crate::WaitingOn;
 
 /// How long a status is shown as current after the reconciler was last known to work. This is twice the time in which another
 /// operator or agent takes over.
@@ -32,7 +33,13 @@ pub fn with_age(cause: &str, age: Duration) -> String {
 /// report the error `reason`. No member counts as ready, because none is known to be.
 pub fn unobserved(previous: Option<&ClusterStatus>, reason: &str, now: Timestamp) -> ClusterStatus {
     let mut status = previous.cloned().unwrap_or_default();
+    // A failed reconcile pass has neither decided nor confirmed any loss.
     status.operation = None;
+    status.decision =
+        Some(DecisionStatus { waiting_on: Some(WaitingOn::Retry.to_string()), ..DecisionStatus::default() });
+    status.losses = None;
+    status.rejections.clear();
+
     // The spec may have been corrected since.
     status.conditions.retain(|condition| condition.kind() != Some(Stalled));
     status.ready = status

@@ -6,7 +6,7 @@ use super::builder::*;
 use crate::{
     MemberName, Step, World,
     auth::{AccessLevel, AuthChange, AuthStore, Permission, UserState},
-    auth_changes,
+    auth_changes, creations,
 };
 
 fn with_users(world: World, users: &[(&str, &str, AccessLevel)]) -> World {
@@ -96,7 +96,9 @@ fn unknown_and_unmanaged_state_is_left_unchanged() {
 fn users_are_recreated_for_a_password_and_the_operator_never_locks_itself_out() {
     let mut world = enabled();
     let user = "UserDelete UserAdd UserGrantRole UserGrantRole";
-    for (role, admin) in [("quorate::one", "UserAdd UserGrantRole UserGrantRole "), ("quorate::another", "")]
+    // A user's first password also gets the role that counts its creations.
+    for (role, admin) in
+        [("quorate::one", "UserAdd UserGrantRole UserGrantRole RoleAdd "), ("quorate::another", "")]
     {
         Arc::make_mut(world.auth.as_mut().unwrap()).password_role = Some(role.into());
         assert_eq!(settle(&mut world), format!("RoleAdd {admin}{user}"));
@@ -111,6 +113,14 @@ fn an_unmanaged_user_named_client_does_not_become_root() {
     (world.auth, world.desired.auth) = (Some(store.into()), Some(true));
     assert!(settle(&mut world).ends_with("AuthEnable"));
     assert!(world.auth.unwrap().users["client"].is_empty());
+}
+
+/// Applies the changes that count the creations of users, which precede all others.
+fn mark_creations(world: &mut World) {
+    let store = world.auth.as_ref().unwrap();
+    for change in crate::creations::changes(world, store, world.desired.users.as_ref().unwrap()) {
+        Arc::make_mut(world.auth.as_mut().unwrap()).apply(&change);
+    }
 }
 
 /// Returns the world with this mark added to the permissions of `billing`.
@@ -137,6 +147,7 @@ fn a_password_mark_changes_only_while_its_user_does_not_exist() {
         (None, "UserDelete RoleRevokePermission UserAdd UserGrantRole"),
     ] {
         world = with_mark(world, mark.map(Permission::password_mark));
+        mark_creations(&mut world);
         let planned = auth_changes(&world, ago(1));
         let with_password = planned.contains(&AuthChange::UserAddWithPassword("billing".into()));
         assert_eq!(with_password, mark.is_some() && !calls.is_empty());
@@ -156,6 +167,7 @@ fn a_user_whose_password_cannot_be_read_keeps_the_one_it_has() {
         .as_mut()
         .unwrap()
         .insert("new".into(), vec![Permission::unknown_password()]);
+    mark_creations(&mut world);
     assert_eq!((&*settle(&mut world), &*world.condition("AuthReady").reason), ("", "NoPassword"));
 }
 
@@ -210,5 +222,67 @@ fn a_sole_member_gets_server_only_before_the_scale_out_unless_that_risks_its_dat
         let opens =
             |step: &Step| matches!(step, Step::Recreate { config, .. } if config.options.is_server_only());
         assert_eq!(world.decide().steps().iter().any(opens), restarts, "{case}");
+    }
+}
+
+#[test]
+fn users_are_not_green_while_nothing_enforces_their_access() {
+    for (is_enabled, mode, reason) in
+        [(false, None, "NotEnforced"), (false, Some(false), "Disabled"), (true, None, "Enabled")]
+    {
+        let mut world = enabled().with(|world| world.desired.auth = mode);
+        Arc::make_mut(world.auth.as_mut().unwrap()).enabled = is_enabled;
+
+        let condition = world.condition("AuthReady");
+        assert_eq!((&*condition.reason, condition.is_true()), (reason, reason != "NotEnforced"));
+    }
+}
+
+/// Updates the record and the auth store, and returns the generation of the password of `billing`.
+fn settled_generation(world: &mut World) -> u32 {
+    world.configurations.password_generations = creations::next_record(world);
+    settle(world);
+    assert!(!creations::has_outdated_password(world));
+    creations::generation(world.auth.as_ref().unwrap(), "billing")
+}
+
+fn with_password(world: World, uid: &str) -> World {
+    with_mark(world, Some(Permission::password_mark("one")))
+        .with(|world| world.desired.user_uids = [("billing".into(), uid.into())].into())
+}
+
+#[test]
+fn each_creation_of_a_user_has_its_own_password() {
+    let mut world = with_password(enabled(), "first");
+    assert_eq!(settled_generation(&mut world), 0);
+    let backup = world.auth.clone();
+
+    let mut world = with_users(world, &[]);
+    settled_generation(&mut world);
+    let mut world = with_password(world, "second");
+    assert_eq!(settled_generation(&mut world), 1);
+
+    let mut world = with_password(world, "third");
+    assert!(creations::has_outdated_password(&world), "the user was replaced between two observations");
+    assert_eq!(auth_changes(&world, ago(1))[0], AuthChange::UserDelete("billing".into()));
+    assert_eq!(settled_generation(&mut world), 2);
+
+    world.auth = backup;
+    assert!(creations::has_outdated_password(&world));
+    assert_eq!(settled_generation(&mut world), 2, "a restore in place keeps the current password");
+}
+
+#[test]
+fn a_new_cluster_on_the_same_data_keeps_the_passwords_even_of_users_that_are_applied_later() {
+    let mut world = with_password(enabled(), "first");
+    settled_generation(&mut world);
+    let mut world = with_password(world, "second");
+    assert_eq!(settled_generation(&mut world), 1);
+
+    (world.uid, world.configurations) = ("adopter".into(), Default::default());
+    let mut late = with_users(world.clone(), &[]);
+    settled_generation(&mut late);
+    for world in [world, late] {
+        assert_eq!(settled_generation(&mut with_password(world, "third")), 1);
     }
 }

@@ -1,33 +1,39 @@
 //! Helpers that modify a small `World` one aspect at a time and inspect the resulting decision.
 
-pub use crate::fixtures::*;
+pub(crate) use crate::fixtures::*;
 use crate::{
     Contents, Decision, Draining, Drift, DriftCause, Listed, Member, MemberId, Membership, PeerDomain,
     PlatformKind, Process, Step, Trial, World,
     changes::obstacles,
     decide,
     divergence::Outcome,
+    evidence::Integrity,
     status::{ClusterStatus, Condition, describe},
 };
 
+/// Lets the inspection of the member's files find a corrupt database.
+pub(crate) fn corrupt(member: &mut Member) {
+    member.data.contents = Contents::Inspected(Integrity::CorruptDatabase);
+}
+
 /// Makes a sidecar of the member's Pod unready.
-pub fn closed(member: &mut Member) {
+pub(crate) fn closed(member: &mut Member) {
     member.closed = Some("its Pod is not ready: sidecar".into());
     member.returned = Some(ago(0));
 }
 
 /// Gives a member a Pod from an outdated template.
-pub fn outdated(member: &mut Member) {
+pub(crate) fn outdated(member: &mut Member) {
     member.drift = Some(Drift::new(DriftCause::Pod("a".into()), "image: a → b"));
 }
 
 /// Makes a running member unready.
-pub fn unready(member: &mut Member) {
+pub(crate) fn unready(member: &mut Member) {
     member.report.as_mut().unwrap().ready = false;
 }
 
 /// Makes the members' data diverge.
-pub fn differ(world: &mut World) {
+pub(crate) fn differ(world: &mut World) {
     world.divergence = compared(Outcome::Differ(vec![(name(1), 1), (name(2), 2)]));
 }
 
@@ -70,7 +76,7 @@ impl World {
         self.change(serial, |member| member.draining = Some(Draining::seen(ago(10))))
     }
 
-    pub fn led_by(self, serial: u64) -> Self {
+    pub(crate) fn led_by(self, serial: u64) -> Self {
         self.with(|world| {
             for report in world.members.iter_mut().filter_map(|member| member.report.as_mut()) {
                 report.leader = Some(MemberId(serial));
@@ -90,7 +96,7 @@ impl World {
     }
 
     /// Makes the member list unconfirmed, although a member still returns it.
-    pub fn no_quorum(self) -> Self {
+    pub(crate) fn no_quorum(self) -> Self {
         self.with(|world| {
             let unconfirmed_members = std::mem::take(world.list());
             world.membership =
@@ -116,7 +122,7 @@ impl World {
     }
 
     /// Sets the desired size to five, and makes the fourth member's Pod unschedulable.
-    pub fn unplaced(self) -> Self {
+    pub(crate) fn unplaced(self) -> Self {
         self.with(|world| {
             let process = Process::Blocked { why: "no node fits".into(), at: ago(10) };
             world.members.push(Member { supervised: true, process, ..reserved_member(4) });
@@ -161,7 +167,7 @@ impl World {
     }
 
     /// Summarizes the decision as its steps with their members' serials, or as `wait` or `settled`.
-    pub fn decision_summary(&self) -> String {
+    pub(crate) fn decision_summary(&self) -> String {
         let decision = self.decide();
         let serial = |member: &str| (0..20).find(|n| name(*n).0 == member).map(|n| n.to_string());
         let short = |step: &Step| match step {
@@ -178,7 +184,7 @@ impl World {
     }
 
     #[track_caller]
-    pub fn waits_for(&self, expected: &str) {
+    pub(crate) fn waits_for(&self, expected: &str) {
         let decision = self.decide();
         assert!(
             matches!(decision, Decision::Wait { .. }) && decision.reason().contains(expected),
@@ -189,7 +195,7 @@ impl World {
 
 /// Checks that each `World` in the table produces the expected [`World::decision_summary`].
 #[track_caller]
-pub fn check(table: impl IntoIterator<Item = (&'static str, World, &'static str)>) {
+pub(crate) fn check(table: impl IntoIterator<Item = (&'static str, World, &'static str)>) {
     for (case, world, expected) in table {
         let decision = world.decide();
         assert_eq!(world.decision_summary(), expected, "{case}: {decision:?}");

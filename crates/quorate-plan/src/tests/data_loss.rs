@@ -3,8 +3,6 @@
 use super::builder::*;
 use crate::{Admission, Member, MemberId, Process, Step, World};
 
-const CRC: &str = "panic: wal: crc mismatch";
-
 #[test]
 fn a_member_that_exited_is_restarted_with_its_data() {
     check([
@@ -59,8 +57,9 @@ fn lost_data_is_replaced() {
             "Drain 3",
         ),
         ("it runs and leads", cluster(3, 3).emptied(1).drained(1), "MoveLeader 2"),
-        ("damaged once: tried again", cluster(3, 3).exited(3, 1, 9, CRC), "Start 3"),
-        ("damaged twice", cluster(3, 3).exited(3, 2, 9, CRC), "Remove 3"),
+        ("damaged once: tried again", cluster(3, 3).exited(3, 1, 9, "").change(3, corrupt), "Start 3"),
+        ("damaged twice", cluster(3, 3).exited(3, 2, 9, "").change(3, corrupt), "Remove 3"),
+        ("only the log says so", cluster(3, 3).exited(3, 2, 9, "panic: wal: crc mismatch"), "Start 3"),
         ("nothing of it exists", cluster(3, 3).with(|w| drop(w.members.pop())), "Remove 3"),
         ("removed", cluster(3, 3).dead(3).emptied(3).unlisted(3), "Discard 3"),
         ("and another comes", cluster(2, 3), "Reserve 3"),

@@ -7,7 +7,7 @@ use crate::{
 };
 
 /// Adds one host for each letter of `zones`, in that zone. The members run on the first hosts.
-pub fn on_hosts(world: World, zones: &str) -> World {
+pub(crate) fn on_hosts(world: World, zones: &str) -> World {
     world.with(|world| {
         (world.platform, world.desired.replaces_misplaced) = (PlatformKind::Hosts, true);
         for (index, zone) in zones.chars().enumerate() {

@@ -13,7 +13,7 @@ fn started(world: World, serial: u64, seconds: i64) -> World {
 }
 
 /// Two followers have new Pods and reach only the leader. The second Pod is not in service yet.
-pub fn recreated(world: World, first: u64, second: u64) -> World {
+pub(crate) fn recreated(world: World, first: u64, second: u64) -> World {
     started(started(world, first, 20), second, 10).change(second, |member| member.awaits_service = true)
 }
 

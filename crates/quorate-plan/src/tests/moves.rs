@@ -2,8 +2,8 @@
 
 use super::{builder::*, hosts::on_hosts};
 use crate::{
-    Attempts, Blocker, Draining, FailedMember, Failure, Member, PlatformKind, Process, Step, World,
-    hosts::Host,
+    Attempts, Blocker, Draining, Failure, Member, PlatformKind, Process, Step, World, hosts::Host,
+    world::FailedMember,
 };
 
 /// Returns `count` voters of a cluster of three, with a request to replace one.

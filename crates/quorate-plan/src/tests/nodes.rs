@@ -1,7 +1,7 @@
 //! Silent nodes and hosts, an operator that is cut off, and the spread over nodes and zones.
 
 use super::{builder::*, hosts::on_hosts};
-use crate::{Membership, Presence, Process, Report, World};
+use crate::{Membership, Process, Report, World, presence::Presence};
 
 /// Puts the members on machines whose supervisors respond, one for each letter of `zones`.
 fn supervised(world: World, zones: &str) -> World {

@@ -36,7 +36,7 @@ fn all(change: fn(&mut Member)) -> World {
 
 #[test]
 fn unreadable_data_is_reported_and_kept() {
-    let crashing = cluster(3, 3).exited(2, 3, 0, "panic: invalid database");
+    let crashing = cluster(3, 3).exited(2, 3, 0, "panic: invalid database").change(2, corrupt);
     assert_eq!(crashing.decision_summary(), "Remove 2");
     for world in [crashing, cluster(3, 3), all(outdated)].map(|world| world.change(2, unreadable)) {
         assert_eq!(world.decide().steps(), []);

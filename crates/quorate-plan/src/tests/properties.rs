@@ -6,11 +6,12 @@ use proptest::{option, prelude::*};
 
 use super::{builder::*, trust::*};
 use crate::{
-    Admission, ClusterId, ClusterState, Data, Decision, Draining, Listed, Member, MemberId, Membership,
-    Process, Report, Scheme, Side, Sides, Step, Transport, World,
+    Admission, ClusterId, ClusterState, Contents, Data, Decision, Draining, Listed, Member, MemberId,
+    Membership, Process, Report, Scheme, Side, Sides, Step, Transport, World,
     certificates::{Certificates, Source},
     decide,
     divergence::Outcome,
+    evidence::Integrity,
     quorum,
     status::describe,
     transport::{AuthorityId, Channel, Listen},
@@ -20,10 +21,10 @@ fn arb_process() -> impl Strategy<Value = Process> {
     prop_oneof![
         1 => Just(Process::NotStarted),
         6 => (0..500i64).prop_map(|seconds| Process::Running { since: ago(seconds) }),
-        2 => (0..100i64, 0..5u32, any::<bool>()).prop_map(|(seconds, failures, damaged)| Process::Exited {
+        2 => (0..100i64, 0..5u32).prop_map(|(seconds, failures)| Process::Exited {
             at: ago(seconds),
             failures,
-            last_words: if damaged { "wal: crc mismatch".into() } else { "signal: killed".into() },
+            last_words: "signal: killed".into(),
         }),
         1 => (0..9i64).prop_map(|seconds| Process::Blocked { why: "port taken".into(), at: ago(seconds) }),
     ]
@@ -86,14 +87,19 @@ fn bare_member(serial: u64) -> impl Strategy<Value = Member> {
     let reported = option::weighted(0.9, (any::<bool>(), any::<bool>()));
     let requests =
         (option::weighted(0.2, 0..9i64), option::weighted(0.2, 0..9i64), prop::bool::weighted(0.2));
-    let data = (prop::bool::weighted(0.9), prop::bool::weighted(0.9));
+    let contents = prop_oneof![
+        7 => Just(Contents::Present),
+        2 => Just(Contents::Inspected(Integrity::CorruptLog)),
+        1 => Just(Contents::Absent),
+    ];
+    let data = (prop::bool::weighted(0.9), contents);
     (arb_process(), option::weighted(0.8, arb_report(serial)), reported, requests, data, 0..1000i64).prop_map(
         move |(
             process,
             report,
             admitted,
             (draining, restart, replace_requested),
-            (started, present),
+            (started, contents),
             age,
         )| {
             Member {
@@ -106,7 +112,7 @@ fn bare_member(serial: u64) -> impl Strategy<Value = Member> {
                 draining: draining.map(ago).map(Draining::seen),
                 restart_requested: restart.map(ago),
                 replace_requested,
-                data: Data::known(started, present),
+                data: Data { started, contents },
                 created: ago(age),
                 ..reserved_member(serial)
             }

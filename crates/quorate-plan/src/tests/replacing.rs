@@ -18,7 +18,7 @@ fn next(serves: bool) -> Option<Member> {
     })
 }
 
-pub fn with_data_request(world: World, member: Option<Member>) -> World {
+pub(crate) fn with_data_request(world: World, member: Option<Member>) -> World {
     world.with(|world| {
         world.on_kubernetes("demo-peers.ns.svc");
         world.desired.restores = true;

@@ -2,8 +2,9 @@
 
 use super::builder::*;
 use crate::{
-    Attempts, FailedMember, Failure, World,
+    Attempts, Failure, World,
     retries::{MAX_ATTEMPTS, after},
+    world::FailedMember,
 };
 
 /// Makes the members from 3 on successors of `count` failed members, the last of which was given up `seconds` ago.

@@ -7,20 +7,20 @@ use crate::{
     transport::{AuthorityId, Channel, Listen},
 };
 
-pub fn id(name: &str) -> AuthorityId {
+pub(crate) fn id(name: &str) -> AuthorityId {
     AuthorityId(name.to_owned())
 }
 
 /// Returns a CA that was created `seconds` ago and is valid for another million seconds.
-pub fn authority(name: &str, seconds: i64) -> Authority {
+pub(crate) fn authority(name: &str, seconds: i64) -> Authority {
     Authority { id: id(name), since: ago(seconds), until: second(NOW + 1_000_000) }
 }
 
-pub fn leaf(holder: &str, issuer: &str, seconds: i64) -> Leaf {
+pub(crate) fn leaf(holder: &str, issuer: &str, seconds: i64) -> Leaf {
     Leaf { holder: holder.into(), issuer: id(issuer), since: ago(seconds), until: second(NOW + 10_000) }
 }
 
-pub fn peer_url(serial: u64, scheme: Scheme) -> String {
+pub(crate) fn peer_url(serial: u64, scheme: Scheme) -> String {
     match scheme {
         Scheme::Http => url(serial),
         Scheme::Https => format!("https://{serial}:2383"),
@@ -28,7 +28,7 @@ pub fn peer_url(serial: u64, scheme: Scheme) -> String {
 }
 
 /// Sets the listeners and trusted CAs of a member for both peer and client connections.
-pub fn listens(member: &mut Member, listen: Listen, trust: &[&str]) {
+pub(crate) fn listens(member: &mut Member, listen: Listen, trust: &[&str]) {
     let trust = if listen == Listen::Plain {
         Default::default()
     } else {
@@ -39,7 +39,7 @@ pub fn listens(member: &mut Member, listen: Listen, trust: &[&str]) {
 }
 
 /// Sets a member's transport and the matching peer URLs.
-pub fn set_transport(member: &mut Member, transport: &Transport) {
+pub(crate) fn set_transport(member: &mut Member, transport: &Transport) {
     let serial = (0..20).find(|n| name(*n) == member.name).unwrap();
     let of = |scheme| peer_url(serial, scheme);
     (member.peer_url, member.second_peer_url) = match transport.peer.listen {
@@ -120,7 +120,7 @@ impl World {
     }
 
     /// Applies a decision instantly and without failures.
-    pub fn apply_decision(&mut self, decision: &Decision) {
+    pub(crate) fn apply_decision(&mut self, decision: &Decision) {
         for step in decision.steps() {
             let member = self.members.iter_mut().find(|member| member.name.0 == step.member());
             match (step, member) {

@@ -1,6 +1,10 @@
 //! What members are built from, and what a cluster remembers about that. [`crate::configuration`] has the rules.
 
-use std::{collections::BTreeSet, ops::Deref, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Deref,
+    time::Duration,
+};
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -55,12 +59,18 @@ pub struct MemberConfig {
 }
 
 impl MemberConfig {
+    /// Returns a configuration that the planner has not chosen, for the bugs that the simulator injects.
+    #[doc(hidden)]
+    pub fn unplanned(template: MemberTemplate) -> Self {
+        Self { template, pod: None }
+    }
+
     /// Returns the version, the options and the listeners.
     pub fn template(&self) -> &MemberTemplate {
         &self.template
     }
 
-    /// Returns the settings of the Pod. On Kubernetes, only a step of the released library has none.
+    /// Returns the settings of the Pod. Only a member on Kubernetes has any.
     pub fn pod(&self) -> Option<&PodSettings> {
         self.pod.as_ref()
     }
@@ -87,6 +97,9 @@ pub struct ConfigurationRecord {
     /// How the cluster was last seen to be secured.
     #[serde(skip_serializing_if = "SecurityRecord::is_default")]
     pub security: SecurityRecord,
+    /// The [generations](crate::creations) of the users' passwords, by user. The first generation, 0, is omitted.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub password_generations: BTreeMap<String, u32>,
 }
 
 /// What is known about a configuration that has not replaced the known-good configuration yet.

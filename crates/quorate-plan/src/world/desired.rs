@@ -1,6 +1,6 @@
 //! The desired state of a cluster.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use jiff::Timestamp;
 
@@ -63,6 +63,8 @@ pub struct Desired {
     pub auth: Option<bool>,
     /// The desired users, or `None` until the platform has loaded them.
     pub users: Option<Users>,
+    /// The UIDs of the EtcdUsers, by etcd user name. Empty outside Kubernetes.
+    pub user_uids: BTreeMap<String, String>,
     /// Whether to replace members whose placement or storage cannot be changed in place.
     pub replaces_misplaced: bool,
     /// What is wrong with the spec, or risky. The `SpecApplied` condition reports these.

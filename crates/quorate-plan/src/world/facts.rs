@@ -41,8 +41,8 @@ pub enum DriftCause {
     StalePod(String),
     /// A change that normally needs no restart could not be applied to the running Pod.
     InPlaceUpdate,
-    /// The guard is too old for the next operation.
-    Guard,
+    /// The Pod was restored without its owner.
+    Orphaned,
     /// The Pod still mounts the PVC that its data was restored from, which is being deleted or is needed on another node.
     RestoreSource,
 }

@@ -288,7 +288,7 @@ impl Member {
 
     /// Returns the last log lines if the member is crash looping, which means at least two consecutive exits.
     /// A single exit is often harmless.
-    pub fn crash_loop_log(&self) -> Option<&str> {
+    pub(crate) fn crash_loop_log(&self) -> Option<&str> {
         self.process.crash_loop_log()
     }
 
@@ -339,7 +339,7 @@ impl Member {
     }
 
     /// Returns the member's peer URL for `scheme`, if it listens on that scheme.
-    pub fn peer_url_under(&self, scheme: Scheme) -> Option<&str> {
+    pub(crate) fn peer_url_under(&self, scheme: Scheme) -> Option<&str> {
         let urls = [Some(self.peer_url.as_str()), self.second_peer_url.as_deref()];
         urls.into_iter().flatten().find(|url| Scheme::of(url) == scheme)
     }
@@ -351,7 +351,7 @@ impl Member {
 
     /// Returns whether a requested restart is still pending. A request dated in the future is ignored,
     /// because no restart could satisfy it.
-    pub fn restart_due(&self, now: Timestamp) -> bool {
+    pub(crate) fn restart_due(&self, now: Timestamp) -> bool {
         match (self.restart_requested, &self.process) {
             (Some(requested_at), Process::Running { since }) => requested_at > *since && requested_at <= now,
             _ => false,

@@ -26,11 +26,14 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 pub(super) use self::time::waited;
+pub(crate) use self::{
+    attempts::FailedMember,
+    configuration::{CandidateFailure, FailureKind},
+};
 pub use self::{
-    attempts::{Attempts, FailedMember, Failure},
+    attempts::{Attempts, Failure},
     configuration::{
-        Candidate, CandidateFailure, Configuration, ConfigurationRecord, FailureKind, MemberConfig,
-        MemberTemplate, PodSettings,
+        Candidate, Configuration, ConfigurationRecord, MemberConfig, MemberTemplate, PodSettings,
     },
     data::{Contents, Data},
     desired::{Desired, ProblemKind, SpecProblem},

@@ -63,8 +63,7 @@ pub struct Trials {
 }
 
 impl Trials {
-    /// Returns the value for a caller that cannot run trials: a program that uses the released library, or a command that
-    /// only shows the decision.
+    /// Returns the value for a command that only shows the decision, and runs no trials.
     pub fn waived() -> Self {
         Self { finished: Vec::new(), are_waived: true }
     }

@@ -28,6 +28,7 @@
     clippy::indexing_slicing,
     reason = "tests report failures by panicking"
 )]
+#![allow(unreachable_pub, reason = "a binary exports nothing")]
 
 mod adoption;
 mod availability;

@@ -213,6 +213,7 @@ impl Model {
                 maintenance: Default::default(),
                 auth: None,
                 users: None,
+                user_uids: Default::default(),
                 restores: false,
                 joins: false,
                 join_request: None,

@@ -3,11 +3,11 @@
 //! The forms `-x`, `--x`, `-x=v` and `-x v` are accepted, and integers may have a base prefix. Parsing stops
 //! at the first argument that is not a flag. Does no I/O.
 
-use std::{collections::BTreeMap, fmt::Write};
+use std::collections::BTreeMap;
 
 /// The type of a flag's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
+pub(crate) enum Kind {
     /// A string.
     Text,
     /// A signed integer.
@@ -18,7 +18,7 @@ pub enum Kind {
 
 /// The definition of a flag.
 #[derive(Debug, Clone, Copy)]
-pub struct Flag {
+pub(crate) struct Flag {
     /// The name, without leading hyphens.
     pub name: &'static str,
     /// The type of the value.
@@ -31,7 +31,7 @@ pub struct Flag {
 
 /// A parsed command line: the values of each flag in order, and the positional arguments.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ParsedArgs {
+pub(crate) struct ParsedArgs {
     values: BTreeMap<&'static str, Vec<String>>,
     /// The positional arguments that follow the flags.
     pub arguments: Vec<String>,
@@ -39,7 +39,7 @@ pub struct ParsedArgs {
 
 /// The reason why parsing stopped.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum FlagError {
+pub(crate) enum FlagError {
     /// `-h` or `-help` was given. The caller prints the help and exits successfully.
     #[error("help requested")]
     Help,
@@ -52,7 +52,7 @@ pub enum FlagError {
 ///
 /// # Errors
 /// Returns an error if a flag is unknown, its value is missing or invalid, or help was requested.
-pub fn parse(known: &[Flag], arguments: &[String]) -> Result<ParsedArgs, FlagError> {
+pub(crate) fn parse(known: &[Flag], arguments: &[String]) -> Result<ParsedArgs, FlagError> {
     let mut args = ParsedArgs::default();
     let mut rest = arguments.iter();
 
@@ -121,13 +121,13 @@ fn check_value(flag: &Flag, value: &str) -> Result<(), FlagError> {
 
 impl ParsedArgs {
     /// Returns the last value of a flag.
-    pub fn text(&self, name: &str) -> Option<&str> {
+    pub(crate) fn text(&self, name: &str) -> Option<&str> {
         self.values.get(name)?.last().map(String::as_str)
     }
 
     /// Returns the last value of a flag without surrounding whitespace, which env files can leave behind.
     /// Returns `None` if the result is empty.
-    pub fn filled(&self, name: &str) -> Option<String> {
+    pub(crate) fn filled(&self, name: &str) -> Option<String> {
         self.text(name)
             .map(str::trim)
             .filter(|text| !text.is_empty())
@@ -135,17 +135,17 @@ impl ParsedArgs {
     }
 
     /// Returns all values of a repeatable flag.
-    pub fn all(&self, name: &str) -> &[String] {
+    pub(crate) fn all(&self, name: &str) -> &[String] {
         self.values.get(name).map(Vec::as_slice).unwrap_or_default()
     }
 
     /// Returns the last value of an integer flag.
-    pub fn integer(&self, name: &str) -> Option<i64> {
+    pub(crate) fn integer(&self, name: &str) -> Option<i64> {
         integer(self.text(name)?)
     }
 
     /// Returns whether a boolean flag is set to true.
-    pub fn switch(&self, name: &str) -> bool {
+    pub(crate) fn switch(&self, name: &str) -> bool {
         self.text(name).and_then(boolean).unwrap_or(false)
     }
 }
@@ -189,25 +189,4 @@ fn integer(text: &str) -> Option<i64> {
     }
 
     i64::from_str_radix(&format!("{sign}{digits}"), base).ok()
-}
-
-/// Formats a list of flags like Go's `flag.PrintDefaults`.
-pub fn describe(known: &[Flag]) -> String {
-    let mut text = String::new();
-    for flag in known {
-        let value_type = match flag.kind {
-            Kind::Text => " string",
-            Kind::Integer => " int",
-            Kind::Switch => "",
-        };
-        let default = match flag.default {
-            "" => String::new(),
-            value if flag.kind == Kind::Text => format!(" (default {value:?})"),
-            value => format!(" (default {value})"),
-        };
-
-        // Writing to a `String` cannot fail.
-        let _ = writeln!(text, "  -{}{value_type}\n    \t{}{default}", flag.name, flag.help);
-    }
-    text
 }

@@ -5,9 +5,9 @@
 // Pure code: see clippy.toml.
 #![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
 
-pub mod flags;
+pub(crate) mod flags;
 mod table;
-pub mod uri;
+pub(crate) mod uri;
 
 use std::{fmt, time::Duration};
 
@@ -19,7 +19,7 @@ use super::{
     address::is_ip_or_host_name,
     container::quoted,
     diff::OnConflict,
-    layout::{Format, Output, Prefix},
+    layout::{Format, Output, Prefix, is_local},
     rules::Rules,
     template::Template,
 };
@@ -63,21 +63,12 @@ pub struct Settings {
     pub host_name: Option<String>,
     /// `-dry-run`: print the keys and exit without writing to etcd.
     pub dry_run: bool,
-    /// The Docker connection settings.
-    pub docker: DockerAccess,
-}
-
-/// The rest of the configuration. [`Settings`] is part of the library's interface and cannot gain fields.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Options {
     /// `-discover-endpoints`: use other etcd members while no configured endpoint responds.
     pub discover_endpoints: bool,
-    /// `-published-only`: with `-internal`, skip the ports that are not published.
-    pub published_only: bool,
-    /// `-compose-project`: register only the services of this Compose project.
-    pub compose_project: Option<String>,
     /// `-cleanup`: claim the keys without a lease that have the form of this host's keys.
     pub cleanup: bool,
+    /// The Docker connection settings.
+    pub docker: DockerAccess,
 }
 
 /// The etcd connection settings.
@@ -149,7 +140,7 @@ pub enum Invocation {
     /// Print the version.
     Version,
     /// Run the registrator.
-    Run(Box<Settings>, Options),
+    Run(Box<Settings>),
 }
 
 /// The default lease TTL, in seconds.
@@ -186,22 +177,16 @@ pub fn parse(
             .filter(|value| !value.is_empty())
     };
     let settings = settings(&args, uri, &env)?;
-    let options = Options {
-        discover_endpoints: is_on_unless_disabled(&args, "discover-endpoints"),
-        published_only: args.switch("published-only"),
-        compose_project: args.filled("compose-project"),
-        cleanup: args.switch("cleanup"),
-    };
 
     // An unset variable must not turn a sidecar into the registrator of the whole host.
-    if args.text("compose-project").is_some() && options.compose_project.is_none() {
+    if args.text("compose-project").is_some() && settings.rules.compose_project.is_none() {
         return Err(Refusal::value("-compose-project must not be empty"));
     }
-    if options.published_only && !settings.rules.internal {
+    if settings.rules.published_only && !settings.rules.internal {
         return Err(Refusal::value("-published-only requires -internal"));
     }
 
-    Ok(Invocation::Run(Box::new(settings), options))
+    Ok(Invocation::Run(Box::new(settings)))
 }
 
 /// Returns the only positional argument.
@@ -260,8 +245,11 @@ fn settings(args: &ParsedArgs, uri: &str, env: &dyn Fn(&str) -> Option<String>) 
             explicit: args.switch("explicit"),
             ip_label: args.filled("useIpFromLabel"),
             network: args.filled("network"),
-            healthy_only: args.switch("health"),
+            healthy_only: is_on_unless_disabled(args, "health"),
             unless_paused,
+            published_only: args.switch("published-only"),
+            compose_project: args.filled("compose-project"),
+            is_etcd_on_loopback: etcd.endpoints.iter().all(|url| is_local(url)),
         },
         tags,
         outputs,
@@ -273,8 +261,8 @@ fn settings(args: &ParsedArgs, uri: &str, env: &dyn Fn(&str) -> Option<String>) 
             _ => RESYNC,
         },
         on_success,
-        on_stop: args.switch("deregister-on-stop"),
-        on_exit: is_on_unless_disabled(args, "deregister-on-exit"),
+        on_stop: is_on_unless_disabled(args, "deregister-on-stop"),
+        on_exit: args.switch("deregister-on-exit"),
         on_conflict,
         retry_attempts: u64::try_from(args.integer("retry-attempts").unwrap_or(0)).ok(),
         retry_interval: Duration::from_millis(retry_interval.unsigned_abs()),
@@ -282,6 +270,8 @@ fn settings(args: &ParsedArgs, uri: &str, env: &dyn Fn(&str) -> Option<String>) 
         log_format,
         host_name: args.filled("host-name"),
         dry_run: args.switch("dry-run"),
+        discover_endpoints: is_on_unless_disabled(args, "discover-endpoints"),
+        cleanup: args.switch("cleanup"),
         docker: docker_access(env),
     })
 }

@@ -70,7 +70,7 @@ const COMMON: &[Flag] = &[
 ];
 
 const SELECTION: &[Flag] = &[
-    switch("health", "", "Register a container that has a health check only while it is healthy"),
+    switch("health", "true", "Skip a container while its health check does not pass"),
     switch("explicit", "", "Register only ports that have a SERVICE_NAME or SERVICE_<port>_NAME"),
     text("compose-project", "", "Register only the services of this Compose project"),
 ];
@@ -95,8 +95,8 @@ const KEYS: &[Flag] = &[
 const REMOVAL: &[Flag] = &[
     integer("lease-ttl", "30", "Seconds until a dead host's keys expire; 0 means never"),
     text("deregister", "always", "Deregister an exited container \"always\" or \"on-success\""),
-    switch("deregister-on-stop", "", "Deregister a container as soon as it receives its stop signal"),
-    switch("deregister-on-exit", "true", "Remove this host's keys when the registrator shuts down"),
+    switch("deregister-on-stop", "true", "Deregister a container at its stop signal, before it exits"),
+    switch("deregister-on-exit", "", "Remove this host's keys when the registrator shuts down"),
     text("pause", "keep", "\"keep\" or \"remove\" the keys of a paused container"),
     switch("cleanup", "", "Also remove this host's stale keys that another program wrote"),
 ];

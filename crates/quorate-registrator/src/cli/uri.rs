@@ -8,7 +8,7 @@ const EXPECTED_FORM: &str = "; write the URI as etcd://HOST:2379/PREFIX, or with
 
 /// A parsed registry URI.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Registry {
+pub(crate) struct Registry {
     /// The endpoints, each with its port if the URI has one.
     pub hosts: Vec<String>,
     /// Whether to connect with TLS.
@@ -23,7 +23,7 @@ pub struct Registry {
 
 /// An invalid registry URI. The messages never include the password.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum UriError {
+pub(crate) enum UriError {
     /// The scheme is unknown. Holds the redacted URI, and the remedy. The message begins like that of
     /// gliderlabs/registrator.
     #[error("unrecognized adapter: {0}{1}")]
@@ -52,7 +52,7 @@ pub enum UriError {
 /// # Errors
 /// Returns an error if the scheme is not supported, a `skydns2://` URI has no domain, or an `@` follows the
 /// authority.
-pub fn parse(uri: &str) -> Result<Registry, UriError> {
+pub(crate) fn parse(uri: &str) -> Result<Registry, UriError> {
     let unknown = |alternative| UriError::Unknown(without_password(uri), alternative);
     let (scheme, rest) = uri.split_once("://").ok_or_else(|| unknown(EXPECTED_FORM))?;
     let (format, tls) = match scheme {
@@ -147,7 +147,7 @@ fn unescape(text: &str) -> String {
 
 /// Redacts the password of a URI. The URI may be malformed, so everything between the user name and the last
 /// `@` counts as the password.
-pub fn without_password(uri: &str) -> String {
+pub(crate) fn without_password(uri: &str) -> String {
     let Some((before, rest)) = uri.rsplit_once('@') else {
         return uri.to_owned();
     };

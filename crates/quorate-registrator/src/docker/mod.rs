@@ -35,18 +35,19 @@ use tokio::time::timeout;
 use super::{
     container::{Container, quoted, short},
     family::Family,
+    layout::address_in,
     namespace,
     template::Template,
 };
 use crate::cli::DockerAccess;
 use flavor::Flavor;
 pub(crate) use read::ContainerEvent;
-pub use read::Listed;
+pub(crate) use read::Listed;
 use tags::Tags;
 
 /// A client of the container engine.
 #[derive(Debug, Clone)]
-pub struct Engine {
+pub(crate) struct Engine {
     connection: socket::Connection,
     tags: Tags,
     /// The label of `-useIpFromLabel`.
@@ -67,7 +68,7 @@ struct NetworkKind {
 
 /// An error communicating with the container engine.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum EngineError {
+pub(crate) enum EngineError {
     /// None of the default sockets exists.
     #[error(
         "cannot find a Docker socket (tried {0}); start Docker, and run the registrator with \
@@ -113,7 +114,11 @@ impl Engine {
     ///
     /// # Errors
     /// Returns an error if no socket exists, `DOCKER_HOST` is invalid, or a certificate cannot be loaded.
-    pub fn new(access: &DockerAccess, tags: Template, ip_label: Option<String>) -> Result<Self, EngineError> {
+    pub(crate) fn new(
+        access: &DockerAccess,
+        tags: Template,
+        ip_label: Option<String>,
+    ) -> Result<Self, EngineError> {
         Ok(Self {
             connection: socket::find(access)?,
             tags: Tags::new(tags),
@@ -123,11 +128,19 @@ impl Engine {
         })
     }
 
+    /// Returns the host name or address of the container engine, unless it is reached through a Unix socket.
+    pub(crate) fn tcp_host(&self) -> Option<String> {
+        match self.connection.socket {
+            Some(_) => None,
+            None => address_in(&self.connection.base),
+        }
+    }
+
     /// Returns the product name and the version of the container engine.
     ///
     /// # Errors
     /// Returns an error if the request fails.
-    pub async fn version(&self) -> Result<(String, String), EngineError> {
+    pub(crate) async fn version(&self) -> Result<(String, String), EngineError> {
         let action = "get the version";
         let flavor = Arc::clone(&self.flavor);
         let is_inside = namespace::is_rootless();
@@ -151,7 +164,7 @@ impl Engine {
     ///
     /// # Errors
     /// Returns an error if the request fails.
-    pub async fn list(&self) -> Result<Vec<Listed>, EngineError> {
+    pub(crate) async fn list(&self) -> Result<Vec<Listed>, EngineError> {
         let action = "list the containers";
         let filters = HashMap::from([("status", vec!["running", "paused"])]);
         let options = ListContainersOptionsBuilder::new().filters(&filters).build();
@@ -169,7 +182,7 @@ impl Engine {
     ///
     /// # Errors
     /// Returns an error if the request fails.
-    pub async fn inspect(&self, id: &str) -> Result<Option<Container>, EngineError> {
+    pub(crate) async fn inspect(&self, id: &str) -> Result<Option<Container>, EngineError> {
         // Templates may name any field of the reply, including those that bollard's model lacks.
         let document = Arc::new(OnceLock::new());
         let slot = Arc::clone(&document);
@@ -276,7 +289,7 @@ impl Engine {
     }
 
     /// Returns the event stream. The subscription starts when the first event is awaited.
-    pub fn events(&self) -> Events {
+    pub(crate) fn events(&self) -> Events {
         Events { engine: self.clone(), stream: Mutex::default() }
     }
 
@@ -320,7 +333,7 @@ fn routed_families(options: &HashMap<String, String>) -> Vec<Family> {
 }
 
 /// The container engine's event stream.
-pub struct Events {
+pub(crate) struct Events {
     engine: Engine,
     /// `None` until the first event is awaited. The mutex only keeps this type `Sync`.
     stream: Mutex<Option<BoxStream<'static, Result<EventMessage, Error>>>>,

@@ -21,7 +21,7 @@ const STOP_TIMEOUT: i64 = 10;
 /// An entry of the container list.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(from = "ContainerSummary")]
-pub struct Listed {
+pub(crate) struct Listed {
     /// The full container ID.
     pub id: String,
     /// A hash of the listed fields that affect services. The container needs no new inspection while it is

@@ -16,10 +16,11 @@ use tokio::{
 };
 use tower::ServiceExt;
 
-use super::{connect::load_tls, endpoints::is_local};
+use super::connect::load_tls;
 use crate::{
     certificates::{self, FileError},
     cli::{Access, uri::with_port},
+    layout::is_local,
 };
 
 const STEP_TIMEOUT: Duration = Duration::from_secs(2);

@@ -3,10 +3,7 @@
 // Pure code: see clippy.toml.
 #![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
 
-use crate::{
-    family::{is_loopback, is_unspecified},
-    layout::address_in,
-};
+use crate::layout::is_local;
 
 /// A URL at which etcd may respond.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -51,11 +48,6 @@ fn is_safe_alternative(url: &str, configured: &[String]) -> bool {
 
     let needs_tls = configured.iter().any(|url| url.starts_with("https://"));
     url.starts_with("https://") || (url.starts_with("http://") && !needs_tls)
-}
-
-/// Returns whether a URL leads to the machine that dials it.
-pub(crate) fn is_local(url: &str) -> bool {
-    address_in(url).is_some_and(|host| host == "localhost" || is_loopback(&host) || is_unspecified(&host))
 }
 
 #[cfg(test)]

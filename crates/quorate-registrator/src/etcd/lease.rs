@@ -21,9 +21,9 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) struct Scope(String);
 
 impl Scope {
-    pub(super) fn new(settings: &Settings, project: Option<&str>) -> Self {
+    pub(super) fn new(settings: &Settings) -> Self {
         let prefix = settings.outputs.first().map(|(_, prefix)| prefix.as_str()).unwrap_or_default();
-        match project {
+        match &settings.rules.compose_project {
             Some(project) => Self(format!("{prefix}\n{project}")),
             None => Self(prefix.to_owned()),
         }

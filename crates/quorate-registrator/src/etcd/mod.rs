@@ -17,5 +17,5 @@ mod write;
 pub mod writer;
 
 pub(crate) use diagnosis::{Diagnosis, diagnose};
-pub(crate) use endpoints::is_local;
-pub use error::{CallError, Kind};
+pub(crate) use error::CallError;
+pub use error::Kind;

@@ -4,6 +4,7 @@
 //! A registrator has exited if its container no longer runs, or if it does not react when its marker is
 //! rewritten. A registrator that reacts shares the engine on purpose, and keeps its keys.
 
+use quorate_util::text::printable;
 use tokio::time::Instant;
 
 use super::{
@@ -13,10 +14,7 @@ use super::{
     marker::{MAX_RESPONSE_TIME, Marker, marker_key, scan_markers},
     store::Store,
 };
-use crate::{
-    container::{is_short_id, printable},
-    docker::Engine,
-};
+use crate::{container::is_short_id, docker::Engine};
 
 /// A registrator that has exited.
 pub(super) struct Predecessor {

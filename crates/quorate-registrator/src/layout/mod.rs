@@ -15,7 +15,10 @@ use std::{fmt, str::FromStr};
 
 use serde::Serialize;
 
-use super::service::Service;
+use super::{
+    family::{is_loopback, is_unspecified},
+    service::Service,
+};
 use key::label;
 pub use key::{BadKey, Prefix};
 
@@ -142,7 +145,7 @@ impl Output {
 }
 
 /// Extracts the IP address or host name from a value in any format.
-pub fn address_in(value: &str) -> Option<String> {
+pub(crate) fn address_in(value: &str) -> Option<String> {
     // JSON values have it in a field. All other values end with `ADDRESS:PORT`.
     let object: serde_json::Value = serde_json::from_str(value).unwrap_or_default();
     let field = ["ip", "host", "Addr"].iter().find_map(|name| object.get(name)?.as_str());
@@ -159,6 +162,11 @@ pub fn address_in(value: &str) -> Option<String> {
     } else {
         Some(address.to_owned())
     }
+}
+
+/// Returns whether a URL leads to the machine that dials it.
+pub(crate) fn is_local(url: &str) -> bool {
+    address_in(url).is_some_and(|host| host == "localhost" || is_loopback(&host) || is_unspecified(&host))
 }
 
 /// Returns the part of a value in any format that clients connect to, such as `ADDRESS:PORT`.

@@ -8,11 +8,8 @@ use std::{
 };
 
 use quorate_api::manifest::hosts::DEFAULT_PORT;
-use quorate_hosts::hosts::{
-    admin::{Admin, published_status},
-    host_dir::HostDir,
-};
-use quorate_plan::status::{MemberStatus, Status};
+use quorate_hosts::hosts::{admin::Admin, host_dir::HostDir};
+use quorate_plan::status::{ClusterStatus, MemberStatus};
 
 use super::{
     Platform, USER,
@@ -77,11 +74,11 @@ impl Platform for Hosts {
         flags
     }
 
-    fn published_status(&self) -> Option<Status> {
+    fn published_status(&self) -> Option<ClusterStatus> {
         runtime().block_on(async {
             let admin = Admin::open(HostDir::at(&self.dir())?).ok()?;
             let survey = admin.survey().await.ok()?;
-            published_status(&admin, &survey).await.ok()?
+            survey.engine.ok().map(|(_, status)| status)
         })
     }
 

@@ -5,7 +5,7 @@ use std::{net::SocketAddr, sync::OnceLock};
 use k8s_openapi::api::core::v1::Service;
 use kube::{Api, Client};
 use quorate_member::guard::protocol::{CLIENT_PORT, CLIENT_TLS_PORT, PEER_PORT, PEER_TLS_PORT};
-use quorate_plan::status::{MemberStatus, Status};
+use quorate_plan::status::{ClusterStatus, MemberStatus};
 
 use super::{
     Platform, USER,
@@ -79,7 +79,7 @@ impl Platform for TestNamespace {
         flags
     }
 
-    fn published_status(&self) -> Option<Status> {
+    fn published_status(&self) -> Option<ClusterStatus> {
         let status = self
             .kubectl
             .must(&["get", "etcdcluster", "demo", "--output=jsonpath={.status}"], "");

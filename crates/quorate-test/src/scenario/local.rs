@@ -5,7 +5,7 @@ use std::{
     path::PathBuf,
 };
 
-use quorate_plan::status::{MemberStatus, Status};
+use quorate_plan::status::{ClusterStatus, MemberStatus};
 
 use super::{
     Platform, USER,
@@ -71,7 +71,7 @@ impl Platform for Up {
         flags
     }
 
-    fn published_status(&self) -> Option<Status> {
+    fn published_status(&self) -> Option<ClusterStatus> {
         quorate_util::files::read_yaml(&self.dir().join("status.yaml")).unwrap()
     }
 

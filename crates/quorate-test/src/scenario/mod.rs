@@ -25,7 +25,7 @@ use std::{
     time::Instant,
 };
 
-use quorate_plan::status::{ClusterStatus, MemberStatus, Status};
+use quorate_plan::status::{ClusterStatus, MemberStatus};
 
 use self::{
     client::{Contents, Endpoint, Files, Keys, Login},
@@ -69,7 +69,7 @@ pub trait Platform {
     fn flags(&self, command: &str) -> Vec<String>;
 
     /// Returns the status with the fields that `quorate status` omits, if it can be read.
-    fn published_status(&self) -> Option<Status>;
+    fn published_status(&self) -> Option<ClusterStatus>;
 
     /// Returns the administrator's credentials under the file names of a user's credentials.
     fn admin_files(&self) -> Files;
@@ -435,9 +435,11 @@ impl Scenario<'_> {
         if !self.fields.iter().any(|field| field.starts_with("tls:")) {
             fields.push(tls);
         }
-        if self.setup.auth {
-            fields.push("auth: {mode: Enabled}");
-        }
+        fields.push(if self.setup.auth {
+            "auth: {mode: Enabled}"
+        } else {
+            "auth: {mode: Disabled}"
+        });
         fields.extend(self.fields);
         fields
     }

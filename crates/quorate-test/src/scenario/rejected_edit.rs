@@ -1,6 +1,6 @@
 //! The operations of the scenario while the spec has an edit that etcd rejects.
 
-use quorate_plan::status::{ClusterStatus, ConditionType, Reason, Status, rejections::RejectionKind};
+use quorate_plan::status::{ClusterStatus, ConditionType, Reason, rejections::RejectionKind};
 
 use super::{Machine, Platform, Scenario, Setup, Step, eventually, process::Etcd, run_steps};
 
@@ -48,13 +48,13 @@ pub(super) fn check(scenario: &Scenario<'_>) {
     });
 }
 
-fn names_edit(status: &Status) -> bool {
+fn names_edit(status: &ClusterStatus) -> bool {
     let has_condition = status.get(ConditionType::SpecApplied).is_some_and(|applied| {
         applied.is_false()
             && applied.reason() == Some(Reason::RolloutStopped)
             && applied.message.contains(ERROR)
     });
-    let has_rejection = status.added.rejections.iter().any(|rejection| {
+    let has_rejection = status.rejections.iter().any(|rejection| {
         rejection.kind() == Some(RejectionKind::Update) && rejection.message.contains(ERROR)
     });
     has_condition && has_rejection

@@ -1,5 +1,8 @@
 //! Splits a multi-document YAML file, as accepted by kubectl.
 
+/// The characters that end a line in YAML.
+const LINE_BREAKS: [char; 2] = ['\n', '\r'];
+
 /// One document of a YAML file.
 #[derive(Debug, Clone, Copy)]
 pub struct Document<'a> {
@@ -33,7 +36,7 @@ pub fn split(text: &str) -> impl Iterator<Item = Document<'_>> {
     let mut start = 0;
     let mut offset = 0;
 
-    for line in text.split_inclusive('\n') {
+    for line in text.split_inclusive(LINE_BREAKS) {
         if opens_document(line) {
             documents.push((start, offset));
             start = offset;
@@ -49,7 +52,7 @@ pub fn split(text: &str) -> impl Iterator<Item = Document<'_>> {
     documents
         .into_iter()
         .map(move |(start, end)| Document { text, start, end })
-        .filter(|document| document.alone().lines().any(has_content))
+        .filter(|document| document.alone().split(LINE_BREAKS).any(has_content))
 }
 
 /// YAML reserves the markers `---` and `...` at the start of a line, even inside block scalars.
@@ -81,7 +84,10 @@ fn blank_outside(text: &str, start: usize, end: usize) -> String {
 
 /// Replaces each byte, not each character, with a space to preserve byte offsets.
 fn blank(text: &str) -> String {
-    text.bytes().map(|byte| if byte == b'\n' { '\n' } else { ' ' }).collect()
+    text.bytes()
+        .map(char::from)
+        .map(|c| if LINE_BREAKS.contains(&c) { c } else { ' ' })
+        .collect()
 }
 
 #[cfg(test)]

@@ -2,44 +2,18 @@
 
 use super::{Error, Position};
 
-/// Decodes UTF-8 or UTF-16 (as saved by Windows tools), with or without a byte order mark.
+/// Decodes UTF-8, or the UTF-16 with a byte order mark that Windows tools save.
 ///
 /// # Errors
 /// Returns an error with the position of the first invalid character.
 pub fn decode(bytes: &[u8]) -> Result<String, Error> {
-    match bytes {
-        [0xff, 0xfe, wide @ ..] | wide @ [_, 0, ..] => decode_utf16(wide, u16::from_le_bytes),
-        [0xfe, 0xff, wide @ ..] | wide @ [0, _, ..] => decode_utf16(wide, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, text @ ..] | text => decode_utf8(text),
+    let (text, _, has_errors) = encoding_rs::UTF_8.decode(bytes);
+    if has_errors {
+        let valid = text.split(char::REPLACEMENT_CHARACTER).next().unwrap_or_default();
+        return Err(encoding_error(valid));
     }
-}
 
-fn decode_utf8(bytes: &[u8]) -> Result<String, Error> {
-    match str::from_utf8(bytes) {
-        Ok(text) => Ok(normalize_line_endings(text)),
-        Err(error) => {
-            let (valid, _) = bytes.split_at(error.valid_up_to());
-            Err(encoding_error(&String::from_utf8_lossy(valid)))
-        }
-    }
-}
-
-fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, Error> {
-    let (pairs, _) = bytes.as_chunks::<2>();
-    let mut text = String::new();
-    for character in char::decode_utf16(pairs.iter().map(|pair| unit(*pair))) {
-        text.push(character.map_err(|_| encoding_error(&text))?);
-    }
-    Ok(normalize_line_endings(&text))
-}
-
-/// Converts the lone carriage returns that classic Mac OS uses as line endings.
-fn normalize_line_endings(text: &str) -> String {
-    if text.contains('\n') {
-        text.to_owned()
-    } else {
-        text.replace('\r', "\n")
-    }
+    Ok(text.into_owned())
 }
 
 /// Returns the error for an invalid character that follows the text `before`.
@@ -66,13 +40,10 @@ mod tests {
             [b"\xef\xbb\xbf", text.as_bytes()].concat(),
             [b"\xff\xfe", &*little].concat(),
             [b"\xfe\xff", &*big].concat(),
-            little,
-            big,
         ] {
             assert_eq!(decode(&bytes).unwrap(), text, "{bytes:x?}");
         }
         assert_eq!(decode(b"").unwrap(), "");
-        assert_eq!(decode(b"a: b\rc: d\r").unwrap(), "a: b\nc: d\n");
         assert_eq!(decode(b"a: b\r\nc: d").unwrap(), "a: b\r\nc: d", "CRLF line endings are preserved");
     }
 

@@ -11,11 +11,16 @@ mod outline;
 use std::fmt;
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use serde_saphyr::{Location, MessageFormatter, UserMessageFormatter};
+use serde_saphyr::{Location, MessageFormatter, UserMessageFormatter, budget::BudgetBreach};
 
 pub use documents::{Document, documents, split};
 pub use encoding::decode;
 pub use outline::{Node, Shape, outline};
+
+/// The deepest nesting of objects and lists.
+const MAX_DEPTH: usize = 64;
+/// The most keys and values in a document, counting those that an alias repeats.
+const MAX_VALUES: usize = 250_000;
 
 /// A position in a text. Lines and columns start at 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -106,14 +111,6 @@ pub fn parse<T: DeserializeOwned>(text: &str) -> Result<T, ParseError> {
 ///
 /// # Errors
 /// Fails like [`from_str`], and also if a value is in typographic quotes.
-pub fn from_str_with_ignored<T: DeserializeOwned>(text: &str) -> Result<(T, Vec<String>), Error> {
-    parse_with_ignored(text).map_err(|error| error.error)
-}
-
-/// Like [`from_str_with_ignored`], with the kind of the error.
-///
-/// # Errors
-/// See [`from_str_with_ignored`].
 pub fn parse_with_ignored<T: DeserializeOwned>(text: &str) -> Result<(T, Vec<String>), ParseError> {
     lookalikes::refuse_quotes(text)?;
     let WithIgnored { value, ignored } = parse(text)?;
@@ -137,6 +134,15 @@ fn options() -> serde_saphyr::Options {
         // Reject a number or a boolean where a string is expected, as the API server does.
         no_schema: true,
         with_snippet: false,
+        // The number of values bounds the work, however many of them are anchors, aliases or merge keys.
+        budget: serde_saphyr::budget! {
+            max_depth: MAX_DEPTH,
+            max_nodes: MAX_VALUES,
+            max_anchors: MAX_VALUES,
+            max_aliases: MAX_VALUES,
+            max_merge_keys: MAX_VALUES,
+            enforce_alias_anchor_ratio: false,
+        },
     }
 }
 
@@ -168,6 +174,15 @@ impl ParseError {
             E::Unexpected { expected, .. } => {
                 (ErrorKind::Other, format!("expected {}", describe_type(expected)))
             }
+            _ if is_too_deep(cause) => {
+                (ErrorKind::Other, format!("objects and lists are nested more than {MAX_DEPTH} levels deep"))
+            }
+            E::Budget { .. } | E::AliasReplayLimitExceeded { .. } => (
+                ErrorKind::Other,
+                format!(
+                    "with its aliases expanded, the document has more than {MAX_VALUES} keys and values, or 64 MiB of text"
+                ),
+            ),
             other => (ErrorKind::Other, UserMessageFormatter.format_message(other).into_owned()),
         };
 
@@ -178,6 +193,22 @@ impl ParseError {
         let at = cause.location().filter(|at| *at != Location::UNKNOWN);
         let at = at.map(|at| Position { line: at.line(), column: at.column() });
         Self { error: Error { at, message, missing }, kind }
+    }
+}
+
+fn is_too_deep(error: &serde_saphyr::Error) -> bool {
+    use serde_saphyr::{
+        Error as E, ExternalMessageSource::Parser, granit_parser::ErrorKind::RecursionLimitExceeded,
+    };
+
+    match error {
+        E::Budget { breach: BudgetBreach::Depth { .. }, .. } | E::AliasReplayStackDepthExceeded { .. } => {
+            true
+        }
+        E::ExternalMessage { source, .. } => {
+            matches!(&**source, Parser(error) if *error.kind() == RecursionLimitExceeded)
+        }
+        _ => false,
     }
 }
 
@@ -263,6 +294,27 @@ mod tests {
     }
 
     #[test]
+    fn a_refusal_names_the_limit() {
+        let read =
+            |text: &str| from_str::<serde::de::IgnoredAny>(text).map(drop).map_err(|error| error.message);
+
+        assert_eq!(read(&format!("a: &x 1\nb: [{}]", "*x, ".repeat(5000))), Ok(()));
+        let nested = |depth| format!("{}{}", "[".repeat(depth), "]".repeat(depth));
+        assert_eq!(read(&nested(MAX_DEPTH)), Ok(()));
+        for depth in [MAX_DEPTH + 1, 100_000] {
+            assert_eq!(
+                read(&nested(depth)),
+                Err("objects and lists are nested more than 64 levels deep".into())
+            );
+        }
+
+        let level = |n: usize| format!("l{n}: &l{n} [{}]\n", format!("*l{}, ", n - 1).repeat(10));
+        let bomb = format!("l0: &l0 x\n{}", String::from_iter((1..10).map(level)));
+        let message = read(&bomb).unwrap_err();
+        assert!(message.contains("more than 250000 keys and values"), "{message}");
+    }
+
+    #[test]
     fn ignored_fields_are_listed_with_their_paths() {
         #[derive(Deserialize)]
         struct Outer {
@@ -270,7 +322,7 @@ mod tests {
             sample: Option<Sample>,
         }
         let text = "sample: {count: 1, size: 2}\nother: {deep: 1}";
-        let (_, ignored) = from_str_with_ignored::<Outer>(text).unwrap();
+        let (_, ignored) = parse_with_ignored::<Outer>(text).unwrap();
         assert_eq!(ignored, ["sample.size", "other"]);
     }
 

@@ -1,17 +1,16 @@
 //! Further cases of [`crate::registrator`].
 
-use std::{env, fs};
+use std::{env, fs, path::PathBuf};
 
 use quorate_test::registrator::eventually;
 
-use crate::{
-    registrator::{Host, SIGNATURES, fixture, path},
-    released,
-};
+use crate::registrator::{Host, SIGNATURES, fixture, path};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_fixture_is_what_38b947e_writes() {
-    let released = released();
+async fn the_fixture_is_what_e2e7a12_writes() {
+    let released = env::var_os("QUORATE_RELEASED");
+    let released =
+        PathBuf::from(released.expect("set QUORATE_RELEASED to the output of scripts/build/earlier-release"));
     let host = Host::new().await;
     let _binary = host.run(released.join("quorate-registrator").to_str().unwrap());
     eventually("all keys are written", async || {
@@ -29,5 +28,5 @@ async fn the_fixture_is_what_38b947e_writes() {
         let lines = found.iter().map(|(key, value)| format!("{key} = {value}\n"));
         fs::write(path(commit), format!("lease {lease}\n{}", lines.collect::<String>())).unwrap();
     }
-    assert_eq!((lease, found), fixture(writing.as_deref().unwrap_or("38b947e")));
+    assert_eq!((lease, found), fixture(writing.as_deref().unwrap_or("e2e7a12")));
 }

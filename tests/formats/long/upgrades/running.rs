@@ -7,24 +7,46 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
-use quorate_plan::version::Minor;
-use quorate_test::{SECONDS, etcd::binary, load::Load, up::Up};
+use quorate_plan::{status::ClusterStatus, version::Minor};
+use quorate_test::{
+    SECONDS, contents,
+    etcd::{binary, wait_until},
+    in_process::runtime,
+    load::Load,
+    up::Up,
+};
 
-use crate::released;
+use crate::{
+    added_fields::has_extra_backup,
+    backups::{all_keys, manifests, restored},
+};
+
+const EXTRA_BACKUP_BYTES: usize = 1_000_000;
 
 /// `quorate up` of an earlier build. It is killed on drop, and its members keep running.
 struct EarlierBuild(Child);
+
+impl EarlierBuild {
+    fn start(old: &Path, up: &Up) -> Self {
+        let child = Command::new(old)
+            .args(["up", "--dir"])
+            .arg(up.dir())
+            .arg("--etcd")
+            .arg(&up.binary.path)
+            .args(["--port", &up.port().to_string()])
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap();
+        Self(child)
+    }
+}
 
 impl Drop for EarlierBuild {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
-}
-
-#[test]
-fn members_started_by_38b947e_keep_running_under_the_next_up() {
-    assert_members_keep_running(&released().join("quorate"));
 }
 
 /// Starts a cluster with an earlier `quorate` binary, and continues it with the current one.
@@ -34,17 +56,7 @@ pub fn assert_members_keep_running(old: &Path) {
         "{{size: 3, version: {}, etcd: {{snapshotCount: 5000, extraArgs: {{max-txn-ops: \"256\"}}}}}}",
         up.binary.version
     ));
-    let earlier = Command::new(old)
-        .args(["up", "--dir"])
-        .arg(up.dir())
-        .arg("--etcd")
-        .arg(&up.binary.path)
-        .args(["--port", &up.port().to_string()])
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .spawn()
-        .unwrap();
-    let earlier = EarlierBuild(earlier);
+    let earlier = EarlierBuild::start(old, &up);
     up.wait_ready(3);
     let (before, stored) = (processes(&up), stored(&up));
     let load = Load::start(&up.dir(), 50);
@@ -66,6 +78,65 @@ pub fn assert_members_keep_running(old: &Path) {
 
     let outcome = load.finish();
     assert_eq!((outcome.lost, outcome.rejected), (0, 0));
+}
+
+/// Returns `spec.backup` with a change log. No backup is scheduled, and a load stays below the limit for an extra backup.
+pub fn backup_policy(store: &str) -> String {
+    let extra = format!("{{afterBytes: {EXTRA_BACKUP_BYTES}, minInterval: 1s}}");
+    format!(
+        "backup: {{store: {{url: 'file://{store}'}}, schedule: 0 0 29 2 *, continuous: true, extraBackups: {extra}}}"
+    )
+}
+
+/// Returns values that together make an extra backup due. Each fits into an argument of etcdctl.
+pub fn large_values() -> Vec<String> {
+    vec!["x".repeat(EXTRA_BACKUP_BYTES / 10); 11]
+}
+
+/// Like [`assert_members_keep_running`], for a cluster that records its changes.
+pub fn assert_members_and_backups_are_kept(old: &Path) {
+    let mut up = Up::prepare(&binary(Minor::V3_6), 3);
+    let store = tempfile::tempdir().unwrap();
+    up.apply(&backup_policy(store.path().to_str().unwrap()), "");
+    let earlier = EarlierBuild::start(old, &up);
+    let is_backed_up =
+        |status: &ClusterStatus| ["Ready", "BackedUp", "Recording"].iter().all(|name| status.is(name));
+    up.wait("the cluster is backed up", SECONDS(180), is_backed_up);
+    assert!(up.status().members.iter().all(|member| member.client_url.starts_with("https")));
+
+    let before = processes(&up);
+    let generation = up.status().observed_generation;
+    let backups = manifests(store.path());
+    let load = Load::start(&up.dir(), 20);
+    drop(earlier);
+
+    up.run();
+    up.wait("the change log is continued", SECONDS(180), |status| {
+        up.log().contains("the change log is up to date") && is_backed_up(status)
+    });
+    std::thread::sleep(SECONDS(10));
+    let outcome = load.finish();
+    assert_eq!((outcome.lost, outcome.rejected), (0, 0));
+    assert_eq!(up.status().observed_generation, generation, "the spec is unchanged");
+    assert_eq!(manifests(store.path()), backups, "no backup was repeated or deleted");
+
+    runtime().block_on(async {
+        let mut client = contents::client(&up.dir()).await;
+        for value in large_values() {
+            client.put("large", value, None).await.unwrap();
+        }
+    });
+    wait_until("an extra backup is taken", || has_extra_backup(store.path()));
+    up.wait("the cluster is backed up", SECONDS(180), is_backed_up);
+    assert_eq!(processes(&up), before, "no member was restarted or replaced");
+
+    // Without the extra backup, the restore needs the earlier build's backup and the whole change log.
+    let expected = all_keys(&up);
+    up.succeed(&["down"]);
+    for new in manifests(store.path()).difference(&backups) {
+        fs::remove_file(new).unwrap();
+    }
+    assert!(restored(store.path(), &[]) == expected, "the restored keys differ");
 }
 
 /// Returns the ID and PID of each member by name.

@@ -104,11 +104,13 @@ fn an_encrypted_backup_restores_the_cas_and_the_login() {
 #[test]
 fn the_writes_just_before_a_shutdown_are_restored() {
     let hosts = Hosts::prepare(3);
-    let spec = |added: &str| {
+    let spec = |keep: &str| {
         let store = "store: {url: 'file:///var/share/store'}";
-        format!("size: 3, backup: {{{store}, schedule: 0 0 29 2 *, continuous: true, testOnly: {added}}}")
+        format!(
+            "size: 3, backup: {{{store}, schedule: 0 0 29 2 *, continuous: true, extraBackups: {{keep: {keep}}}}}"
+        )
     };
-    hosts.up(&spec("first"), 3);
+    hosts.up(&spec("1h"), 3);
     hosts.wait("the store has been checked", |status| {
         status.is("Recording") && status.backup.as_ref().is_some_and(|backup| backup.restorable.is_some())
     });
@@ -137,12 +139,12 @@ fn the_writes_just_before_a_shutdown_are_restored() {
             .contains("is kept")
     );
 
-    // The cluster state keeps the lineage and an added field, which `up` can change.
-    let output = hosts.up(&spec("second"), 3);
-    assert!(output.contains("spec.backup.testOnly: first → second"), "{output}");
+    // The cluster state keeps the lineage and a field under `added`, which `up` can change.
+    let output = hosts.up(&spec("2h"), 3);
+    assert!(output.contains("spec.backup.extraBackups.keep: 1h → 2h"), "{output}");
     let state = hosts.sh(hosts.leading_agent(), "cat /var/lib/quorate/register.json");
     let extras = &serde_json::from_str::<serde_json::Value>(&state).unwrap()["register"]["extras"];
-    assert_eq!(extras["added"]["spec"]["backup"]["testOnly"], "second");
+    assert_eq!(extras["added"]["spec"]["backup"]["extraBackups"]["keep"], "2h");
     assert_eq!([&extras["lineage"]["parent"]["timeline"], &extras["lineage"]["replaces"]], [&former; 2]);
 }
 

@@ -86,7 +86,7 @@ fn a_wrong_manifest_changes_nothing_without_notice() {
 #[test]
 fn uninstalling_deletes_a_member_only_on_request() {
     let hosts = Hosts::prepare(4);
-    let manifest = hosts.edited_manifest("size: 3", 4, |text| {
+    let manifest = hosts.edited_manifest("size: 3, auth: {mode: Enabled}", 4, |text| {
         format!("{text}port: 4379\ncredentialGroups: {{user0: root}}\n{}", users::many(1))
     });
     succeeded(hosts.apply(&manifest, &[]));

@@ -14,9 +14,10 @@ fn a_service_reads_only_its_own_credentials_and_learns_of_their_renewal() {
         printf '#!/bin/sh\ncat "$1/tls.crt" >/tmp/$(basename "$0").crt\n' | tee user0 >user1
         chmod 755 user0; chmod 777 user1"#);
     let apply = |groups: &str| {
-        let manifest = hosts.edited_manifest("size: 3, tls: {rotationWindow: 1s}", 3, |text| {
-            format!("{text}credentialGroups: {{{groups}}}\n{}", users::many(2))
-        });
+        let manifest =
+            hosts.edited_manifest("size: 3, auth: {mode: Enabled}, tls: {rotationWindow: 1s}", 3, |text| {
+                format!("{text}credentialGroups: {{{groups}}}\n{}", users::many(2))
+            });
         hosts.apply(&manifest, &[])
     };
     let output = apply("user0: app");
@@ -44,9 +45,10 @@ fn a_service_reads_only_its_own_credentials_and_learns_of_their_renewal() {
     hosts.wait_on(1, &notified);
     assert_ne!(hosts.sh(1, &read("app", &key)), before);
 
-    let with_new_user = hosts.edited_manifest("size: 3, tls: {rotationWindow: 1s}", 3, |text| {
-        format!("{text}credentialGroups: {{user2: app}}\n{}", users::many(3))
-    });
+    let with_new_user =
+        hosts.edited_manifest("size: 3, auth: {mode: Enabled}, tls: {rotationWindow: 1s}", 3, |text| {
+            format!("{text}credentialGroups: {{user2: app}}\n{}", users::many(3))
+        });
     succeeded(hosts.apply(&with_new_user, &[]));
     // The files exist as soon as `up` returns.
     hosts.sh(1, &read("app", &format!("{SHARED}/user2/hosts")));

@@ -1,4 +1,4 @@
-//! The upgrade from 08effe3, whose hosts have no unit for the shutdown.
+//! The upgrade from the last release.
 
 use std::mem::replace;
 
@@ -12,9 +12,9 @@ use quorate_test::{
 use super::{ALL, RATE, etcd_pids, on_all, reboot_leader};
 
 #[test]
-fn an_upgrade_from_08effe3_restarts_no_member() {
+fn an_upgrade_from_e2e7a12_restarts_no_member() {
     let mut hosts = Hosts::with_systemd(3);
-    let new = replace(&mut hosts.quorate, release("08effe3"));
+    let new = replace(&mut hosts.quorate, release("e2e7a12"));
     hosts.up("size: 3", 3);
     hosts.quorate = new;
     let (members, pids) = (hosts.wait_healthy(), etcd_pids(&hosts));

@@ -84,9 +84,7 @@ fn a_namespace_administrator_manages_a_protected_cluster() {
         team.is_forbidden(role, "create -f -", DEMO);
     }
 
-    release.run(
-        &[&["upgrade"], &chart[..], &["--set=rbac.aggregateEditTo={admin},deletionProtection=true"]].concat(),
-    );
+    release.run(&[&["upgrade"], &chart[..], &["--set=rbac.aggregateEditTo={admin}"]].concat());
     // The team's quota is exactly what the manifest asks for.
     team.home
         .kubectl

@@ -42,6 +42,9 @@ fn back_up(namespace: &TestNamespace) -> Vec<Value> {
 /// Deletes everything but the PVCs, which stand for the restored volumes.
 fn lose(namespace: &TestNamespace) {
     namespace.kubectl.must(&["delete", "etcdclusters,etcdusers", "--all"], "");
+    namespace
+        .kubectl
+        .must(&["delete", "secrets", "--selector=quorate.dev/cluster=demo", "--ignore-not-found"], "");
     let left = || namespace.kubectl.must(&["get", &KINDS.join(","), "--output=name"], "");
     until("the objects were deleted", left, |left| left.lines().all(|name| name == "secret/demo-login"));
 }
@@ -59,7 +62,7 @@ fn restore(namespace: &TestNamespace, objects: &[Value]) {
 #[test]
 fn a_restored_namespace_returns_without_manual_steps() {
     let namespace = TestNamespace::new("quorate-velero");
-    namespace.apply("demo", "size: 3\ntls: {}");
+    namespace.apply("demo", "size: 3\ntls: {}\nauth: {mode: Disabled}");
     namespace
         .kubectl
         .must(&["apply", "--filename", "-"], &user("app", "{prefix: /app/, may: Read}"));

@@ -8,7 +8,7 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
-use quorate_plan::status::{MemberStatus, Status};
+use quorate_plan::status::{ClusterStatus, MemberStatus};
 use quorate_test::{
     SECONDS,
     kubectl::kubectl_path,
@@ -165,7 +165,7 @@ impl Platform for Site {
         self.namespace.flags(command)
     }
 
-    fn published_status(&self) -> Option<Status> {
+    fn published_status(&self) -> Option<ClusterStatus> {
         self.namespace.published_status()
     }
 

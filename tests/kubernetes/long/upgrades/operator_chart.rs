@@ -8,7 +8,6 @@ use quorate_test::{
 };
 
 use crate::operator_chart::{
-    BACKUP_CRD, USER_CRD,
     cluster_snapshot::{self, ClusterSnapshot},
     etcdctl, name, pods,
     release::{self, OlderChart, Release, RemovedOperator},
@@ -34,9 +33,7 @@ fn the_cluster_survives_a_chart_upgrade_uninstall_and_reinstall() {
     let release = Release::new(helm);
 
     let older = OlderChart::find();
-    // The older build lacks these CRDs, so the upgrade must install them.
-    clusters.must(&["delete", BACKUP_CRD, USER_CRD], "");
-    // The other CRDs already exist and are owned by the manifest.
+    // The CRDs already exist and are owned by the manifest.
     let first = ["--take-ownership", "--force-conflicts", "--set=replicas=1,log.level=trace"];
     release.run(
         &[&["install", "quorate", older.chart(), &older.values, "--create-namespace"], &first[..]].concat(),
@@ -64,14 +61,10 @@ fn the_cluster_survives_a_chart_upgrade_uninstall_and_reinstall() {
 
     release.run(&["upgrade", "quorate", "charts/quorate", "--set=replicas=2,log.format=json"]);
     assert!(!is_outdated(&clusters), "the upgrade must update the CRDs");
-    clusters.must(&["get", BACKUP_CRD, USER_CRD], "");
     let path = "jsonpath={.status.readyReplicas} {.spec.template.spec.containers[0].args}";
     let deployment = ["get", "deployment/quorate", "--namespace", release.namespace(), "--output", path];
     assert_eq!(clusters.must(&deployment, ""), r#"2 ["operator","--log-format=json"]"#);
-    // The older chart has no roles for teams.
-    let is_of_operator = |name: &&str| !name.ends_with("-view") && !name.ends_with("-edit");
-    let kept = Vec::from_iter(roles().lines().filter(is_of_operator).map(str::to_owned));
-    assert_eq!(kept, Vec::from_iter(named.lines()), "the upgrade must keep the names of the RBAC objects");
+    assert_eq!(roles(), named, "the upgrade must keep the names of the RBAC objects");
     done("upgraded, with two replicas and the newer CRD");
     release.run(&["test", "quorate"]);
     done("helm test");

@@ -63,6 +63,11 @@ pub enum Action {
     },
     /// Chooses production's timeline.
     Choose,
+    /// Restores production's newest data into a running cluster of the same name, on two nights.
+    RefreshStaging,
+    /// Damages a value on the leader, runs a transaction that depends on it, and replaces that member. The database must
+    /// still be small.
+    Corrupt,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

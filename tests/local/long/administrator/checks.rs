@@ -8,7 +8,7 @@ use quorate_plan::MemberName;
 use quorate_test::{HANG_TIMEOUT, SECONDS, etcd::binary};
 
 use super::{
-    actions::Target,
+    actions::{Target, Tls},
     clients::{Caller, Published, RUNTIME},
     failure::{Checked, Kind},
     model::Data,
@@ -112,7 +112,30 @@ impl Administrator {
             return Ok(());
         };
 
-        self.identify(&meant, &read_stopped(&site), &outcome).map(drop)
+        let (data, users) = read_stopped(&site);
+        self.identify(&meant, &data, &outcome)?;
+
+        let manifest = &self.production.manifest;
+        let issuer = |site: &Site| fs::read(site.up.dir().join("tls/authorities/client/issuer")).ok();
+        let has_former_ca = manifest.tls != Tls::Off
+            && outcome.stdout.contains("client CA")
+            && issuer(&site) != issuer(&self.production);
+        let has_former_users =
+            manifest.change_log && users.iter().any(|user| user == "second") != manifest.second_user;
+        if !has_former_ca && !has_former_users {
+            return Ok(());
+        }
+
+        // Quorate compares the access only once it has checked the backup.
+        Kind::FormerAccess.unless_within(SECONDS(45), || {
+            let status = self.production.status();
+            match &status.backup {
+                Some(backup) if status.is("BackedUp") && outcome.stdout.contains(&backup.place) => {
+                    Err(format!("former CA: {has_former_ca}, former users: {has_former_users}\n{outcome}"))
+                }
+                _ => Ok(()),
+            }
+        })
     }
 
     pub fn listing(&self) -> String {
@@ -150,8 +173,8 @@ impl Administrator {
     }
 }
 
-/// Reads the data of a restored directory with a single etcd, which is much cheaper than starting its cluster.
-fn read_stopped(site: &Site) -> Data {
+/// Reads the data and the users of a restored directory with a single etcd, which is much cheaper than starting its cluster.
+fn read_stopped(site: &Site) -> (Data, Vec<String>) {
     let member = fs::read_dir(site.up.dir().join("members")).unwrap().next().unwrap().unwrap();
     let name = MemberName(member.file_name().into_string().unwrap());
     let binaries = EtcdBinaries::locate(&binary(VERSIONS[site.manifest.version]).path).unwrap();
@@ -165,9 +188,11 @@ fn read_stopped(site: &Site) -> Data {
             .await
             .unwrap();
         let text = |bytes| String::from_utf8(bytes).unwrap();
-        page.entries
+        let data = page
+            .entries
             .into_iter()
             .map(|entry| (text(entry.key), (text(entry.value), entry.lease)))
-            .collect()
+            .collect();
+        (data, etcd.client().user_and_role_names().await.unwrap().0)
     })
 }

@@ -26,6 +26,10 @@ pub enum Kind {
     NewClient,
     /// `BackedUp` is True, but nothing can be restored.
     FalselyBackedUp,
+    /// `BackedUp` is True, but a restore has former users or CAs.
+    FormerAccess,
+    /// Another cluster has written to production's store.
+    ChangedStore,
 }
 
 pub struct Failure {

@@ -10,6 +10,8 @@
 //!   Only a disk rollback restarts the long-running clients.
 //! * While `BackedUp` is True, a restore into a new directory succeeds without `--timeline`, and returns data that is at least as new as the
 //!   last stored state. The status asks for a choice only if the model has an undeclared history.
+//! * While `BackedUp` is True, that restore has the current users if there is a change log, and the current CA if it has any.
+//! * A second cluster of the same name that restores production's data adds nothing to production's store.
 //! * After a damaged object or a downgrade, Quorate takes a new backup by itself. A full store takes a backup once older ones have
 //!   expired, and a clock jump lets none expire.
 
@@ -31,7 +33,7 @@ use std::{
 
 use serde_json::json;
 
-use self::actions::Action;
+use self::actions::{Action, Edit, Tls};
 use crate::shrink;
 
 /// Returns the value of `QUORATE_ADMIN_{name}`, which is in JSON.
@@ -95,4 +97,31 @@ fn seed_9() {
 #[test]
 fn seed_11() {
     assert!(seed_passes(11));
+}
+
+/// Plays actions after a first backup.
+fn play_after_backup(edits: &[Edit], actions: &[Action]) {
+    let mut all = Vec::from_iter(edits.iter().copied().map(Action::Set));
+    all.extend([Action::Write(5), Action::Backup]);
+    all.extend(actions);
+    assert!(passes("the sequence", &all));
+}
+
+#[test]
+fn a_staging_cluster_of_the_same_name() {
+    play_after_backup(&[], &[Action::RefreshStaging]);
+}
+
+#[test]
+fn a_corrupt_member() {
+    play_after_backup(&[Edit::ChangeLog(true)], &[Action::Corrupt]);
+}
+
+#[test]
+fn changes_of_users_and_cas() {
+    let edits = [Edit::ChangeLog(true), Edit::Auth(true), Edit::Tls(Tls::Mutual), Edit::Encryption(Some(0))];
+    play_after_backup(
+        &edits,
+        &[Action::Set(Edit::SecondUser(true)), Action::Backup, Action::RotateCertificates],
+    );
 }

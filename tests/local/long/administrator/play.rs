@@ -2,8 +2,13 @@
 
 use std::{collections::BTreeMap, fs, path::PathBuf, time::Instant};
 
-use etcd_client::{DeleteOptions, Error, PutOptions, Txn, TxnOp};
-use quorate_test::{HANG_TIMEOUT, clock::Clock, tree};
+use etcd_client::{Compare, CompareOp, DeleteOptions, Error, PutOptions, Txn, TxnOp};
+use quorate_test::{
+    HANG_TIMEOUT,
+    clock::Clock,
+    corruption::{WRITTEN, corrupt},
+    tree,
+};
 use quorate_util::files;
 use rustix::process::Signal;
 use tempfile::TempDir;
@@ -199,6 +204,8 @@ impl Administrator {
                 self.catch_up().and_then(|()| self.drill_from_manifest(at, again))
             }
             Action::Choose => self.choose(),
+            Action::RefreshStaging => self.refresh_staging(),
+            Action::Corrupt => self.corrupt(),
         }
     }
 
@@ -285,6 +292,32 @@ impl Administrator {
             self.delete(&key(self.counter - 3))?;
         }
         self.put(key(self.counter), 0)
+    }
+
+    fn corrupt(&mut self) -> Checked {
+        let [price, order] = ["price", "order"].map(|name| format!("{PREFIX}{name}"));
+        let response = self.production.call(async |etcd| etcd.put(&*price, WRITTEN, None).await)?;
+        self.model.wrote(response.header().unwrap().revision(), |data| {
+            _ = data.insert(price.clone(), (WRITTEN.into(), 0))
+        });
+        self.catch_up()?;
+
+        let leader = self.production.status().leader.unwrap();
+        corrupt(&self.production.up.member_dir(&leader).join("data"), "wrong");
+        let put = |value| [TxnOp::put(&*order, value, None)];
+        let txn = Txn::new()
+            .when([Compare::value(&*price, CompareOp::Equal, WRITTEN)])
+            .and_then(put("paid"))
+            .or_else(put("refused"));
+        let response = self.production.call(async |etcd| etcd.txn(txn.clone()).await)?;
+        self.model
+            .wrote(response.header().unwrap().revision(), |data| _ = data.insert(order, ("paid".into(), 0)));
+
+        // A recorder that changes its member compares only the end of the log.
+        (0..300).try_for_each(|_| self.write())?;
+        self.catch_up()?;
+        self.production.succeed(&["replace", &leader, "--wait"])?;
+        self.catch_up()
     }
 
     fn delete_many(&mut self, count: usize) -> Checked {

@@ -166,6 +166,30 @@ impl Administrator {
         Ok(())
     }
 
+    pub fn refresh_staging(&mut self) -> Checked {
+        if self.model.has_rival {
+            return Ok(());
+        }
+        let mut staging = self.copy_site(Manifest { store: None, ..self.production.manifest.clone() });
+        staging.start()?;
+        staging.settle()?;
+
+        for _ in 0..2 {
+            self.write()?;
+            self.model.action_ended();
+            self.back_up()?;
+            let timelines = files::names(&self.safe("store/_/demo")).unwrap();
+
+            let meant = self.model.meant(Target::Latest);
+            let outcome = self.restore_from_store(&staging, &meant, None, false)?;
+            self.identify(&meant, &staging.settle()?.1, &outcome.expect("a reachable state is restored"))?;
+            if files::names(&self.safe("store/_/demo")).unwrap() != timelines {
+                return Kind::ChangedStore.fail("staging has added a timeline");
+            }
+        }
+        Ok(())
+    }
+
     pub fn restore_in_place(&mut self, at: Target, stopped: bool) -> Checked {
         if stopped {
             self.stop()?;

@@ -24,7 +24,7 @@ use crate::{
 fn recreated(store: &Path) -> Up {
     let mut up = recorded(Minor::V3_6, store);
     put(&up, "trial");
-    up.succeed(&["down", "--wipe"]);
+    up.succeed(&["down", "--wipe", "--yes"]);
     up.join();
     serve(&mut up);
     wait_for(&up, "BackedUp", "False", &["a restore needs a choice", "quorate backup choose", &id(&up)]);
@@ -34,7 +34,7 @@ fn recreated(store: &Path) -> Up {
 /// Loses the cluster, and expects its data from a restore that names no timeline.
 fn assert_restored_after_a_loss(up: &Up, store: &Path) {
     let before = with_client(up, contents::all);
-    up.succeed(&["down", "--wipe"]);
+    up.succeed(&["down", "--wipe", "--yes"]);
     assert_eq!(restored(up, store.to_str().unwrap(), "latest").0, before);
 }
 

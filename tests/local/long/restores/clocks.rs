@@ -72,7 +72,7 @@ fn a_clock_that_was_a_day_ahead_changes_neither_a_restore_nor_the_schedule() {
     assert_contains_all(&plan, &["0 to delete"]);
     assert_contains_all(
         &assert_exit_code(&restore(&up, url, &["--yes", "--at", &during]), 3),
-        &["a clock has jumped", &format!("revisions {misdated} to "), "--nearest"],
+        &["are out of order", &format!("revisions {misdated} to "), "--nearest"],
     );
 
     wait_until("the schedule continues", || verified() > count);
@@ -101,7 +101,7 @@ fn a_clock_that_was_a_day_behind_returns_no_later_data_and_expires_nothing() {
     let mut new = Up::prepare(&up.binary, 3);
     assert_contains_all(
         &assert_exit_code(&restore(&new, url, &["--at", &time]), 3),
-        &["a clock has jumped", &format!("to restore revision {good} of")],
+        &["are out of order", &format!("to restore revision {good} of")],
     );
     assert_exit_code(&restore(&new, url, &["--at", &time, "--nearest"]), 0);
     serve(&mut new);

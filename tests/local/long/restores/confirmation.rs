@@ -33,13 +33,17 @@ fn a_corrupt_member_is_passed_over() {
         let back_up = async |members: &[MemberClient]| {
             let (store, programs) =
                 (&Store::open(url, &[]).unwrap(), EtcdBinaries::locate(&up.binary.path).ok());
-            let job =
-                Job { store, owner: Owner::named("demo"), programs, scratch: scratch.path(), keep: None };
+            let job = Job {
+                store,
+                owner: Owner::named("demo"),
+                programs,
+                scratch: scratch.path(),
+                keep: None,
+                periods: Default::default(),
+            };
             let cluster =
                 LiveCluster { member: &members[0], others: &members[1..], provenance: Provenance::default() };
-            job.run_on(cluster, &|_, _, _| {})
-                .await
-                .map(|outcome| outcome.proven().unwrap())
+            job.run(cluster, &|_, _, _| {}).await.map(|outcome| outcome.proven().unwrap())
         };
         back_up(&members[2..]).await.unwrap();
         assert_contains_all(

@@ -24,6 +24,10 @@ fn each_field_of_the_source_applies_unless_a_flag_overrides_it() {
             new.binary.version
         );
         fs::write(&file, text).unwrap();
+        // A new cluster does not overwrite another manifest.
+        if !new.dir().join("lock").exists() {
+            quorate_util::files::remove(&new.dir().join("cluster.yaml")).unwrap();
+        }
         let (file, etcd) = (file.to_str().unwrap(), new.binary.path.to_str().unwrap());
         new.command(&[&["restore", "--yes", "-f", file, "--etcd", etcd, "--port", &port], flags].concat())
     };

@@ -39,9 +39,9 @@ fn a_trial_after_a_total_loss_never_becomes_the_successor() {
     let early = put(&production, "/config").to_string();
     write(&production, "/orders/", 20);
     let (orders, lost) = (with_client(&production, contents::all), id(&production));
-    production.succeed(&["down", "--wipe"]);
+    production.succeed(&["down", "--wipe", "--yes"]);
 
-    copy(store.path(), &["--at", &early, "--drill"]).succeed(&["down", "--wipe"]);
+    copy(store.path(), &["--at", &early, "--drill"]).succeed(&["down", "--wipe", "--yes"]);
     // The second try in a scratch directory is a restore in place.
     let scratch = Up::prepare(&production.binary, 3);
     for _ in 0..2 {
@@ -67,12 +67,12 @@ fn a_trial_after_a_total_loss_never_becomes_the_successor() {
             &["several timelines", &lost, &id(&trial), "key count 1 ", "drill, copied"],
         );
     }
-    trial.succeed(&["down", "--wipe"]);
+    trial.succeed(&["down", "--wipe", "--yes"]);
 
     let successor = copy(store.path(), &["--timeline", &lost, "--supersede"]);
     put(&successor, "/orders/later");
     let orders = with_client(&successor, contents::all);
-    successor.succeed(&["down", "--wipe"]);
+    successor.succeed(&["down", "--wipe", "--yes"]);
     assert_eq!(orders.len(), 22);
     assert_eq!(restored(&production, url, "latest").0, orders);
 }
@@ -84,7 +84,7 @@ fn a_copy_that_backs_up_elsewhere_supersedes_nothing_in_its_source() {
     let early = put(&production, "/config").to_string();
     put(&production, "/order");
     let orders = with_client(&production, contents::all);
-    production.succeed(&["down", "--wipe"]);
+    production.succeed(&["down", "--wipe", "--yes"]);
 
     let mut copy = Up::prepare(&production.binary, 3);
     with(
@@ -101,7 +101,7 @@ fn a_revision_is_ambiguous_before_the_first_backup_of_a_recreated_cluster() {
     let store = tempfile::tempdir().unwrap();
     let lost = recorded(Minor::V3_6, store.path());
     let revision = put(&lost, "/order").to_string();
-    lost.succeed(&["down", "--wipe"]);
+    lost.succeed(&["down", "--wipe", "--yes"]);
 
     let mut new = Up::prepare(&lost.binary, 3);
     with(&new, &policy(store.path()).replace(", continuous: true", ""));

@@ -54,12 +54,12 @@ fn a_restore_drill_does_not_supersede_the_production_timeline() {
     assert_eq!(lineage.flags(), [format!("--parent={}@{branch}", id(&production))]);
     guard.stop();
 
-    // An added field is accepted from the manifest, and outlasts the restore below.
+    // A field that is stored under `added` is accepted from the manifest, and outlasts the restore below.
     let path = production.dir().join("record.yaml");
     let record = || yaml::from_str::<Value>(&fs::read_to_string(&path).unwrap()).unwrap();
-    let has_added_field = || record().pointer("/added/spec/tls/peer/testOnly") == Some(&json!("nested"));
+    let has_added_field = || record().pointer("/added/spec/drainPolicy") == Some(&json!("Evict"));
     let manifest = fs::read_to_string(production.dir().join("cluster.yaml")).unwrap();
-    let edited = manifest.replace("peer: {", "peer: {testOnly: nested, ");
+    let edited = manifest.replace("size: 3", "size: 3, drainPolicy: Evict");
     files::write(&production.dir().join("cluster.yaml"), &edited).unwrap();
     wait_until("the added field is accepted", has_added_field);
 
@@ -70,7 +70,7 @@ fn a_restore_drill_does_not_supersede_the_production_timeline() {
     wait_for(&drill, "Recording", "True", &[]);
     put(&drill, "/drill");
     let (own, copy) = (id(&production), id(&drill));
-    drill.succeed(&["down", "--wipe"]);
+    drill.succeed(&["down", "--wipe", "--yes"]);
 
     wait_recorded(&store.path().join("_/demo").join(&own), write(&production, "/orders/", 20));
     let (orders, time) = (with_client(&production, contents::all), Timestamp::now().to_string());
@@ -131,7 +131,7 @@ fn a_recreated_empty_cluster_does_not_hide_the_backups_of_the_lost_one() {
     let (mut up, url) = (recorded(Minor::V3_6, store.path()), store.path().display().to_string());
     write(&up, "key-", 50);
     let (before, lost) = (with_client(&up, contents::all), id(&up));
-    up.succeed(&["down", "--wipe"]);
+    up.succeed(&["down", "--wipe", "--yes"]);
     up.join();
 
     serve(&mut up);
@@ -208,7 +208,7 @@ fn a_cluster_that_is_rolled_back_starts_a_new_timeline() {
     assert_eq!(up.interrupt(), Some(0));
     assert_contains_all(
         &up.succeed(&["backup", "list"]),
-        &[&format!("{first}-2"), &format!("rolled back to {first} at revision {shared}")],
+        &[&format!("{first}-2"), &format!("branched from {first} at revision {shared}")],
     );
     assert_eq!(restored(&up, &url, "latest").0, retained);
     assert_contains_all(

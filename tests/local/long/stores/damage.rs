@@ -65,8 +65,12 @@ fn a_damaged_segment_costs_only_the_later_revisions() {
             let expected = format!("to restore revision {left} of");
             assert_contains_all(&String::from_utf8_lossy(&output.stderr), &[&expected, "--nearest"]);
         }
-        assert_eq!(listed(), left);
+        assert!(
+            !std::path::Path::new(&format!("{file}.damaged")).exists(),
+            "a restore only reads another cluster's store"
+        );
         let parts = verified();
+        assert_eq!(listed(), left);
         assert!(parts[1]["result"] == "ok" && parts[1]["untilRevision"] == left, "{parts}");
         assert!(parts[2]["result"] == "failed" && parts[2]["fromRevision"] == left + 1, "{parts}");
         let output = succeeds(&restore(&Up::prepare(&new.binary, 3), url, &["--nearest"]));

@@ -7,8 +7,8 @@ use quorate_backup::{
     EtcdBinaries, Job,
     layout::Owner,
     log::Segment,
-    record::{Recorder, RecorderProgress},
-    store::Store,
+    record::{Recorder, Supervisor},
+    store::{Store, StoreError},
 };
 use quorate_etcd::{Call, Change, Endpoint, MemberClient, http::Http};
 use quorate_plan::version::Minor;
@@ -18,9 +18,26 @@ use quorate_test::{
     in_process::runtime,
 };
 use rustix::process::Signal;
-use tokio::sync::Notify;
+use tokio::{sync::Notify, time::Instant};
 
 use crate::backup::continuous::log;
+
+/// Passes each stored revision to a function, and repeats no write.
+struct OnStored<F>(F);
+
+impl<F: Fn(i64)> Supervisor for OnStored<F> {
+    fn on_gap(&self, revision: i64) {
+        panic!("the changes after revision {revision} are missing");
+    }
+
+    fn on_stored(&self, revision: i64, _: Option<Instant>) {
+        self.0(revision);
+    }
+
+    async fn before_retry(&self, error: StoreError) -> Result<(), StoreError> {
+        Err(error)
+    }
+}
 
 fn member(dir: &Path, flags: &[&str]) -> (Etcd, MemberClient) {
     let mut etcd = Etcd::prepare(&binary(Minor::V3_6), "a", dir);
@@ -35,7 +52,14 @@ fn store(dir: &Path) -> Store {
 }
 
 fn job<'j>(store: &'j Store, scratch: &'j Path, binaries: Option<EtcdBinaries>) -> Job<'j> {
-    Job { store, owner: Owner::named("demo"), programs: binaries, scratch, keep: None }
+    Job {
+        store,
+        owner: Owner::named("demo"),
+        programs: binaries,
+        scratch,
+        keep: None,
+        periods: Default::default(),
+    }
 }
 
 #[test]
@@ -49,7 +73,7 @@ fn a_backup_waits_for_a_frozen_member() {
             thread::sleep(Call::Members.deadline() + SECONDS(1));
             etcd.signal(Signal::CONT);
         });
-        runtime().block_on(job.run(&member, &|_, _, _| {}))
+        runtime().block_on(job.run(alone(&member), &|_, _, _| {}))
     });
     assert!(outcome.unwrap().proven().unwrap().manifest.verified.is_some());
 }
@@ -64,21 +88,21 @@ fn a_change_read_by_a_delayed_recorder_is_marked_as_late() {
     };
     let (written, recorded) = (Mutex::new(None), Notify::new());
     // Once the recorder has caught up, this callback delays it as a slow backup store would.
-    let tell = |progress| {
+    let supervisor = OnStored(|stored| {
         let revision = *written.lock().unwrap().get_or_insert_with(|| {
             let revision = thread::scope(|scope| scope.spawn(put).join().unwrap());
             thread::sleep(SECONDS(3));
             revision
         });
-        if progress == RecorderProgress::Recorded(revision) {
+        if stored == revision {
             recorded.notify_one();
         }
-    };
+    });
     runtime().block_on(async {
-        job(&store, dir.path(), None).run(&member, &|_, _, _| {}).await.unwrap();
-        let mut recorder = Recorder::new(&store, Owner::named("demo"));
+        job(&store, dir.path(), None).run(alone(&member), &|_, _, _| {}).await.unwrap();
+        let recorder = Recorder::new(&store, Owner::named("demo"));
         tokio::select! {
-            Err(error) = recorder.record(&member, &tell) => panic!("{error}"),
+            Err(error) = recorder.record(&member, &supervisor) => panic!("{error}"),
             waited = tokio::time::timeout(SECONDS(60), recorded.notified()) => waited.unwrap(),
         }
     });
@@ -120,4 +144,8 @@ fn has_proposal(etcd: &Etcd) -> bool {
     metrics.is_ok_and(|metrics| {
         String::from_utf8_lossy(&metrics.body).contains("\netcd_server_proposals_pending 1")
     })
+}
+
+fn alone(member: &MemberClient) -> quorate_backup::LiveCluster<'_> {
+    quorate_backup::LiveCluster { member, others: &[], provenance: Default::default() }
 }

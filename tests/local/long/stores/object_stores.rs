@@ -10,10 +10,7 @@ use std::{
 };
 
 use jiff::Timestamp;
-use quorate_backup::{
-    layout::Owner,
-    store::{Store, try_access},
-};
+use quorate_backup::{layout::Owner, store::Store};
 use quorate_plan::version::Minor;
 use quorate_test::{
     cloud::{Cloud, LOOPBACK},
@@ -40,7 +37,7 @@ fn a_trial_needs_the_bucket_and_leaves_no_object() {
     let buckets = tempfile::tempdir().unwrap();
     let cloud = Cloud::versitygw(LOOPBACK, buckets.path());
     let try_store = |url| {
-        runtime().block_on(try_access(&Store::open(url, &cloud.settings()).unwrap(), &Owner::named("demo")))
+        runtime().block_on(Store::open(url, &cloud.settings()).unwrap().try_access(&Owner::named("demo")))
     };
 
     try_store("s3://backups/etcd").unwrap();

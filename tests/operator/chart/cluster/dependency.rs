@@ -18,7 +18,10 @@ fn render(values: &Value) -> Result<Objects, String> {
 #[test]
 fn each_alias_is_a_cluster_of_its_own() {
     let users = json!({"app": {"spec": {"access": [{"prefix": "/", "may": "Read"}]}}});
-    let all = render(&json!({"lockStore": {"enabled": true, "users": users}})).unwrap();
+    let all = render(
+        &json!({"lockStore": {"enabled": true, "spec": {"auth": {"mode": "Enabled"}}, "users": users}}),
+    )
+    .unwrap();
     let expected = [
         "ConfigMap/shop",
         "EtcdCluster/shop-etcd",

@@ -89,7 +89,7 @@ fn a_disabled_release_has_no_objects() {
 fn fields_that_the_chart_does_not_know_are_passed_through() {
     let future = json!({"flag": false, "zero": 0, "empty": {}, "none": [], "large": 8_589_934_592_u64});
     let values = json!({
-        "spec": {"size": 5, "future": future},
+        "spec": {"size": 5, "auth": {"mode": "Enabled"}, "future": future},
         "users": {"app": {"spec": {"access": [], "future": future}}},
     });
     let all = render(&values).unwrap();
@@ -121,7 +121,7 @@ fn string_values_are_not_converted() {
     let access: Value = texts.iter().map(|text| json!({"prefix": text, "may": "Read"})).collect();
     let relabelings: Value = texts.iter().map(|text| json!({"replacement": text})).collect();
     let values = json!({
-        "spec": {"size": 3, "etcd": {"extraEnv": map}},
+        "spec": {"size": 3, "auth": {"mode": "Enabled"}, "etcd": {"extraEnv": map}},
         "users": {"app": {"name": "123", "spec": {"access": access}}},
         "metrics": {"podMonitor": {"enabled": true, "metricRelabelings": relabelings}},
         "fullnameOverride": "true",
@@ -149,7 +149,11 @@ fn the_backup_volume_is_kept_whatever_the_annotations_say() {
 
 #[test]
 fn a_hook_protects_the_release_and_leaves_each_user_removable() {
-    let values = json!({"commonLabels": {"quorate.dev/protected": "true"}, "users": {"app": {"spec": {"access": []}}}});
+    let values = json!({
+        "commonLabels": {"quorate.dev/protected": "true"},
+        "spec": {"auth": {"mode": "Enabled"}},
+        "users": {"app": {"spec": {"access": []}}},
+    });
     let all = quorate_test::tree::objects(&helm(&["template", "demo", CHART], &values).unwrap());
     let hook = &only(&all, "ConfigMap")["metadata"];
     assert_eq!(hook["annotations"]["helm.sh/hook"], "pre-delete");
@@ -197,7 +201,6 @@ fn the_notes_name_the_credentials_and_the_risks() {
         (json!({"spec": {"deletionPolicy": "Delete"}}), "together with its data"),
         (json!({"spec": {"storage": {"emptyDir": {}}}}), "together with its data"),
         (json!({"spec": {"tls": {"client": {"serverOnly": true}}}}), "password is in the Secret demo-login"),
-        (json!({"users": full()["users"]}), "every client can access all keys"),
     ] {
         let risky = notes(values);
         assert!(risky.contains(text) && risky.contains("No backups"), "{text}: {risky}");

@@ -28,6 +28,7 @@ fn invalid_values_are_rejected_by_name() {
         (json!({"users": {long: user}}), "longer than 63 characters"),
         (json!({"users": {"a": named, "b": named}}), "users.a and users.b both have the name same"),
         (json!({"users": {"a": sharing, "b": sharing}}), "users.a and users.b both have the Secret same"),
+        (json!({"users": {"app": user}}), "requires spec.auth.mode"),
         (json!({"backupVolume": volume}), "requires spec.backup.schedule"),
         (
             json!({"backupVolume": volume, "spec": {"backup": {"schedule": "@daily", "store": {"url": "s3://a"}}}}),

@@ -158,7 +158,7 @@ rules:
   resources: [persistentvolumeclaims]
   verbs: [get, list, watch, create, patch, delete]
 # OwnerReferencesPermissionEnforcement requires `delete` on the next four resources for adopting an object that has no owner,
-# as after a restore by Velero or `kubectl delete --cascade=orphan`. The operator deletes only the Secret of a replaced CA.
+# as after a restore by Velero or `kubectl delete --cascade=orphan`. The operator deletes only the Secrets of CAs that are no longer used.
 - apiGroups: [""]
   resources: [services]
   verbs: [get, list, watch, create, patch, delete]
@@ -633,9 +633,8 @@ spec:
   validations:
   - expression: oldObject.metadata.labels["quorate.dev/protected-with"] != params.metadata.name
     reason: Forbidden
-    messageExpression: >-
-      "the EtcdCluster " + params.metadata.name + " is protected; first remove its label quorate.dev/protected, or to delete only
-      this object, remove the object's label quorate.dev/protected-with"
+    messageExpression: '"the EtcdCluster " + params.metadata.name + " is protected; first remove its label quorate.dev/protected, or to delete only
+      this object, remove the object''s label quorate.dev/protected-with"'
 ---
 # Source: quorate/templates/deletion-protection.yaml
 apiVersion: admissionregistration.k8s.io/v1
@@ -659,8 +658,7 @@ spec:
   validations:
   - expression: "false"
     reason: Forbidden
-    messageExpression: >-
-      "the EtcdCluster " + params.metadata.name + " is protected; to delete the namespace, first remove its label quorate.dev/protected"
+    messageExpression: '"the EtcdCluster " + params.metadata.name + " is protected; to delete the namespace, first remove its label quorate.dev/protected"'
 ---
 # Source: quorate/templates/deletion-protection.yaml
 apiVersion: admissionregistration.k8s.io/v1
@@ -685,7 +683,7 @@ spec:
   validations:
   - expression: "false"
     reason: Forbidden
-    message: deleting this CRD would delete all of its objects; first set deletionProtection=false in Quorate's chart
+    message: deleting this CRD would delete all of its objects; first uninstall Quorate's operator, or set deletionProtection=false in its chart
 ---
 # Source: quorate/templates/deletion-protection.yaml
 apiVersion: admissionregistration.k8s.io/v1

@@ -59,7 +59,7 @@ rules:
   resources: [persistentvolumeclaims]
   verbs: [get, list, watch, create, patch, delete]
 # OwnerReferencesPermissionEnforcement requires `delete` on the next four resources for adopting an object that has no owner,
-# as after a restore by Velero or `kubectl delete --cascade=orphan`. The operator deletes only the Secret of a replaced CA.
+# as after a restore by Velero or `kubectl delete --cascade=orphan`. The operator deletes only the Secrets of CAs that are no longer used.
 - apiGroups: [""]
   resources: [services]
   verbs: [get, list, watch, create, patch, delete]
@@ -139,7 +139,7 @@ rules:
   resources: [persistentvolumeclaims]
   verbs: [get, list, watch, create, patch, delete]
 # OwnerReferencesPermissionEnforcement requires `delete` on the next four resources for adopting an object that has no owner,
-# as after a restore by Velero or `kubectl delete --cascade=orphan`. The operator deletes only the Secret of a replaced CA.
+# as after a restore by Velero or `kubectl delete --cascade=orphan`. The operator deletes only the Secrets of CAs that are no longer used.
 - apiGroups: [""]
   resources: [services]
   verbs: [get, list, watch, create, patch, delete]

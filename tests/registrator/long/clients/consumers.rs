@@ -247,7 +247,7 @@ async fn the_resolver_of_etcds_go_client_finds_all_instances() {
     let go = find("go").expect("this test needs go");
     let mut stage = Fixture::new().await;
     stage.engine.put(&Run::new("a", 8080));
-    stage.engine.put(&Run::new("b", 8081).env("SERVICE_REGION=eu"));
+    stage.engine.put(&Run::new("b", 8081).label("SERVICE_REGION", "eu"));
     stage.start(&["-output", "grpc=grpc"]).await;
     let source = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/registrator/resolver");
     let binary = stage.etcd.temp_dir.path().join("resolver");

@@ -7,24 +7,17 @@ use std::{
 
 use quorate_util::yaml;
 use serde::{Deserialize, de::IgnoredAny};
-use serde_json::json;
 
 use super::{HostSpec, check, is_word};
 use crate::{
     API_VERSION, JoinSecret,
-    added::{self, is_default, merge},
-    manifest::{
-        ManifestError,
-        added::{is_within, read as read_fields, read_spec},
-        error, kind_of,
-    },
+    manifest::{ManifestError, error, is_within, kind_of},
 };
 
 const KIND: &str = "EtcdHosts";
 
 /// The fields of an EtcdHosts document that apply to the whole cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct HostSettings {
     /// The directory with the user's own CAs, in the layout of `spec.bootstrap.join.tls`.
     pub tls: Option<JoinSecret>,
@@ -55,15 +48,6 @@ struct Document {
     credential_groups: BTreeMap<String, String>,
     /// The fields are accepted below `spec` too, because Kubernetes users expect them there.
     spec: Option<Box<Document>>,
-    #[serde(skip)]
-    added: added::HostSettings,
-}
-
-/// The added fields of the hosts in a [`Document`].
-#[derive(Default, Deserialize)]
-struct AddedToHosts {
-    #[serde(default)]
-    hosts: Vec<added::Host>,
 }
 
 #[derive(Deserialize)]
@@ -78,23 +62,14 @@ struct Host {
     listen: BTreeSet<IpAddr>,
     #[serde(default)]
     listen_peer: BTreeSet<IpAddr>,
-    #[serde(skip)]
-    added: added::Host,
 }
 
-/// Returns the hosts of a manifest, or `None` if it has no EtcdHosts document.
+/// Returns the hosts of a manifest and the fields that apply to the whole cluster, or `None` if it has no EtcdHosts
+/// document.
 ///
 /// # Errors
 /// Returns an error if an EtcdHosts document is malformed or fails [`check`].
-pub fn read(text: &str) -> Result<Option<Vec<HostSpec>>, ManifestError> {
-    Ok(read_settings(text)?.map(|(hosts, _)| hosts))
-}
-
-/// Like [`read`], but also returns the fields that apply to the whole cluster.
-///
-/// # Errors
-/// Returns an error if an EtcdHosts document is malformed or fails [`check`].
-pub fn read_settings(text: &str) -> Result<Option<(Vec<HostSpec>, HostSettings)>, ManifestError> {
+pub fn read(text: &str) -> Result<Option<(Vec<HostSpec>, HostSettings)>, ManifestError> {
     let documents = documents(text)?;
     if documents.is_empty() {
         return Ok(None);
@@ -104,7 +79,7 @@ pub fn read_settings(text: &str) -> Result<Option<(Vec<HostSpec>, HostSettings)>
     let mut hosts = Vec::new();
     let mut settings = HostSettings::default();
     for document in documents {
-        for Host { name, address, ssh, zone, port, listen, listen_peer, .. } in document.hosts {
+        for Host { name, address, ssh, zone, port, listen, listen_peer } in document.hosts {
             let host = HostSpec::new(&name, &address).map_err(|error| invalid("hosts", error))?;
             let host = HostSpec { ssh: ssh.or(host.ssh), zone, listen, listen_peer, ..host };
             hosts.push(host.with_port(port.or(default_port)));
@@ -139,36 +114,6 @@ fn check_settings(settings: &HostSettings) -> Result<(), ManifestError> {
 
 fn is_group_name(name: &str) -> bool {
     is_word(name.trim_start_matches('_'), "-._")
-}
-
-/// Returns the added fields that apply to the whole cluster, and those of each host that sets any.
-pub(in crate::manifest) fn read_added(
-    text: &str,
-) -> Result<(added::HostSettings, BTreeMap<String, added::Host>), ManifestError> {
-    let mut settings = json!({});
-    let mut hosts = BTreeMap::new();
-
-    // As with the released fields, the first document that sets a field decides.
-    for document in documents(text)?.into_iter().rev() {
-        merge(&mut settings, json!(document.added));
-        for host in document.hosts {
-            if !is_default(&host.added) {
-                hosts.insert(host.name, host.added);
-            }
-        }
-    }
-
-    let settings = serde_json::from_value(settings).map_err(|error| invalid("", error.to_string()))?;
-    Ok((settings, hosts))
-}
-
-impl Document {
-    fn set_added(&mut self, settings: added::HostSettings, AddedToHosts { hosts }: AddedToHosts) {
-        self.added = settings;
-        for (host, added) in self.hosts.iter_mut().zip(hosts) {
-            host.added = added;
-        }
-    }
 }
 
 /// Returns each EtcdHosts document, followed by its `spec` if it has one.
@@ -207,20 +152,7 @@ fn documents(text: &str) -> Result<Vec<Document>, ManifestError> {
 
 /// Parses one EtcdHosts document. Also returns the paths of its unknown fields.
 fn parse(document: &str) -> Result<(Document, Vec<String>), ManifestError> {
-    let (mut root, mut ignored) =
-        yaml::parse_with_ignored::<Document>(document).map_err(|error| error::from_yaml(error, document))?;
-
-    let settings = read_fields(document, &mut ignored)?;
-    let hosts = read_fields(document, &mut ignored)?;
-    root.set_added(settings, hosts);
-
-    if let Some(spec) = &mut root.spec {
-        let settings = read_spec(document, &mut ignored)?;
-        let hosts = read_spec(document, &mut ignored)?;
-        spec.set_added(settings, hosts);
-    }
-
-    Ok((root, ignored))
+    yaml::parse_with_ignored(document).map_err(|error| error::from_yaml(error, document))
 }
 
 fn invalid(field: &str, message: String) -> ManifestError {

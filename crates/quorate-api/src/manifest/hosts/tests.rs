@@ -1,4 +1,9 @@
 use super::*;
+use crate::manifest::ManifestError;
+
+fn read(text: &str) -> Result<Option<Vec<HostSpec>>, ManifestError> {
+    Ok(super::read(text)?.map(|(hosts, _)| hosts))
+}
 
 fn host(fields: &str) -> HostSpec {
     read(&format!("kind: EtcdHosts\nhosts: [{{{fields}}}]"))
@@ -70,7 +75,7 @@ fn an_omitted_listen_address_never_widens_a_cluster() {
         (&private, "name: a, address: 10.0.0.9", "10.0.0.9 127.0.0.1"),
         (&private, "name: a, address: a.example", "10.0.0.1 127.0.0.1"),
         (&private, "name: a, address: 10.0.0.1, listen: [0.0.0.0]", ""),
-        (&private, "name: b, address: 10.0.0.2", "10.0.0.2"),
+        (&private, "name: b, address: 10.0.0.2", "10.0.0.2 127.0.0.1"),
         (&open, "name: b, address: 10.0.0.2", ""),
     ] {
         let completed = host(fields).completed(cluster).unwrap();

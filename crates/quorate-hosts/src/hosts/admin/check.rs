@@ -4,55 +4,23 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use quorate_api::{EtcdClusterSpec, Tls, added, manifest::hosts::HostSpec};
+use quorate_api::manifest::hosts::HostSpec;
 use tokio::time::{Instant, sleep};
 
 use super::{Admin, POLL_INTERVAL, collect_results, install::Installation};
 use crate::{
     error::{HostsError, Result},
     hosts::{
-        changes::added_fields,
-        protocol::{HostReport, Request},
+        client::CallError,
+        protocol::{Identity, Request},
         stored_state::{HostEntry, StoredState, agent_port, ports},
     },
-    supervisor::network::Network,
 };
 
 /// How long to wait for an agent to start or to load a new agent CA.
 const AGENT_TIMEOUT: Duration = Duration::from_secs(8);
 /// The delays before a failed port test is repeated. A member that restarts closes its ports for a moment.
 const PORT_RETRY_DELAYS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(2)];
-
-/// The features of an EtcdUser that an agent of the first release would ignore.
-pub(super) const LOGINS: &str = "spec.password or spec.secret in an EtcdUser";
-
-/// Returns a feature of the spec that an agent of the first release would ignore, if there is one.
-pub(super) fn newer_feature(spec: &EtcdClusterSpec) -> Option<&'static str> {
-    let encodes_backups = spec
-        .backup
-        .as_ref()
-        .is_some_and(|policy| policy.encryption.is_some() || policy.compresses());
-
-    if encodes_backups {
-        Some("compressed or encrypted backups")
-    } else if Tls::server_only(spec.tls.as_ref()) {
-        Some("spec.tls.client.serverOnly")
-    } else {
-        None
-    }
-}
-
-/// Like [`newer_feature`], but also considers the settings of `hosts` and the users.
-fn newer_cluster_feature(state: &StoredState, hosts: &[&HostEntry]) -> Option<&'static str> {
-    let has_network_settings = hosts.iter().any(|host| state.site(&host.spec).network != Network::default());
-    if has_network_settings || !state.extras.own_cas.is_empty() {
-        return Some("listen addresses, DNS names or your own CA");
-    }
-    if let Some(feature) = newer_feature(&state.cluster.spec) {
-        return Some(feature);
-    }
-    (!state.logins().is_empty()).then_some(LOGINS)
-}
 
 impl Installation {
     /// Returns each host with the ID of its agent. A host that is in the cluster state but unreachable over
@@ -90,8 +58,9 @@ impl Installation {
 }
 
 impl Admin {
+    /// Identifies the agent of a host, even if it is too old.
     pub(super) async fn entry(&self, host: &HostSpec) -> Result<HostEntry> {
-        let HostReport { agent, .. } = self.agents.request(host, &Request::Report).await?;
+        let Identity { agent, .. } = self.agents.request(host, &Request::Report).await?;
         Ok(HostEntry { spec: host.clone(), agent, leaving: false })
     }
 
@@ -112,49 +81,28 @@ impl Admin {
         }
     }
 
-    /// Checks that no agent that responds is from the first release. As the leader, it would drop the parts of the
-    /// cluster state that `feature` needs.
-    pub(super) async fn check_upgraded(&self, hosts: &[&HostEntry], feature: &str) -> Result<()> {
-        let reports =
-            join_all(hosts.iter().map(|host| self.agents.request_report(host, &Request::Report))).await;
+    /// Checks that no agent that responds is too old. As the leader, it would drop parts of the cluster state.
+    pub(crate) async fn check_agents(&self, hosts: impl IntoIterator<Item = &HostEntry>) -> Result<()> {
+        let checks = hosts.into_iter().map(|host| self.check_agent(&host.spec));
+        let refusals = join_all(checks).await.into_iter().filter_map(Result::err);
 
-        for (host, response) in hosts.iter().zip(&reports) {
-            let is_first_release = response.as_ref().is_ok_and(|(report, _)| report.network.is_none());
-            if is_first_release {
-                return Err(too_old(host, feature));
-            }
+        let lines: Vec<_> = refusals.map(|refusal| refusal.to_string()).collect();
+        if lines.is_empty() {
+            Ok(())
+        } else {
+            Err(HostsError::Refused(lines.join("\n")))
         }
-        Ok(())
     }
 
-    /// Checks that every agent that responds knows the added fields that are set. As the leader, an agent would drop
-    /// the others from the cluster state.
-    pub(super) async fn check_added_fields(
-        &self,
-        hosts: &[&HostEntry],
-        added: &added::Manifest,
-    ) -> Result<()> {
-        if added::is_default(added) {
-            return Ok(());
+    /// Checks that the agent of a host is not too old. An agent that does not respond passes.
+    ///
+    /// # Errors
+    /// Returns a refusal that says how to upgrade the agent.
+    pub async fn check_agent(&self, host: &HostSpec) -> Result<()> {
+        match self.agents.call_for_report(host, &Request::Report).await {
+            Err(error @ CallError::TooOld { .. }) => Err(HostsError::Refused(error.to_string())),
+            Ok(_) | Err(_) => Ok(()),
         }
-
-        let checks = hosts.iter().map(|host| self.check_knows_fields(host, added));
-        join_all(checks).await.into_iter().collect()
-    }
-
-    async fn check_knows_fields(&self, host: &HostEntry, added: &added::Manifest) -> Result<()> {
-        if self.agents.request_report(host, &Request::Report).await.is_err() {
-            return Ok(());
-        }
-
-        let request = Request::EchoFields(Box::new(added.clone()));
-        let known = added_fields(&self.agents.request(&host.spec, &request).await.unwrap_or_default());
-        for (path, value) in added_fields(added) {
-            if known.get(&path) != Some(&value) {
-                return Err(too_old(host, &path));
-            }
-        }
-        Ok(())
     }
 
     /// Tests every port in both directions between the `new` hosts and all hosts that respond.
@@ -169,10 +117,7 @@ impl Admin {
             .filter(|host| new.iter().all(|other| other.spec.name != host.spec.name));
         let hosts: Vec<_> = new.iter().chain(others).collect();
 
-        if let Some(feature) = newer_cluster_feature(state, &hosts) {
-            self.check_upgraded(&hosts, feature).await?;
-        }
-        self.check_added_fields(&hosts, state.added_fields()).await?;
+        self.check_agents(hosts.iter().copied()).await?;
         for host in new {
             self.check_not_cloned(state, host).await?;
         }
@@ -281,13 +226,6 @@ impl Admin {
             }
         )))
     }
-}
-
-pub(super) fn too_old(host: &HostEntry, feature: &str) -> HostsError {
-    HostsError::Refused(format!(
-        "the agent on {} is too old for {feature}: upgrade it with `quorate up`, or upgrade its container",
-        host.spec.name
-    ))
 }
 
 fn reject_used_ports(name: &str, taken: &[u16]) -> Result<()> {

@@ -2,7 +2,10 @@
 
 mod directories;
 
-use std::collections::BTreeMap;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::{IpAddr, Ipv4Addr},
+};
 
 use futures::future::join_all;
 use quorate_api::manifest::hosts::HostSpec;
@@ -46,7 +49,7 @@ impl Installation {
     ///
     /// # Errors
     /// Returns an error if no host has a cluster state.
-    pub async fn cluster_state(&self) -> Result<(StoredState, bool)> {
+    pub(crate) async fn cluster_state(&self) -> Result<(StoredState, bool)> {
         let survey_error = match self.admin.survey().await {
             Ok(survey) => return Ok((survey.replica.register, survey.engine.is_ok())),
             Err(error) => error,
@@ -57,19 +60,21 @@ impl Installation {
         newest.map(|replica| (replica.register, false)).ok_or(survey_error)
     }
 
-    /// Returns the names under which the cluster knows these hosts. They are identified by their agent IDs,
-    /// because a command may name a host by another of its addresses. A clone counts as its original.
-    pub async fn names_in(&self, state: &StoredState) -> Vec<String> {
-        let path = format!("{AGENT}/agent.yaml");
-        let read = async |host: &HostSpec| shell(host, r#"cat "$1""#, &[&path]).await.ok();
-        let files: String = join_all(self.named().map(read)).await.into_iter().flatten().collect();
-
-        state
-            .hosts
-            .iter()
-            .filter(|host| files.contains(&host.agent.0))
-            .map(|host| host.spec.name.clone())
-            .collect()
+    /// Restricts the hosts of a new cluster to their address and loopback, unless the manifest says where they listen.
+    /// A host with a DNS name or a translated address listens on all addresses, because its local address is not known.
+    ///
+    /// # Errors
+    /// Returns an error that lists the hosts whose addresses cannot be read.
+    pub async fn with_default_listen(&self, hosts: &[HostSpec]) -> Result<Vec<HostSpec>> {
+        let complete = async |host: &HostSpec| {
+            let mut host = host.clone();
+            let is_unset = host.listen.is_empty() && host.listen_peer.is_empty() && host.dns_name.is_none();
+            if is_unset && self.reaches(&host.name) && local_addresses(&host).await?.contains(&host.address) {
+                host.listen = [host.address, Ipv4Addr::LOCALHOST.into()].into();
+            }
+            Ok(host)
+        };
+        collect_results(join_all(hosts.iter().map(complete)).await)
     }
 
     /// Checks that the hosts have the addresses that they are to listen on. A wrong address would make an agent
@@ -111,7 +116,7 @@ impl Installation {
     ///
     /// # Errors
     /// Returns an error that lists the hosts on which the removal failed.
-    pub async fn remove_all(&self, report: &dyn Fn(&str)) -> Result<()> {
+    pub(crate) async fn remove_all(&self, report: &dyn Fn(&str)) -> Result<()> {
         collect_results(join_all(self.named().map(|host| shell(host, SCRIPT, &[""]))).await)?;
         self.uninstall(report).await
     }
@@ -130,10 +135,14 @@ fn has_listen_addresses(host: &HostSpec) -> bool {
     Side::ALL.into_iter().any(|side| !host.listens_on(side).is_empty())
 }
 
+async fn local_addresses(host: &HostSpec) -> Result<BTreeSet<IpAddr>> {
+    let (v4, v6) = kernel_tables(host, ["fib_trie", "if_inet6"]).await?;
+    Ok(addresses::listed(&v4, &v6))
+}
+
 /// Returns what is wrong with the listen addresses of a host, if anything.
 async fn listen_problem(host: &HostSpec) -> Result<Option<String>> {
-    let (v4, v6) = kernel_tables(host, ["fib_trie", "if_inet6"]).await?;
-    let present = addresses::listed(&v4, &v6);
+    let present = local_addresses(host).await?;
     let name = &host.name;
 
     for (side, field) in [(Side::Client, "listen"), (Side::Peer, "listenPeer")] {

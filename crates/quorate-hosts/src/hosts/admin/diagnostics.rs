@@ -33,7 +33,7 @@ struct Identity {
 }
 
 impl Admin {
-    /// Returns the end of a log of the host's member. Uses SSH if the agent is down or too old.
+    /// Returns the end of a log of the host's member. Uses SSH if the agent does not return it.
     ///
     /// # Errors
     /// Returns an error if both ways fail.

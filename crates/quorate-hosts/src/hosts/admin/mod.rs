@@ -3,7 +3,7 @@
 
 mod check;
 mod configure;
-pub mod credentials;
+mod credentials;
 mod diagnostics;
 mod exposure;
 mod install;
@@ -29,8 +29,7 @@ pub(crate) use self::restore::History;
 pub use self::{
     install::{Installation, default_version},
     restore::losses,
-    trials::{rejection, try_new_store, try_spec},
-    unmanaged::{adopt, adopt_with, check_successors},
+    unmanaged::{adopt, check_successors},
 };
 use quorate_api::manifest::hosts::HostSpec;
 use quorate_engine::Observed;
@@ -38,7 +37,7 @@ use quorate_pki::SecretKey;
 use quorate_plan::{
     self as plan, Decision, MemberName, Policy, Side, WaitingOn, World,
     auth::UserState,
-    status::{ClusterStatus, ConditionType, Reason, Status},
+    status::{ClusterStatus, ConditionType, Reason},
 };
 use quorate_util::files::{self, FileError};
 
@@ -52,7 +51,7 @@ use super::{
 };
 use crate::{
     error::{HostsError, Result},
-    supervisor::tls::{UserFiles, ensure_password, import_password, renew_client_leaf},
+    supervisor::tls::{UserFiles, ensure_password, import_password, remove_certificates, renew_client_leaf},
 };
 
 /// How long a command waits for a leading agent: etcd has to elect a leader, and then the lease of the
@@ -143,7 +142,7 @@ impl Admin {
                 Some(known) => Some(known.merged(replica)),
                 None => Some(replica),
             };
-            leader = view.status.map(|status| (host, status.released));
+            leader = view.status.map(|status| (host, status));
             election_error = election_error.or(view.unelected);
         }
 
@@ -239,6 +238,7 @@ impl Admin {
         let files = UserFiles {
             users,
             logins: state.logins().clone(),
+            generations: state.cluster.configurations.password_generations.clone(),
             passwords: !observe::desired(state, &[])?.knows_clients(),
             endpoints: status.members.iter().map(|member| member.client_url.clone()).collect(),
         };
@@ -262,9 +262,25 @@ impl Admin {
             reason: reason.clone(),
             again: POLL_INTERVAL,
         };
-        let world = observe(self, &survey.replica).await?;
+        let world = self.observe(&survey.replica).await?;
         let status = plan::status::describe(&world, &decision, None, None, Timestamp::now());
         Ok(unmanaged(status, reason))
+    }
+
+    /// Observes the hosts once without changing anything on them.
+    ///
+    /// # Errors
+    /// Returns an error if the cluster state is invalid.
+    pub async fn probe(&self, replica: &Replica) -> Result<Observed> {
+        gate::probe(&self.agents, replica).await
+    }
+
+    /// Like [`Self::probe`], but also queries the etcd members.
+    ///
+    /// # Errors
+    /// Returns an error if the cluster state is invalid.
+    pub async fn observe(&self, replica: &Replica) -> Result<World> {
+        gate::world(&self.agents, replica).await
     }
 
     /// Sends the initial state of a new or restored cluster to the `first` host. The agents then continue on
@@ -313,8 +329,8 @@ impl Admin {
     ///
     /// # Errors
     /// Returns an error if a file cannot be deleted.
-    pub fn forget_cluster(&self) -> Result<()> {
-        files::remove_dir(&self.folder.tls())?;
+    pub(crate) fn forget_cluster(&self) -> Result<()> {
+        remove_certificates(&self.folder)?;
         files::remove(&self.folder.authority())?;
         files::remove(&self.folder.state_file())?;
         Ok(())
@@ -324,33 +340,6 @@ impl Admin {
         let requests = state.hosts.iter().map(|host| self.agents.request::<()>(&host.spec, request));
         collect_results(join_all(requests).await).map(drop)
     }
-}
-
-/// Observes the hosts once without changing anything on them.
-///
-/// # Errors
-/// Returns an error if the cluster state is invalid.
-pub async fn probe(admin: &Admin, replica: &Replica) -> Result<Observed> {
-    gate::probe(&admin.agents, replica).await
-}
-
-/// Like [`probe`], but also queries the etcd members.
-///
-/// # Errors
-/// Returns an error if the cluster state is invalid.
-pub async fn observe(admin: &Admin, replica: &Replica) -> Result<World> {
-    gate::world(&admin.agents, replica).await
-}
-
-/// Asks the leading agent for its whole status, of which a [`Survey`] has only the released fields.
-///
-/// # Errors
-/// Returns an error if that agent no longer responds.
-pub async fn published_status(admin: &Admin, survey: &Survey) -> Result<Option<Status>> {
-    let Ok((host, _)) = &survey.engine else {
-        return Ok(None);
-    };
-    Ok(admin.agents.request::<AgentView>(host, &Request::Known).await?.status)
 }
 
 fn is_same_agent(left: &HostSpec, right: &HostSpec) -> bool {

@@ -4,7 +4,7 @@ use quorate_pki::Password;
 
 use super::Admin;
 use crate::{
-    error::{HostsError, Result},
+    error::Result,
     hosts::{protocol::Request, stored_state::StoredState},
 };
 
@@ -17,17 +17,7 @@ impl Admin {
     pub async fn rotate_password(&self) -> Result<StoredState> {
         let replica = self.survey_with_retries().await?.replica;
 
-        // As the leader, an older agent would forget the former passwords.
-        let responses = self.agents.reports(&replica.register).await;
-        for (host, response) in replica.register.hosts.iter().zip(responses) {
-            if response.is_ok_and(|(report, _)| !report.rotates_password) {
-                return Err(HostsError::Refused(format!(
-                    "the agent on {} is too old to rotate the admin password: upgrade it with `quorate up`, or \
-                     upgrade its container",
-                    host.spec.name
-                )));
-            }
-        }
+        self.check_agents(&replica.register.hosts).await?;
 
         // The copy of an agent that does not lead may be outdated.
         let current = self.await_leader(super::LEADER_TIMEOUT).await?.replica.password;

@@ -3,20 +3,16 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
-use quorate_api::{EtcdClusterSpec, added, manifest::hosts::HostSettings};
+use quorate_api::{EtcdClusterSpec, manifest::hosts::HostSettings};
 use quorate_pki::Password;
 use quorate_plan::Process;
 use tokio::time::{Instant, sleep};
 
-use super::{
-    Admin, LEADER_TIMEOUT, POLL_INTERVAL, Survey,
-    check::{LOGINS, newer_feature, too_old},
-};
+use super::{Admin, LEADER_TIMEOUT, POLL_INTERVAL, Survey};
 use crate::{
     error::{HostsError, Result},
     hosts::{
-        change_request::{ChangeRequest, apply_manifest},
-        extras::Amendment,
+        change_request::ChangeRequest,
         own_ca::NewCas,
         protocol::{Order, Request},
         stored_state::{HostEntry, Replica, StoredState},
@@ -36,14 +32,6 @@ impl Admin {
     /// # Errors
     /// Returns an error if the request is rejected, or if no agent leads before the timeout.
     pub async fn request_change(&self, change: ChangeRequest) -> Result<StoredState> {
-        if let ChangeRequest::Apply(Some(spec), added) = &change
-            && let Some(feature) = newer_feature(spec)
-        {
-            let state = self.survey_with_retries().await?.replica.register;
-            self.check_upgraded(&Vec::from_iter(state.hosts.iter().chain(added)), feature)
-                .await?;
-        }
-
         // Until the cluster has formed, only the first host leads, and that may be the one that is lost.
         if matches!(change, ChangeRequest::ForgetHost(_))
             && self.survey().await?.replica.register.cluster.record.cluster_id.is_none()
@@ -51,54 +39,7 @@ impl Admin {
             return self.request_change_in_outage(change).await;
         }
 
-        self.submit(Request::Wish(change), None).await
-    }
-
-    /// Sets the spec and the added fields in one write, and adds or updates hosts.
-    ///
-    /// # Errors
-    /// Returns an error if the request is rejected, if an agent is too old, or if no agent leads before the timeout.
-    pub async fn apply_spec(
-        &self,
-        state: &StoredState,
-        spec: EtcdClusterSpec,
-        added: added::Manifest,
-        hosts: Vec<HostEntry>,
-    ) -> Result<StoredState> {
-        // An agent up to 08effe3 knows only this request.
-        if added == *state.added_fields() {
-            return self.request_change(ChangeRequest::Apply(Some(Box::new(spec)), hosts)).await;
-        }
-
-        let all_hosts = Vec::from_iter(state.hosts.iter().chain(&hosts));
-        self.check_spec_supported(&all_hosts, &spec, &added).await?;
-
-        let amendment = Amendment::Apply { spec: Box::new(spec), hosts, added: Box::new(added) };
-        self.submit(Request::Amend(amendment), None).await
-    }
-
-    /// Sets the spec and the added fields in a copy of the cluster state.
-    pub(super) async fn edit_spec(
-        &self,
-        state: &mut StoredState,
-        spec: EtcdClusterSpec,
-        added: added::Manifest,
-    ) -> Result<()> {
-        self.check_spec_supported(&Vec::from_iter(&state.hosts), &spec, &added).await?;
-        apply_manifest(state, Some((spec, added)), Vec::new())
-    }
-
-    async fn check_spec_supported(
-        &self,
-        hosts: &[&HostEntry],
-        spec: &EtcdClusterSpec,
-        added: &added::Manifest,
-    ) -> Result<()> {
-        self.check_added_fields(hosts, added).await?;
-        if let Some(feature) = newer_feature(spec) {
-            self.check_upgraded(hosts, feature).await?;
-        }
-        Ok(())
+        self.submit(Request::for_change(change), None).await
     }
 
     /// Stores a spec on the agents that respond. The next leader commits it.
@@ -106,37 +47,25 @@ impl Admin {
         &self,
         mut replica: Replica,
         spec: EtcdClusterSpec,
-        added: added::Manifest,
     ) -> Result<()> {
         let state = &mut replica.register;
-        if spec == state.cluster.spec && added == state.extras.added {
+        if spec == state.cluster.spec {
             return Ok(());
         }
 
         let base = state.cluster.generation;
-        self.edit_spec(state, spec, added).await?;
+        ChangeRequest::Apply(Some(Box::new(spec)), Vec::new()).apply(state, Timestamp::now())?;
         state.cluster.generation = base + 1;
         state.extras.uncommitted.edited_from.get_or_insert(base);
 
-        let responses = self.agents.order_all(&replica, Order::Keep).await;
-        let mut result = Ok(());
-        for (host, response) in replica.register.hosts.iter().zip(responses) {
-            match response {
-                Ok((report, _)) if report.tracks_configurations => return Ok(()),
-                Ok(_) => result = Err(too_old(host, "an edit without a leading agent")),
-                Err(error) if result.is_ok() => result = Err(error.into()),
-                // An earlier failure is reported.
-                Err(_) => {}
-            }
-        }
-        result
+        self.store_on_any_host(&replica).await
     }
 
     /// Records new addresses of hosts, whose members may have lost quorum when the addresses changed.
     ///
     /// # Errors
     /// Returns an error if the addresses are rejected, or if no agent responds.
-    pub async fn move_hosts(&self, hosts: Vec<HostEntry>) -> Result<StoredState> {
+    pub(crate) async fn move_hosts(&self, hosts: Vec<HostEntry>) -> Result<StoredState> {
         self.request_change_in_outage(ChangeRequest::Apply(None, hosts)).await
     }
 
@@ -156,10 +85,9 @@ impl Admin {
     /// Returns an error if the host is unreachable, if the cluster would lose quorum, or if an agent is too old.
     pub async fn drain(&self, state: &StoredState, host: &HostEntry) -> Result<StoredState> {
         self.agents.request_report(host, &Request::Report).await?;
-        self.check_upgraded(&Vec::from_iter(&state.hosts), "drains").await?;
+        self.check_agents(&state.hosts).await?;
 
-        self.submit(Request::Amend(Amendment::Drain(host.spec.name.clone())), None)
-            .await
+        self.request_change(ChangeRequest::Drain(host.spec.name.clone())).await
     }
 
     /// Returns whether the agent of a host reports that its member is not running.
@@ -178,13 +106,10 @@ impl Admin {
     /// # Errors
     /// Returns an error if the host does not exist, or if no agent responds.
     pub async fn undrain(&self, host: &str) -> Result<StoredState> {
-        let amendment = Amendment::Undrain(host.to_owned());
-        let edit = |state: &mut StoredState| amendment.clone().apply(state);
-        self.submit(Request::Amend(amendment.clone()), Some(&edit)).await
+        self.request_change_in_outage(ChangeRequest::Undrain(host.to_owned())).await
     }
 
-    /// Applies the fields of the EtcdHosts document. Sends nothing if they are unchanged, because an older agent
-    /// does not know the request.
+    /// Applies the fields of the EtcdHosts document. Sends nothing if they are unchanged.
     ///
     /// # Errors
     /// Returns an error if no agent leads before the timeout.
@@ -195,27 +120,16 @@ impl Admin {
             return Ok(());
         }
 
-        self.submit(Request::Amend(Amendment::from_settings(settings)), None)
-            .await
-            .map(drop)
+        self.request_change(ChangeRequest::from_settings(settings)).await.map(drop)
     }
 
     /// Begins to replace the cluster's CAs, if there are new ones.
     ///
     /// # Errors
     /// Returns an error if no agent leads before the timeout.
-    pub async fn replace_cas(&self, cas: NewCas) -> Result<()> {
+    pub(crate) async fn replace_cas(&self, cas: NewCas) -> Result<()> {
         if cas.is_empty() {
             return Ok(());
-        }
-
-        if cas.forbids_loopback() {
-            for host in &self.survey_with_retries().await?.replica.register.hosts {
-                let (report, _) = self.agents.request_report(host, &Request::Report).await?;
-                if !report.runs_trials {
-                    return Err(too_old(host, "a CA with name constraints"));
-                }
-            }
         }
 
         self.submit(Request::ReplaceCas(cas), None).await.map(drop)
@@ -225,7 +139,7 @@ impl Admin {
     ///
     /// # Errors
     /// Returns an error if users have passwords and no agent responds.
-    pub async fn seal(&self, logins: &Logins<Password>) -> Result<Logins> {
+    pub(crate) async fn seal(&self, logins: &Logins<Password>) -> Result<Logins> {
         if !logins.has_passwords() {
             return Ok(logins.sealed(None));
         }
@@ -234,18 +148,16 @@ impl Admin {
         Ok(logins.sealed(admin_password.as_ref()))
     }
 
-    /// Applies the passwords and file names of the users. Sends nothing if they are unchanged, because an older agent
-    /// does not know the request.
+    /// Applies the passwords and file names of the users. Sends nothing if they are unchanged.
     ///
     /// # Errors
     /// Returns an error if no agent leads before the timeout.
-    pub async fn apply_logins(&self, state: &StoredState, logins: Logins) -> Result<()> {
+    pub(crate) async fn apply_logins(&self, state: &StoredState, logins: Logins) -> Result<()> {
         if logins == *state.logins() {
             return Ok(());
         }
 
-        self.check_upgraded(&Vec::from_iter(&state.hosts), LOGINS).await?;
-        self.submit(Request::Amend(Amendment::Logins(logins)), None).await.map(drop)
+        self.request_change(ChangeRequest::Logins(logins)).await.map(drop)
     }
 
     /// Like [`Self::survey_with_retries`], but also waits up to `limit` for an agent to lead.
@@ -265,7 +177,7 @@ impl Admin {
 
     async fn request_change_in_outage(&self, change: ChangeRequest) -> Result<StoredState> {
         let edit = |state: &mut StoredState| change.clone().apply(state, Timestamp::now());
-        self.submit(Request::Wish(change.clone()), Some(&edit)).await
+        self.submit(Request::for_change(change.clone()), Some(&edit)).await
     }
 
     pub(super) async fn submit(
@@ -303,13 +215,18 @@ impl Admin {
         edit(state)?;
         state.stamp.number += 1;
 
-        let responses = self.agents.order_all(&replica, Order::Keep).await;
-        let is_stored = responses.iter().any(|response| response.is_ok());
-        if !is_stored && let Some(Err(error)) = responses.into_iter().next_back() {
-            return Err(error.into());
-        }
-
+        self.store_on_any_host(&replica).await?;
         self.remember(&replica)?;
         Ok(replica.register)
+    }
+
+    /// Sends a cluster state to all agents. Fails unless one of them stores it.
+    async fn store_on_any_host(&self, replica: &Replica) -> Result<()> {
+        let responses = self.agents.order_all(replica, Order::Keep).await;
+        let is_stored = responses.iter().any(|response| response.is_ok());
+        if !is_stored && let Some(Err(error)) = responses.into_iter().next() {
+            return Err(error.into());
+        }
+        Ok(())
     }
 }

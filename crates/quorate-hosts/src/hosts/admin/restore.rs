@@ -91,7 +91,7 @@ fn has_moved(member: &Member) -> bool {
 
 impl Admin {
     /// Updates the agent IDs of hosts that were wiped and reinstalled.
-    pub async fn renew_agents(&self, replica: &mut Replica) {
+    pub(crate) async fn renew_agents(&self, replica: &mut Replica) {
         let hosts = &mut replica.register.hosts;
         let entries = join_all(hosts.iter().map(|host| self.entry(&host.spec))).await;
 
@@ -142,21 +142,6 @@ impl Admin {
         let _ = tokio::time::timeout(DISCARD_TIMEOUT, join_all(requests)).await;
     }
 
-    /// Uploads a snapshot to one of the hosts, and returns that host.
-    ///
-    /// # Errors
-    /// Returns an error if no host is available or the upload fails.
-    pub async fn send(
-        &self,
-        replica: &Replica,
-        path: &Path,
-        on_progress: OnProgress<'_>,
-    ) -> Result<HostEntry> {
-        let host = self.receiver(replica).await?;
-        self.upload(host, path, on_progress).await?;
-        Ok(host.clone())
-    }
-
     pub(crate) async fn upload(
         &self,
         host: &HostEntry,
@@ -182,7 +167,7 @@ impl Admin {
 
     /// Picks a healthy host if possible, and otherwise any host that responds, because all disks may be new.
     pub(crate) async fn receiver<'r>(&self, replica: &'r Replica) -> Result<&'r HostEntry> {
-        let mut hosts = super::probe(self, replica).await?.hosts;
+        let mut hosts = self.probe(replica).await?.hosts;
         hosts.sort_by_key(|host| host.trouble.is_some());
 
         for candidate in hosts.iter().filter(|host| !host.leaving) {
@@ -197,15 +182,7 @@ impl Admin {
         ))
     }
 
-    /// Tells a host to create a snapshot from its member's data directory, and returns the revision.
-    ///
-    /// # Errors
-    /// Returns an error if the data is unusable.
-    pub async fn salvage(&self, host: &HostEntry, member: &MemberName) -> Result<i64> {
-        self.agents.request(&host.spec, &Request::Salvage(member.clone())).await
-    }
-
-    /// Like [`Self::salvage`], and describes the member's data.
+    /// Tells a host to create a snapshot from its member's data directory, and describes that data.
     pub(crate) async fn examine(&self, host: &HostEntry, member: &MemberName) -> Reading<Finding> {
         match self.request_finding(host, member).await {
             Ok(finding) => finding,
@@ -219,7 +196,7 @@ impl Admin {
             return self.agents.request(&host.spec, &Request::Examine(member.clone())).await;
         }
 
-        let revision = self.salvage(host, member).await?;
+        let revision = self.agents.request(&host.spec, &Request::Salvage(member.clone())).await?;
         Ok(Reading::Current(Finding::Usable(Position { revision: Some(revision), raft_index: None })))
     }
 
@@ -248,29 +225,9 @@ impl Admin {
         Ok(ClientAccess { needs_admin, ..access }.requiring_auth(trusts_foreign_ca))
     }
 
-    /// Tells a host to create a seed member from its snapshot, and returns the cluster state to pass to
-    /// [`Self::found`]. Revisions continue above `seen`. `notes` describe the source of the data, and `parent`
-    /// is its position in a backup store. The former cluster has reached at least `raft_index`.
-    ///
-    /// # Errors
-    /// Returns an error if manually started members remain, or if etcd cannot restore the snapshot.
-    pub async fn seed_with_parent(
-        &self,
-        replica: Replica,
-        host: &HostEntry,
-        seen: Option<i64>,
-        notes: Vec<(String, String)>,
-        parent: Option<Branch>,
-        raft_index: u64,
-    ) -> Result<(Replica, Restored)> {
-        let world = Box::pin(super::observe(self, &replica)).await?;
-        let seed = self.try_seed(&world, host, None).await?;
-        self.create_seed(replica, &world, host, &seed, History { seen, notes, parent, raft_index })
-            .await
-    }
-
-    /// Like [`Self::seed_with_parent`], with a configuration that has passed its trial. `world` must be from after the
-    /// former cluster's last write, or as recent as possible.
+    /// Tells a host to create a seed member from its snapshot, and returns the cluster state to pass to [`Self::found`].
+    /// `seed` must have passed its trial. `world` must be from after the former cluster's last write, or as recent as
+    /// possible.
     pub(crate) async fn create_seed(
         &self,
         mut replica: Replica,
@@ -290,7 +247,7 @@ impl Admin {
         let config = seed.config_with(first_transport(&mut replica)?);
 
         let state = &mut replica.register;
-        state.extras.configurations.clone_from(&seed.configurations);
+        state.cluster.configurations.clone_from(&seed.configurations);
         state.extras.uncommitted = Uncommitted::default();
         let name = replace_members_with_seed(state, host, &config);
 
@@ -310,7 +267,7 @@ impl Admin {
         restored.notes.extend(seed.note());
         restored.notes.extend(Lineage::replacing(state.cluster.record.cluster_id));
 
-        state.extras.lineage = Some(Provenance::for_restore(parent, state.cluster.record.cluster_id));
+        state.cluster.lineage = Some(Provenance::for_restore(parent, state.cluster.record.cluster_id));
         record_seed(state, order, &restored)?;
         Ok((replica, restored))
     }

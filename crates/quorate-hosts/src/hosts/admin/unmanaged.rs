@@ -13,7 +13,7 @@ use quorate_api::{
     manifest::{Manifest, hosts::HostSpec},
     validate,
 };
-use quorate_etcd::{Endpoint, MemberClient, http::Http, patient};
+use quorate_etcd::{Endpoint, MemberClient, http::Http};
 use quorate_join::{Access, Inspection, Joiner};
 use quorate_plan::{
     Admission, EtcdVersion, Listed, MemberName, MemberTemplate, Report, Scheme, Side, Transport,
@@ -65,19 +65,7 @@ impl RunningMember<'_> {
 ///
 /// # Errors
 /// Returns the reason why the cluster cannot be adopted.
-pub async fn adopt(manifest: &Manifest, hosts: &[HostSpec]) -> Result<UnmanagedCluster> {
-    adopt_with(manifest, hosts, &Access::default()).await
-}
-
-/// Like [`adopt`], for a cluster that may use TLS or authentication.
-///
-/// # Errors
-/// Returns the reason why the cluster cannot be adopted.
-pub async fn adopt_with(
-    manifest: &Manifest,
-    hosts: &[HostSpec],
-    access: &Access,
-) -> Result<UnmanagedCluster> {
+pub async fn adopt(manifest: &Manifest, hosts: &[HostSpec], access: &Access) -> Result<UnmanagedCluster> {
     let credentials = access.credentials()?;
     let running = find_members(hosts, &Http::with(credentials.clone())).await?;
     let endpoints: Vec<_> = running
@@ -172,7 +160,7 @@ async fn find_member<'h>(host: &'h HostSpec, http: &Http) -> std::result::Result
     let mut failures = Vec::new();
     for scheme in schemes {
         let url = format!("{}://{}", scheme.name(), host.socket(host.client_port()));
-        let client = patient(MemberClient::new(Endpoint::at(&url), http.clone(), None));
+        let client = MemberClient::new(Endpoint::at(&url), http.clone(), None).patient();
         match client.report().await {
             Ok(report) => return Ok(RunningMember { host, client, report }),
             Err(failure) => failures.push(format!("{url}: {}", failure.message)),
@@ -390,14 +378,6 @@ impl UnmanagedCluster {
         }
 
         Ok(warnings)
-    }
-
-    /// Builds the initial cluster state of a cluster without TLS.
-    ///
-    /// # Errors
-    /// Returns an error if `hosts` lacks a host on which [`adopt`] found a member.
-    pub fn into_state(self, hosts: Vec<HostEntry>) -> Result<StoredState> {
-        Ok(self.replica(hosts, &Access::default())?.register)
     }
 
     /// Builds the initial cluster state, with the CAs in `access`.

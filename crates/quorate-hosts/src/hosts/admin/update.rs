@@ -4,7 +4,7 @@ use std::{path::Path, time::Duration};
 
 use jiff::Timestamp;
 use quorate_api::{
-    EtcdClusterSpec, PinnedDefaults, added, known_good_defaults,
+    EtcdClusterSpec, PinnedDefaults, known_good_defaults,
     manifest::{
         Manifest,
         hosts::{self, HostSettings, HostSpec},
@@ -28,7 +28,7 @@ use crate::{
         own_ca::{NewCas, check_issuers},
         stored_state::{HostEntry, Replica, StoredState},
     },
-    supervisor::{binaries::Binaries, logins::Logins, spec::follow_keeping, state::RecordFile},
+    supervisor::{binaries::Binaries, logins::Logins, spec::follow, state::RecordFile},
 };
 
 /// How long the agents may take to elect a leader after they have learned new addresses.
@@ -38,8 +38,6 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(15);
 pub struct Documents<'a> {
     /// The cluster and its users.
     pub manifest: &'a Manifest,
-    /// The added fields.
-    pub added: added::Manifest,
     /// The passwords and file names of the users.
     pub logins: Logins<Password>,
 }
@@ -71,7 +69,6 @@ pub struct Update<'a> {
 /// What the cluster state becomes.
 struct Accepted {
     cluster: RecordFile,
-    added: added::Manifest,
     logins: Logins,
     cas: NewCas,
 }
@@ -91,9 +88,8 @@ impl<'a> Update<'a> {
         let (state, has_leader) = installation.cluster_state().await?;
 
         let accepted = match documents {
-            Some(Documents { manifest, added, logins }) => Some(Accepted {
+            Some(Documents { manifest, logins }) => Some(Accepted {
                 cluster: accept(&state, manifest, &settings.clone().unwrap_or_default())?,
-                added: state.complete_added_fields(added, &inspected.hosts),
                 logins: installation.admin.seal(&logins).await?,
                 cas: new_cas(&state, settings.clone().unwrap_or_default(), report)?,
             }),
@@ -110,12 +106,11 @@ impl<'a> Update<'a> {
 
     /// Returns what the manifest changes.
     pub fn changes(&self) -> Vec<Change> {
-        let Self { state, hosts, accepted: Some(Accepted { cluster, added, logins, cas }), .. } = self else {
+        let Self { state, hosts, accepted: Some(Accepted { cluster, logins, cas }), .. } = self else {
             return Vec::new();
         };
 
         let mut changes = changes::of_spec(&state.cluster, &cluster.spec, &cluster.users);
-        changes.extend(changes::added_field_changes(state.added_fields(), added));
         if let Some(settings) = &self.inspected.settings {
             changes.extend(changes::of_hosts(state, hosts, settings));
         }
@@ -137,11 +132,11 @@ impl<'a> Update<'a> {
     /// Returns the cluster state with the manifest's spec and users, which take effect with the restored data.
     ///
     /// # Errors
-    /// Returns an error if no agent responds, or if the spec needs more hosts or newer agents.
+    /// Returns an error if no agent responds, or if the spec needs more hosts.
     pub async fn into_restored_state(self) -> Result<Replica> {
         let admin = &self.inspected.installation.admin;
         let mut replica = admin.survey().await?.replica;
-        let Some(Accepted { cluster, added, logins, cas }) = self.accepted else {
+        let Some(Accepted { cluster, logins, cas }) = self.accepted else {
             return Ok(replica);
         };
 
@@ -152,7 +147,8 @@ impl<'a> Update<'a> {
             );
         }
 
-        admin.edit_spec(&mut replica.register, cluster.spec, added).await?;
+        ChangeRequest::Apply(Some(Box::new(cluster.spec)), Vec::new())
+            .apply(&mut replica.register, Timestamp::now())?;
         replica.register.cluster.users = cluster.users;
         replica.register.set_logins(logins);
         Ok(replica)
@@ -178,19 +174,17 @@ impl<'a> Update<'a> {
         }
 
         let mut spec = accepted.cluster.spec.clone();
-        let mut added = accepted.added.clone();
         let mut message =
             "the agents have stored the spec, and apply it to failing members until one of them is elected";
         if self.needs_leader(accepted)? {
             // The other fields may depend on the new hosts, users or CAs.
             let stored = &survey.replica.register;
             spec = EtcdClusterSpec { version: spec.version, etcd: spec.etcd, ..stored.cluster.spec.clone() };
-            added = stored.added_fields().clone();
             message = "the agents have stored only spec.version and spec.etcd; if this command ends before an agent is \
                        elected, run it again for the other changes";
         }
 
-        match admin.apply_spec_without_leader(survey.replica, spec, added).await {
+        match admin.apply_spec_without_leader(survey.replica, spec).await {
             Ok(()) => (self.report)(message),
             // An agent has been elected in the meantime.
             Err(HostsError::NotLeading) => return Ok(false),
@@ -218,7 +212,7 @@ impl<'a> Update<'a> {
     pub async fn finish(self) -> Result<()> {
         let Self { state, changed, .. } = self;
         let admin = &self.inspected.installation.admin;
-        let Some(Accepted { cluster, added, logins, cas }) = self.accepted else {
+        let Some(Accepted { cluster, logins, cas }) = self.accepted else {
             return admin.request_change(ChangeRequest::Apply(None, changed)).await.map(drop);
         };
 
@@ -233,7 +227,10 @@ impl<'a> Update<'a> {
         if cluster.users != state.cluster.users {
             admin.request_change(ChangeRequest::Users(cluster.users)).await?;
         }
-        admin.apply_spec(&state, cluster.spec, added, changed).await.map(drop)
+        admin
+            .request_change(ChangeRequest::Apply(Some(Box::new(cluster.spec)), changed))
+            .await
+            .map(drop)
     }
 
     /// Returns the new and the changed hosts. Sending an unchanged host would cancel its pending removal.
@@ -256,6 +253,8 @@ impl<'a> Update<'a> {
             return Err(error);
         }
 
+        // An agent in a container, or on a host with another architecture, has not been upgraded.
+        installation.admin.check_agents(&state.hosts).await?;
         Ok(entries)
     }
 
@@ -297,11 +296,11 @@ fn accept(
         .filter(|member| member.started)
         .map(|member| &member.recipe);
     let kept = known_good_defaults(
-        &state.extras.configurations,
+        &state.cluster.configurations,
         started.map(|template| PinnedDefaults::of_members(template.version, &template.options)),
     );
 
-    let spec = follow_keeping(before, manifest, kept).map_err(UpdateError::Spec)?;
+    let spec = follow(before, manifest, kept).map_err(UpdateError::Spec)?;
     changes::check_manifest(manifest, settings, Some(&before.spec)).map_err(HostsError::Refused)?;
     if state.has_optional_client_certificates() {
         changes::check_users(manifest, settings).map_err(HostsError::Refused)?;

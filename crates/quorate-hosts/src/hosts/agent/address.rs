@@ -22,7 +22,7 @@ pub(super) struct Confirmed(RefCell<BTreeSet<String>>);
 
 impl Confirmed {
     /// Returns whether the socket is new.
-    pub fn add(&self, socket: &str) -> bool {
+    pub(crate) fn add(&self, socket: &str) -> bool {
         self.0.borrow_mut().insert(socket.to_ascii_lowercase())
     }
 

@@ -6,25 +6,23 @@ use quorate_api::BackupStore;
 use quorate_backup::{Protection, store::directory_id};
 use quorate_engine::Observed;
 use quorate_plan::Member;
-use tokio::time::{Instant, sleep};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
 use tracing::error;
 
 use super::Agent;
 use crate::{
     access::ClusterAccess,
-    backups::{BackupAccess, policy::Backups, try_store},
+    backups::{
+        BackupAccess,
+        policy::{Backups, Settled},
+        try_store,
+    },
     error::{HostsError, Result},
-    hosts::{
-        ChangeRequest,
-        access::replica_protection,
-        admin::{self, Admin},
-        platform::HostsPlatform,
-        share,
-    },
-    supervisor::{
-        backups::BackupsFile,
-        state::{RecordFile, StoredRecord},
-    },
+    hosts::{ChangeRequest, access::replica_protection, admin::Admin, platform::HostsPlatform, share},
+    supervisor::{backups::BackupsFile, state::RecordFile},
 };
 
 /// How long to retry saving the result of a backup. Writes fail while etcd elects a leader.
@@ -60,29 +58,25 @@ impl Agent {
         Ok(())
     }
 
-    /// Like [`Self::run`], and takes the scheduled backups and records the change log while this agent leads.
-    ///
-    /// # Errors
-    /// Returns an error if the agent's port cannot be bound.
-    pub async fn run_with_backups(&self) -> Result<Infallible> {
-        self.run(async |generation, recording: &_| {
-            let Some(platform) = self.leading.borrow().clone() else {
+    /// Takes the scheduled backups and records the change log while this agent leads. `generation` has the generation of
+    /// the spec while the cluster is available.
+    pub(super) async fn run_backups(&self, generation: watch::Receiver<Settled>) {
+        let Some(platform) = self.leading.borrow().clone() else {
+            return;
+        };
+        let admin = match Admin::open(self.dir.clone()) {
+            Ok(admin) => admin,
+            Err(error) => {
+                error!(%error, "cannot run scheduled backups or record changes");
                 return;
-            };
-            let admin = match Admin::open(self.dir.clone()) {
-                Ok(admin) => admin,
-                Err(error) => {
-                    error!(%error, "cannot run scheduled backups or record changes");
-                    return;
-                }
-            };
+            }
+        };
 
-            let cluster = LeaderAccess { platform, admin };
-            let backlog = cluster.platform.backlog.clone();
-            let backups = Backups::new(&cluster, &self.dir, recording, &cluster.platform.check, backlog);
-            backups.follow(generation).await;
-        })
-        .await
+        let cluster = LeaderAccess { platform, admin };
+        let HostsPlatform { recording, check, backlog, .. } = &*cluster.platform;
+        Backups::new(&cluster, &self.dir, recording, check, backlog.clone())
+            .follow(generation)
+            .await;
     }
 }
 
@@ -103,12 +97,8 @@ impl ClusterAccess for LeaderAccess {
         Ok(self.platform.replica().register.cluster.clone())
     }
 
-    async fn read_stored_record(&self) -> Result<StoredRecord> {
-        Ok(self.platform.replica().register.stored_record())
-    }
-
     async fn observed(&self) -> Result<Observed> {
-        admin::probe(&self.admin, &self.platform.replica()).await
+        self.admin.probe(&self.platform.replica()).await
     }
 
     fn etcd(&self, member: &Member) -> Result<PathBuf> {

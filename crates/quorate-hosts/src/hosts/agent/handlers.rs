@@ -14,7 +14,7 @@ use crate::{
     hosts::{
         listen::ListenFile,
         platform::HostsPlatform,
-        protocol::{AgentView, Order, Report, Request},
+        protocol::{AgentView, Order, Report, Request, complete_wish},
         stored_state::{Replica, Uncommitted},
     },
     supervisor::requests,
@@ -25,7 +25,7 @@ impl Agent {
         let leading = self.current_leadership();
 
         let response = match request {
-            Request::Report => to_value(self.report()),
+            Request::Report => self.report().to_json(),
             Request::Known => to_value(AgentView {
                 replica: self.known_state(leading.as_deref()),
                 status: leading.and_then(|platform| platform.status()),
@@ -34,16 +34,18 @@ impl Agent {
             Request::Order(agent, replica, order) => {
                 // If the order is for another agent, the report tells the caller which agent it reached.
                 if agent == self.id() {
-                    to_value(self.execute_order(*replica, order).await?)
+                    self.execute_order(*replica, order).await?.to_json()
                 } else {
-                    to_value(self.report())
+                    self.report().to_json()
                 }
             }
             Request::Wish(change) => {
-                to_value(leading.ok_or(HostsError::NotLeading)?.request_change(change).await?)
+                let leading = leading.ok_or(HostsError::NotLeading)?;
+                let change = complete_wish(change, &leading.replica().register.cluster.spec);
+                to_value(leading.request_change(change).await?)
             }
             Request::Amend(amendment) => {
-                to_value(leading.ok_or(HostsError::NotLeading)?.amend(amendment).await?)
+                to_value(leading.ok_or(HostsError::NotLeading)?.request_change(amendment.into()).await?)
             }
             Request::RotatePassword(replaced) => {
                 to_value(leading.ok_or(HostsError::NotLeading)?.rotate_password(&replaced).await?)
@@ -172,9 +174,10 @@ impl Agent {
         if let Some(name) = self.member() {
             files::remove_dir(self.dir.member(&name).root())?;
         }
-        for path in [self.dir.removed(), self.dir.seeds(), self.dir.snapshots()] {
+        for path in [self.dir.removed(), self.dir.seeds()] {
             files::remove_dir(&path)?;
         }
+        crate::supervisor::own_files::remove_snapshots(&self.dir)?;
 
         self.leave_cluster()
     }

@@ -14,7 +14,7 @@ use tokio::{
 };
 use tracing::{info, warn};
 
-use super::{Agent, BackgroundTask, USUAL_WAIT, reachability};
+use super::{Agent, USUAL_WAIT, reachability};
 use crate::{
     backups::policy,
     error::{HostsError, Result},
@@ -46,11 +46,7 @@ const YIELD_DURATION: Duration = Duration::from_secs(10);
 const YIELD_INTERVAL: Duration = Duration::from_secs(600);
 
 impl Agent {
-    pub(super) async fn campaign_loop(
-        &self,
-        agents: &Rc<Agents>,
-        background_task: &impl BackgroundTask,
-    ) -> Infallible {
+    pub(super) async fn campaign_loop(&self, agents: &Rc<Agents>) -> Infallible {
         let credentials = OperatorCredentials::default();
         let mut warn_at = None;
 
@@ -62,7 +58,7 @@ impl Agent {
                 let (elected, ()) =
                     tokio::join!(Box::pin(self.campaign(agents, &credentials)), self.catch_up(agents));
                 let result = match elected {
-                    Ok(Some(platform)) => Box::pin(self.lead(platform, agents, background_task)).await,
+                    Ok(Some(platform)) => Box::pin(self.lead(platform, agents)).await,
                     other => other.map(drop),
                 };
                 failure = result.err().map(|error| error.to_string());
@@ -208,14 +204,9 @@ impl Agent {
 
     /// Runs the reconciler until leadership is lost. Stopping in the middle of a pass is equivalent to a
     /// crash between two steps: the next leading agent continues.
-    async fn lead(
-        &self,
-        platform: HostsPlatform,
-        agents: &Agents,
-        background_task: &impl BackgroundTask,
-    ) -> Result<()> {
+    async fn lead(&self, platform: HostsPlatform, agents: &Agents) -> Result<()> {
         let platform = Rc::new(platform);
-        let (backup_generation, mut generation) = watch::channel(None);
+        let (backup_generation, mut generation) = watch::channel(policy::Settled::default());
 
         let work = async {
             platform.take_over().await?;
@@ -250,7 +241,7 @@ impl Agent {
             if generation.changed().await.is_ok() {
                 generation.mark_changed();
                 tokio::select! {
-                    () = Box::pin(background_task(generation, &platform.recording)) => {}
+                    () = Box::pin(self.run_backups(generation)) => {}
                     () = async {
                         while stopped.changed().await.is_ok() {}
                         sleep(FLUSH_TIMEOUT).await;
@@ -278,7 +269,11 @@ impl Agent {
         }
     }
 
-    async fn run_reconciler(&self, platform: &HostsPlatform, backup_generation: watch::Sender<Option<i64>>) {
+    async fn run_reconciler(
+        &self,
+        platform: &HostsPlatform,
+        backup_generation: watch::Sender<policy::Settled>,
+    ) {
         let metrics = Metrics::of_agent(true).of_cluster("", &platform.replica().register.cluster.name);
         *self.metrics.lock() = Arc::clone(&metrics);
 
@@ -297,7 +292,7 @@ impl Agent {
 
 struct LeaderDriver<'a> {
     agent: &'a Agent,
-    backup_generation: watch::Sender<Option<i64>>,
+    backup_generation: watch::Sender<policy::Settled>,
 }
 
 impl<'p> Driver<&'p HostsPlatform> for LeaderDriver<'_> {

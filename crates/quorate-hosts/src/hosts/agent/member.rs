@@ -8,7 +8,6 @@ use std::{collections::BTreeSet, convert::Infallible, fs, time::Duration};
 
 use futures::future::join_all;
 use jiff::Timestamp;
-use quorate_api::cluster::requires_initial_check;
 use quorate_etcd::http::Http;
 use quorate_member::member_lists::{are_quorum, member_list};
 use quorate_plan::{MemberName, MemberTemplate, Policy, Process, elapsed};
@@ -227,7 +226,7 @@ impl Agent {
 
         let check = InitialCheck {
             has_quorum: self.peers_have_quorum(state, member).await,
-            is_required: requires_initial_check(&state.cluster.spec),
+            is_required: state.cluster.spec.requires_initial_check(),
         };
         // The agent may have begun to shut down in the meantime.
         if !self.must_stay_stopped() {

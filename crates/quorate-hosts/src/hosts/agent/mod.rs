@@ -30,12 +30,12 @@ use std::{
 
 use parking_lot::Mutex;
 use quorate_pki::SecretKey;
-use quorate_plan::{MemberName, Side, backups::Recording};
+use quorate_plan::{MemberName, Side};
 use quorate_telemetry::{last_error::LastError, metrics::Metrics};
 use quorate_util::files;
 use serde::{Deserialize, Serialize};
 use tokio::{
-    sync::{Notify, watch},
+    sync::Notify,
     time::{Instant, sleep},
 };
 use tracing::{info, warn};
@@ -65,11 +65,6 @@ const LEADER_CONTACT_INTERVAL: Duration = Duration::from_secs(3);
 /// How long an agent may wait for the other agents or for etcd before it logs a warning. Every boot and every restore
 /// has such a wait.
 const USUAL_WAIT: Duration = Duration::from_secs(15);
-
-/// A task that runs alongside the reconciler and stops with it. It receives the generation of the spec while
-/// the cluster is available.
-pub trait BackgroundTask: AsyncFn(watch::Receiver<Option<i64>>, &Mutex<Option<Recording>>) {}
-impl<F: AsyncFn(watch::Receiver<Option<i64>>, &Mutex<Option<Recording>>)> BackgroundTask for F {}
 
 /// The contents of `agent.yaml`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -191,7 +186,7 @@ impl Agent {
     ///
     /// # Errors
     /// Returns an error if the agent's port cannot be bound.
-    pub async fn run(&self, background_task: impl BackgroundTask) -> Result<Infallible> {
+    pub async fn run(&self) -> Result<Infallible> {
         let sockets = Sockets::default();
         sockets.follow(&self.dir)?;
 
@@ -206,22 +201,18 @@ impl Agent {
 
         tokio::select! {
             never = Box::pin(member) => Ok(never),
-            never = Box::pin(self.serve_and_campaign(&sockets, background_task)) => Ok(never),
+            never = Box::pin(self.serve_and_campaign(&sockets)) => Ok(never),
             never = Box::pin(self.read_store_id()) => Ok(never),
             never = Box::pin(self.run_hooks()) => Ok(never),
         }
     }
 
     /// Serves requests and campaigns for leadership. Restarts both whenever the agent CA changes.
-    async fn serve_and_campaign(
-        &self,
-        sockets: &Sockets,
-        background_task: impl BackgroundTask,
-    ) -> Infallible {
+    async fn serve_and_campaign(&self, sockets: &Sockets) -> Infallible {
         loop {
             let pem = self.authority();
             let work = async {
-                let Err(error) = self.serve_with_ca(&pem, sockets, &background_task).await;
+                let Err(error) = self.serve_with_ca(&pem, sockets).await;
                 info!(reason = %error, "waiting for a usable agent CA");
                 std::future::pending().await
             };
@@ -234,19 +225,14 @@ impl Agent {
     }
 
     /// Serves, campaigns and repairs. Returns only if the agent CA is unusable.
-    async fn serve_with_ca(
-        &self,
-        pem: &Result<Option<SecretKey>>,
-        sockets: &Sockets,
-        background_task: &impl BackgroundTask,
-    ) -> Result<Infallible> {
+    async fn serve_with_ca(&self, pem: &Result<Option<SecretKey>>, sockets: &Sockets) -> Result<Infallible> {
         let agents = Rc::new(Self::agents(pem.clone())?);
         let config = agents.authority.server()?;
         let repair_client = Rc::new(Self::agents(pem.clone())?);
 
         Ok(tokio::join!(
             self.serve(sockets, config),
-            self.campaign_loop(&agents, background_task),
+            self.campaign_loop(&agents),
             self.repair_loop(&repair_client)
         )
         .0)

@@ -75,8 +75,8 @@ impl Agent {
             }
 
             has_failing_member |= report.member.as_ref().is_some_and(|member| is_failing(&member.process));
-            if report.tracks_configurations && !host.leaving {
-                first = first.or(report.instance);
+            if !host.leaving {
+                first = first.or(Some(report.instance));
             }
         }
 
@@ -91,7 +91,7 @@ async fn repair(platform: &HostsPlatform) -> Result<()> {
         return Ok(());
     }
 
-    if world.configurations != platform.replica().register.extras.configurations {
+    if world.configurations != platform.replica().register.cluster.configurations {
         platform.record_configurations(&world.configurations).await?;
     }
 

@@ -24,7 +24,7 @@ pub(super) struct Listeners(RefCell<Vec<(TcpListener, Instant)>>);
 
 impl Listeners {
     /// Starts listening on the agent's addresses, and returns the ports that are already in use.
-    pub fn open(&self, file: &ListenFile) -> Vec<u16> {
+    pub(crate) fn open(&self, file: &ListenFile) -> Vec<u16> {
         self.close();
 
         let mut taken = Vec::new();
@@ -39,11 +39,11 @@ impl Listeners {
         taken
     }
 
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         self.0.borrow_mut().clear();
     }
 
-    pub fn expire(&self) {
+    pub(crate) fn expire(&self) {
         self.0.borrow_mut().retain(|(_, since)| since.elapsed() < LISTEN_TIMEOUT);
     }
 }

@@ -6,7 +6,7 @@ use quorate_plan::{Contents, Data, MemberName, Process, Sides, certificates::Cer
 
 use super::Agent;
 use crate::{
-    hosts::protocol::{DataFault, HostReport, MemberReport, Report},
+    hosts::protocol::{DataFault, MemberReport, Report},
     supervisor::{
         ProcessError,
         binaries::Binaries,
@@ -37,17 +37,14 @@ impl Agent {
         });
 
         Report {
-            host: HostReport {
-                agent: self.id(),
-                now,
-                trouble: self.member_error.borrow().clone(),
-                versions,
-                member: None,
-                leaves: Sides { peer: peer.leaves, client: client.leaves },
-                snapshots: self.members.snapshots.seen(),
-            },
-            network: Some(Network::default()),
-            rotates_password: true,
+            agent: self.id(),
+            now,
+            trouble: self.member_error.borrow().clone(),
+            versions,
+            member: None,
+            leaves: Sides { peer: peer.leaves, client: client.leaves },
+            snapshots: self.members.snapshots.seen(),
+            network: Network::default(),
             oom_killed: None,
             space: None,
             stall: None,
@@ -56,17 +53,14 @@ impl Agent {
             integrity: None,
             database_revision: None,
             certificate_faults: Sides { peer: peer.shortcoming, client: client.shortcoming },
-            runs_trials: true,
             has_skipped_trial: false,
-            tracks_configurations: true,
-            tries_stores: true,
             reads_for_recovery: true,
             uncommitted_generation: self
                 .replica()
                 .filter(|replica| replica.register.extras.uncommitted.edited_from.is_some())
                 .map(|replica| replica.register.cluster.generation),
             is_down: self.is_down(),
-            instance: Some(self.instance.clone()),
+            instance: self.instance.clone(),
             store_id: self.store_id.borrow().clone(),
         }
     }
@@ -81,7 +75,7 @@ impl Agent {
         let (process, data, made) = match observed {
             Ok((process, data, site, file)) => {
                 let process = self.reported_process(&name, process, &site, &file, now);
-                report.network = Some(site.network);
+                report.network = site.network;
                 (process, data, Some((file.template(), file.ports.host())))
             }
             Err(error) => {
@@ -104,7 +98,7 @@ impl Agent {
             report.database_revision = database_revision(&self.dir.member(&name).data());
         }
 
-        report.host.member = Some(MemberReport { name, made, process, data: (&data).into() });
+        report.member = Some(MemberReport { name, made, process, data: (&data).into() });
         report.integrity = data.integrity();
         report.data_fault = DataFault::from_contents(data.contents);
     }

@@ -89,7 +89,7 @@ impl Agent {
         let work = WorkDir::begin(self.dir.seeds().join(&name.0))?;
         let seed = Seed { name, peer_url, token, folder: work.path() };
         let binaries = self.etcd_binaries(*version)?;
-        let result = backup::restore_for(clients.clone(), &binaries, &self.snapshot(), &seed, *seen).await;
+        let result = backup::restore(clients.clone(), &binaries, &self.snapshot(), &seed, *seen).await;
         files::remove(&self.snapshot())?;
 
         let restored = result?;

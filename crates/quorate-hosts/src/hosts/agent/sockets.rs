@@ -18,7 +18,7 @@ impl Sockets {
     /// # Errors
     /// Returns an error if the file is unreadable or no socket is open. One missing address is tolerated, so that
     /// the agent can report why its member does not start.
-    pub fn follow(&self, dir: &HostDir) -> Result<()> {
+    pub(crate) fn follow(&self, dir: &HostDir) -> Result<()> {
         let file = ListenFile::read(dir)?;
         let port = agent_port(file.port);
         let desired = file.sockets(port);
@@ -45,7 +45,7 @@ impl Sockets {
         Ok(())
     }
 
-    pub async fn accept(&self) -> io::Result<TcpStream> {
+    pub(crate) async fn accept(&self) -> io::Result<TcpStream> {
         poll_fn(|context| {
             let open = self.0.borrow();
             let ready = open.values().map(|listener| listener.poll_accept(context)).find(Poll::is_ready);

@@ -20,7 +20,7 @@ impl HostsPlatform {
     /// Takes over with the newest cluster state found in etcd or on any host. etcd alone is not enough: a
     /// client may have deleted the key, and a restored backup contains an old value. After the next order,
     /// the hosts reject the previous leader.
-    pub async fn take_over(&self) -> Result<()> {
+    pub(crate) async fn take_over(&self) -> Result<()> {
         let mut replica = Replica::clone(&self.replica());
         let epoch = replica.register.stamp.life;
 

@@ -28,12 +28,11 @@ impl StoredState {
         if has_same_base && other.cluster.generation > self.cluster.generation {
             self.cluster.spec.clone_from(&other.cluster.spec);
             self.cluster.generation = other.cluster.generation;
-            self.extras.added.clone_from(&other.extras.added);
             self.extras.uncommitted.edited_from = incoming.edited_from;
         }
 
         if self.stamp == other.stamp && incoming.repairs > own.repairs {
-            self.extras.configurations.clone_from(&other.extras.configurations);
+            self.cluster.configurations.clone_from(&other.cluster.configurations);
             self.extras.uncommitted.repairs = incoming.repairs;
             for member in &mut self.members {
                 if let Some(repaired) = other.members.iter().find(|repaired| repaired.name == member.name) {

@@ -9,22 +9,12 @@ use crate::hosts::{
     admin::unmanaged,
     changes,
     client::{CallError, ReportResult},
-    extras::Amendment,
     gate::taken_down,
 };
 
 fn report_result(agent: &str, versions: &[&str]) -> ReportResult {
-    let host = HostReport {
-        agent: AgentId(agent.into()),
-        now: Timestamp::now(),
-        trouble: None,
-        versions: versions.iter().map(|version| version.parse().unwrap()).collect(),
-        member: None,
-        leaves: Default::default(),
-        snapshots: Vec::new(),
-    };
-    // The report of an older agent is a bare `HostReport`.
-    Ok((serde_json::from_value(serde_json::to_value(host).unwrap()).unwrap(), SignedDuration::ZERO))
+    let versions = versions.iter().map(|version| version.parse().unwrap()).collect();
+    Ok((Report { versions, ..report(agent) }, SignedDuration::ZERO))
 }
 
 #[test]
@@ -71,8 +61,8 @@ fn a_change_to_a_host_makes_the_status_outdated() {
         assert!(raises(&put(changed.clone())));
         assert!(!raises(&put(changed)), "the same host again");
     }
-    for amendment in [Amendment::Drain("d".into()), Amendment::Undrain("d".into())] {
-        let amend = |state: &mut StoredState| amendment.clone().apply(state).unwrap();
+    for request in [ChangeRequest::Drain("d".into()), ChangeRequest::Undrain("d".into())] {
+        let amend = |state: &mut StoredState| request.clone().apply(state, Timestamp::now()).unwrap();
         assert!(raises(&amend));
         assert!(!raises(&amend), "the same request again");
     }
@@ -92,13 +82,13 @@ fn every_request_that_takes_a_member_down_is_recognized() {
     }
 
     let (mut state, members) = (before.clone(), before.members.clone());
-    Amendment::Drain("a".into()).apply(&mut state).unwrap();
+    ChangeRequest::Drain("a".into()).apply(&mut state, Timestamp::now()).unwrap();
     assert!(state.is_drained("a") && state.members[0].restart);
     assert_eq!(
         (taken_down(&before, &state), taken_down(&state, &state)),
         (vec![members[0].name.clone()], vec![])
     );
-    Amendment::Undrain("a".into()).apply(&mut state).unwrap();
+    ChangeRequest::Undrain("a".into()).apply(&mut state, Timestamp::now()).unwrap();
     assert_eq!((state.is_drained("a"), &state.members), (false, &members));
     assert!(!serde_json::to_string(&state).unwrap().contains("extras"));
 }
@@ -109,7 +99,7 @@ fn a_new_member_goes_to_a_spare_that_can_run_it() {
     state
         .hosts
         .extend(["d=10.0.0.4", "e=10.0.0.5", "f=10.0.0.6"].map(|spec| host(spec, &spec[..1])));
-    Amendment::Drain("e".into()).apply(&mut state).unwrap();
+    ChangeRequest::Drain("e".into()).apply(&mut state, Timestamp::now()).unwrap();
     let mut all = ["a", "b", "c", "d", "e", "f"].map(|agent| report_result(agent, &[DEFAULT_VERSION]));
     all[1] = Err(CallError::Unreachable { host: "b".into(), socket: String::new(), why: String::new() });
     all[3] = report_result("d", &["3.5.35"]);
@@ -194,39 +184,4 @@ fn changes_of_hosts_that_would_stop_members_are_refused() {
     );
     assert_eq!(changes::check_hosts(&state, &moved[..1], true), Ok(()));
     assert_eq!(changes::check_hosts(&state, &moved, false), Ok(()));
-}
-
-#[cfg(debug_assertions)]
-#[test]
-fn added_fields_are_applied_with_the_spec_and_kept_by_other_requests() {
-    let fields = |value| serde_json::from_value::<quorate_api::added::Manifest>(value).unwrap();
-    let apply = |state: &mut StoredState, added| {
-        let (spec, added) = (Box::new(state.cluster.spec.clone()), Box::new(added));
-        let sent = json!(Amendment::Apply { spec, hosts: Vec::new(), added });
-        serde_json::from_value::<Amendment>(sent).unwrap().apply(state)
-    };
-    let added = fields(
-        json!({ "spec": { "tls": { "peer": { "testOnly": "a" } } }, "hosts": { "c": { "testOnly": "b" } } }),
-    );
-    let mut state = stored_state();
-    assert!(json!(state).get("extras").is_none());
-    let listed: Vec<_> = changes::added_field_changes(state.added_fields(), &added)
-        .into_iter()
-        .map(|change| change.text)
-        .collect();
-    assert_eq!(listed, ["hosts.c.testOnly: unset → b", "spec.tls.peer.testOnly: unset → a"]);
-    apply(&mut state, added.clone()).unwrap();
-    assert_eq!(state.cluster.generation, 2);
-    for request in [
-        ChangeRequest::Scale(3),
-        ChangeRequest::Apply(Some(Box::new(state.cluster.spec.clone())), Vec::new()),
-    ] {
-        request.apply(&mut state, Timestamp::now()).unwrap();
-    }
-    let stored: StoredState = serde_json::from_value(json!(state)).unwrap();
-    assert_eq!((stored.stored_record().added, stored.cluster.generation), (added.clone(), 2));
-    let is_kept = |listed: &[_]| state.complete_added_fields(fields(json!({})), listed).hosts;
-    assert_eq!((is_kept(&[]), is_kept(&[state.hosts[2].spec.clone()])), (added.hosts, [].into()));
-    let refusal = apply(&mut state, fields(json!({ "spec": { "testOnly": "invalid" } }))).unwrap_err();
-    assert!(refusal.to_string().starts_with("spec.testOnly: "), "{refusal}");
 }

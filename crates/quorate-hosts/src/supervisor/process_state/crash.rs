@@ -22,7 +22,7 @@ pub(in crate::supervisor) struct Stderr {
 
 impl Stderr {
     /// Opens the file of the latest run. An unreadable file counts as empty.
-    pub fn open(member_dir: &MemberDir) -> Self {
+    pub(crate) fn open(member_dir: &MemberDir) -> Self {
         Self {
             file: File::open(member_dir.stderr()).ok(),
             log: member_dir.log(),
@@ -31,7 +31,7 @@ impl Stderr {
     }
 
     /// Keeps any stack trace of the latest run, and creates the file for the next run.
-    pub fn replace(member_dir: &MemberDir) -> Result<File, FileError> {
+    pub(crate) fn replace(member_dir: &MemberDir) -> Result<File, FileError> {
         Self::open(member_dir).keep_stack();
 
         let path = member_dir.stderr();
@@ -40,7 +40,7 @@ impl Stderr {
     }
 
     /// Logs the exit of the process. Only the parent of a process learns its status, so an adopted process has none.
-    pub fn log_exit(self, member: &MemberName, status: Option<ExitStatus>) {
+    pub(crate) fn log_exit(self, member: &MemberName, status: Option<ExitStatus>) {
         if log_tail::shows_removal(&self.log) {
             info!(%member, "etcd exited after its removal from the cluster");
             return;
@@ -72,7 +72,7 @@ impl Stderr {
     }
 
     /// Returns the start of the file, if it has a stack trace.
-    pub fn crash(&self) -> Option<String> {
+    pub(crate) fn crash(&self) -> Option<String> {
         let head = self.head();
         head.contains("\ngoroutine ").then_some(head)
     }

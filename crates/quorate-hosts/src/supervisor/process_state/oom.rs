@@ -16,7 +16,7 @@ pub(in crate::supervisor) struct OomCounter {
 
 impl OomCounter {
     /// Returns `None` if the process has exited, or if its cgroup has no memory accounting.
-    pub fn for_process(process: &ProcessId) -> Option<Self> {
+    pub(crate) fn for_process(process: &ProcessId) -> Option<Self> {
         let cgroup = Cgroup::for_process(process.pid.unsigned_abs())?;
         let kills = cgroup.oom_kills()?;
 
@@ -27,7 +27,7 @@ impl OomCounter {
         Some(Self { cgroup, kills })
     }
 
-    pub fn has_risen(&self) -> bool {
+    pub(crate) fn has_risen(&self) -> bool {
         self.cgroup.oom_kills().is_some_and(|kills| kills > self.kills)
     }
 }

@@ -27,7 +27,7 @@ use crate::supervisor::{
 };
 
 /// The names at which members are reached in local mode.
-pub(crate) const LOOPBACK_NAMES: [&str; 3] = ["127.0.0.1", "::1", "localhost"];
+const LOOPBACK_NAMES: [&str; 3] = ["127.0.0.1", "::1", "localhost"];
 
 /// The names in the certificates that are issued on this machine.
 #[derive(Debug)]
@@ -48,7 +48,7 @@ impl Default for Names {
 
 impl Names {
     /// Returns the names that the spec asks for.
-    pub fn from_spec(spec: &EtcdClusterSpec) -> Self {
+    pub(crate) fn from_spec(spec: &EtcdClusterSpec) -> Self {
         Self { for_clients: Tls::extra_names(spec.tls.as_ref()), ..Self::default() }
     }
 }

@@ -5,10 +5,10 @@ use std::{
     fs::{self, File, Permissions},
     io::{self, Write},
     os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt, symlink},
-    path::Path,
+    path::{Path, PathBuf},
 };
 
-use quorate_util::files::{self, FileError};
+use quorate_util::files::{self, FileError, remove_entries};
 
 /// The symlink to the directory with the current contents.
 const CURRENT: &str = "..data";
@@ -27,6 +27,30 @@ pub(super) fn write_for_group(dir: &Path, files: &[(&str, &str)]) -> Result<(), 
 /// Returns the names of the files that were last written to a directory.
 pub(super) fn names(dir: &Path) -> Result<Vec<String>, FileError> {
     files::names(&dir.join(CURRENT))
+}
+
+/// Returns the paths of those `names` that exist in a directory but were not written by this module.
+pub(super) fn foreign<'n>(
+    dir: &Path,
+    names: impl IntoIterator<Item = &'n str>,
+) -> Result<Vec<PathBuf>, FileError> {
+    let mut found = Vec::new();
+    for path in names.into_iter().map(|name| dir.join(name)) {
+        if !is_own_link(&path) && (path.is_symlink() || files::exists(&path)?) {
+            found.push(path);
+        }
+    }
+    Ok(found)
+}
+
+/// Deletes the files that were written to a directory, and the directory unless it has others.
+pub(super) fn remove(dir: &Path) -> Result<(), FileError> {
+    remove_entries(dir, |name| is_own_link(&dir.join(name)))?;
+    remove_entries(dir, |name| name.starts_with(".."))
+}
+
+fn is_own_link(path: &Path) -> bool {
+    matches!(fs::read_link(path), Ok(target) if target.starts_with(CURRENT))
 }
 
 fn write_out(dir: &Path, files: &[(&str, &str)], for_group: bool) -> io::Result<()> {

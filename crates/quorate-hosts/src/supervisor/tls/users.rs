@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    io,
     path::Path,
     time::Duration,
 };
@@ -11,6 +12,7 @@ use quorate_pki::{Authorities, Password, UserCredentials};
 use quorate_plan::{
     World,
     auth::{AuthStore, Permission, UserState},
+    creations,
 };
 use quorate_util::files::{self, FileError};
 use serde::{Deserialize, Serialize};
@@ -27,11 +29,19 @@ pub(crate) struct UserFiles {
     pub passwords: bool,
     #[serde(default, skip_serializing_if = "Logins::is_empty")]
     pub logins: Logins,
+    /// The generations of the passwords, except the first.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub generations: BTreeMap<String, u32>,
 }
 
 impl UserFiles {
-    /// Derives the input from an observation.
-    pub fn new(store: &AuthStore, world: &World, logins: Logins) -> Self {
+    /// Derives the input from an observation. `has_credentials` returns whether a user has been given its files before.
+    pub(crate) fn new(
+        store: &AuthStore,
+        world: &World,
+        logins: Logins,
+        has_credentials: impl Fn(&str) -> bool,
+    ) -> Self {
         let Some(users) = world.desired.users.as_ref().filter(|users| !users.is_empty()) else {
             return Self::default();
         };
@@ -40,11 +50,26 @@ impl UserFiles {
             member.data.started && member.report.as_ref().is_none_or(|report| !report.learner)
         });
 
+        let may_issue = store.may_issue_credentials(world.desired.auth);
+        let mut states = BTreeMap::new();
+        let mut generations = BTreeMap::new();
+        for (name, desired) in users {
+            let state = match user_state(store, &logins, name, desired) {
+                state if may_issue => state,
+                UserState::Taken => UserState::Taken,
+                _ if has_credentials(name) => UserState::Ready,
+                _ => UserState::Pending,
+            };
+            states.insert(name.clone(), state);
+
+            if let generation @ 1.. = creations::generation(store, name) {
+                generations.insert(name.clone(), generation);
+            }
+        }
+
         Self {
-            users: users
-                .iter()
-                .map(|(name, desired)| (name.clone(), user_state(store, &logins, name, desired)))
-                .collect(),
+            users: states,
+            generations,
             endpoints: voters.map(|member| member.client_url.clone()).collect(),
             passwords: store.password_role.is_some(),
             logins,
@@ -53,7 +78,7 @@ impl UserFiles {
 
     /// Updates the files of the users that are ready, and deletes the directories of removed users. A failure
     /// affects no other user, and the first error is returned.
-    pub fn sync(
+    pub(crate) fn sync(
         &self,
         dir: &ClusterDir,
         authorities: &Authorities,
@@ -84,10 +109,11 @@ impl UserFiles {
         let data = read_user_files(&path).unwrap_or_default();
 
         let logs_in = self.logins.logs_in(user);
-        let password = if logs_in {
-            self.logins.password(user, admin)
-        } else if self.passwords {
-            admin.map(|admin| admin.of_user(user))
+        let password = if self.logins.has_own_password(user) {
+            self.logins.own_password(user, admin)
+        } else if logs_in || self.passwords {
+            let generation = self.generations.get(user).copied().unwrap_or_default();
+            admin.map(|admin| admin.of_user(user, generation))
         } else {
             None
         };
@@ -101,6 +127,15 @@ impl UserFiles {
         let credentials = UserCredentials { name: user, endpoints: &endpoints, password, logs_in, renamed };
         let desired = authorities.files_of(&credentials, &data, Timestamp::now(), lifetime)?;
 
+        if data.is_empty()
+            && let Some(file) = set::foreign(&path, desired.keys().map(String::as_str))?.first()
+        {
+            let error = io::Error::new(
+                io::ErrorKind::AlreadyExists,
+                "Quorate did not create this file; move it away",
+            );
+            return Err(FileError::io("writing", file, error).into());
+        }
         if desired != data {
             set::write(&path, &pairs(&desired))?;
         }
@@ -116,6 +151,11 @@ fn user_state(store: &AuthStore, logins: &Logins, name: &str, desired: &[Permiss
     }
 
     store.state(name, desired)
+}
+
+/// Returns whether a user's directory is known to hold credentials.
+pub(crate) fn has_user_files(dir: &ClusterDir, user: &str) -> bool {
+    matches!(set::names(&dir.users().join(user)).as_deref(), Ok([_, ..]))
 }
 
 /// Returns the files in a user's directory, by name.
@@ -145,11 +185,9 @@ fn pairs(files: &BTreeMap<String, String>) -> Vec<(&str, &str)> {
 /// Deletes the directories of the users that `filter` selects. Entries that Quorate did not create are kept.
 pub(crate) fn remove_users(dir: &ClusterDir, filter: impl Fn(&str) -> bool) -> Result<(), FileError> {
     let users_dir = dir.users();
-    for name in files::names(&users_dir)?.into_iter().filter(|name| filter(name)) {
-        let path = users_dir.join(name);
-        let is_managed = matches!(set::names(&path).as_deref(), Ok([_, ..]));
-        if is_managed {
-            files::remove_dir(&path)?;
+    for name in files::names(&users_dir)? {
+        if filter(&name) && has_user_files(dir, &name) {
+            set::remove(&users_dir.join(name))?;
         }
     }
     Ok(())

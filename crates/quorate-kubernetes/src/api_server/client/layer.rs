@@ -27,7 +27,7 @@ const DEADLINE: Duration = Duration::from_secs(30);
 /// The API server did not send a complete response within the deadline.
 #[derive(Debug, thiserror::Error)]
 #[error("the API server did not respond within {} s", DEADLINE.as_secs())]
-pub struct DeadlineExceeded;
+pub(crate) struct DeadlineExceeded;
 
 static PENDING_REQUESTS: AtomicUsize = AtomicUsize::new(0);
 

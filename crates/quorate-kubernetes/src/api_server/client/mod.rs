@@ -21,7 +21,7 @@ use tower::{BoxError, ServiceBuilder};
 
 use self::layer::MeteredService;
 pub(crate) use self::layer::pending_requests;
-pub use self::{call::Call, layer::DeadlineExceeded, proxy::config};
+pub use self::{call::Call, proxy::config};
 use quorate_telemetry::metrics::Metrics;
 
 /// The timeout for opening a connection.

@@ -7,12 +7,11 @@ use kube::{
     ResourceExt,
     api::{DeleteParams, Patch, PatchParams, Preconditions},
 };
-use quorate_api::added::Extended;
 use quorate_pki::Entries;
 use serde_json::json;
 
 use super::{ApiWriter, Result};
-use crate::{cache::store::Identity, error::failed, labels, render::FullCertificate};
+use crate::{api_server::patch, cache::store::Identity, error::failed, labels, render::Certificate};
 
 fn encoded(entries: &Entries) -> BTreeMap<&String, Option<ByteString>> {
     entries
@@ -23,7 +22,7 @@ fn encoded(entries: &Entries) -> BTreeMap<&String, Option<ByteString>> {
 
 impl ApiWriter {
     /// Creates a Secret.
-    pub async fn create_secret(&self, secret: &Secret) -> Result<Secret> {
+    pub(crate) async fn create_secret(&self, secret: &Secret) -> Result<Secret> {
         self.create::<Secret, _>(secret).await
     }
 
@@ -38,7 +37,7 @@ impl ApiWriter {
     }
 
     /// Updates entries of a Secret. Fails if the Secret changed after it was read.
-    pub async fn change_secret(&self, secret: &Identity, entries: &Entries) -> Result<Secret> {
+    pub(crate) async fn change_secret(&self, secret: &Identity, entries: &Entries) -> Result<Secret> {
         let version = secret.version.to_string();
         self.patch(secret, json!({ "metadata": { "resourceVersion": version }, "data": encoded(entries) }))
             .await
@@ -65,15 +64,20 @@ impl ApiWriter {
     }
 
     /// Sets the cluster UID label and the owner of a Secret. Fails if the Secret changed after it was read.
-    pub async fn set_secret_owner(
+    pub(crate) async fn set_secret_owner(
         &self,
         secret: &Identity,
         uid: &str,
-        owner: &OwnerReference,
+        owner: Option<&OwnerReference>,
     ) -> Result<Secret> {
         let version = secret.version.to_string();
-        let labels = json!({ labels::CLUSTER_UID: uid });
-        let metadata = json!({ "resourceVersion": version, "labels": labels, "ownerReferences": [owner] });
+        let labels = match owner {
+            Some(_) => json!({ labels::CLUSTER_UID: uid }),
+            // Argo CD and similar tools treat an ownerless object with this label as their own, and prune it.
+            None => json!({ labels::CLUSTER_UID: uid, labels::APP_INSTANCE: null }),
+        };
+        let metadata =
+            json!({ "resourceVersion": version, "labels": labels, "ownerReferences": owner.as_slice() });
         self.patch(secret, json!({ "metadata": metadata })).await
     }
 
@@ -90,34 +94,28 @@ impl ApiWriter {
     }
 
     /// Creates a Certificate.
-    pub(crate) async fn create_certificate(&self, certificate: &FullCertificate) -> Result<()> {
-        self.create::<FullCertificate, _>(certificate).await.map(drop)
+    pub(crate) async fn create_certificate(&self, certificate: &Certificate) -> Result<()> {
+        self.create::<Certificate, _>(certificate).await.map(drop)
     }
 
     /// Updates the spec, labels and owners of an existing Certificate to match `desired`.
-    pub(crate) async fn update_certificate(
-        &self,
-        found: &FullCertificate,
-        desired: &FullCertificate,
-    ) -> Result<()> {
+    pub(crate) async fn update_certificate(&self, found: &Certificate, desired: &Certificate) -> Result<()> {
         let metadata = json!({
             "labels": desired.metadata.labels,
             "ownerReferences": desired.metadata.owner_references,
         });
-        let added_fields_differ = found.added.spec != desired.added.spec;
-        let spec =
-            Extended { released: &desired.spec, added: added_fields_differ.then_some(&desired.added.spec) };
+        let spec = patch::replacing(&json!(found.spec), json!(desired.spec));
 
         let change = json!({ "metadata": metadata, "spec": spec });
-        self.patch::<FullCertificate>(&Identity::of(&found.metadata), change)
+        self.patch::<Certificate>(&Identity::of(&found.metadata), change)
             .await
             .map(drop)
     }
 
     /// Asks cert-manager to issue a Certificate again, in the same way as `cmctl renew`. Does nothing while
     /// cert-manager is issuing it, or is waiting to try again.
-    pub(crate) async fn renew_certificate(&self, found: &FullCertificate) -> Result<()> {
-        let mut conditions = found.added.status.conditions.clone();
+    pub(crate) async fn renew_certificate(&self, found: &Certificate) -> Result<()> {
+        let mut conditions = found.status.clone().unwrap_or_default().conditions;
         let is_issuing = conditions
             .iter()
             .any(|condition| condition.get("type").is_some_and(|kind| kind == "Issuing"));
@@ -138,10 +136,10 @@ impl ApiWriter {
         let change = Patch::Merge(json!({ "metadata": metadata, "status": { "conditions": conditions } }));
 
         let name = found.name_any();
-        self.api::<FullCertificate>(&found.namespace().unwrap_or_default())
+        self.api::<Certificate>(&found.namespace().unwrap_or_default())
             .patch_status(&name, &PatchParams::default(), &change)
             .await
             .map(drop)
-            .map_err(|source| failed::<FullCertificate>("renew", &name, source))
+            .map_err(|source| failed::<Certificate>("renew", &name, source))
     }
 }

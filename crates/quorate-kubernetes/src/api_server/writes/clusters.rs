@@ -8,11 +8,11 @@ use kube::{
     api::{Patch, PatchParams},
 };
 use quorate_api::EtcdCluster;
-use quorate_plan::status::Status;
+use quorate_plan::status::ClusterStatus;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::json;
 
-use super::{ApiWriter, Response, Result};
+use super::{ApiWriter, Result};
 use crate::{
     api_server::patch,
     cache::{
@@ -25,7 +25,7 @@ use crate::{
 
 impl ApiWriter {
     /// Creates or updates a per-cluster object with server-side apply, and caches the result in `store`.
-    pub async fn apply_to<K>(&self, store: &Store<ObjectView>, object: &K) -> Result<()>
+    pub(crate) async fn apply_to<K>(&self, store: &Store<ObjectView>, object: &K) -> Result<()>
     where
         K: Resource<Scope = NamespaceResourceScope> + Clone + DeserializeOwned + Debug + Serialize,
         K::DynamicType: Default,
@@ -42,7 +42,7 @@ impl ApiWriter {
     }
 
     /// Sets an annotation on an EtcdCluster.
-    pub async fn annotate_cluster(&self, cluster: &Identity, name: &str, value: &str) -> Result<()> {
+    pub(crate) async fn annotate_cluster(&self, cluster: &Identity, name: &str, value: &str) -> Result<()> {
         let change = json!({ "metadata": { "annotations": { name: value } } });
         self.change::<EtcdCluster>(cluster, change).await
     }
@@ -51,15 +51,15 @@ impl ApiWriter {
     pub(crate) async fn write_status(
         &self,
         cluster: &Identity,
-        status: &Status,
-        old: Option<&Status>,
+        status: &ClusterStatus,
+        old: Option<&ClusterStatus>,
     ) -> Result<()> {
-        let to_json = |status: &Status| serde_json::to_value(status).unwrap_or_default();
+        let to_json = |status: &ClusterStatus| serde_json::to_value(status).unwrap_or_default();
         let status = patch::replacing(&old.map(to_json).unwrap_or_default(), to_json(status));
         let change = Patch::Merge(json!({ "metadata": { "uid": cluster.uid }, "status": status }));
 
         // A response that cannot be parsed still means success: the cluster's own spec may be malformed.
-        let api = self.api::<Response<EtcdCluster>>(&cluster.namespace);
+        let api = self.api::<EtcdCluster>(&cluster.namespace);
         let patched = api.patch_status(&cluster.name, &PatchParams::default(), &change).await;
         match patched {
             Ok(changed) => {

@@ -1,21 +1,17 @@
 //! Traits for the kinds of objects that are cached.
 
-use std::{fmt::Debug, marker::PhantomData};
+use std::fmt::Debug;
 
 use k8s_openapi::{NamespaceResourceScope, api::core::v1};
 use kube::{Resource, ResourceExt};
-use quorate_api::{
-    EtcdCluster, EtcdMember,
-    added::{self, Extended},
-};
-use serde::{Deserialize, Deserializer, Serialize, de::DeserializeOwned};
+use quorate_api::{EtcdCluster, EtcdMember};
+use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
     cache::{
         cached::{ClusterView, MemberEntry, PodView, PvcView},
         partial_types::{PersistentVolumeClaim, Pod},
-        pod_resources::PodResources,
-        store::{AddedFields, Entry, Store, View, erase},
+        store::{Store, View},
         watch::Stores,
     },
     error::CallError,
@@ -23,7 +19,7 @@ use crate::{
 };
 
 /// A kind of object that is cached as a [`View`].
-pub trait CachedKind:
+pub(crate) trait CachedKind:
     Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + DeserializeOwned + Debug
 {
     /// The cached part of the object.
@@ -34,37 +30,11 @@ pub trait CachedKind:
 
     /// Returns the cache for this kind.
     fn store(stores: &Stores) -> &Store<Self::View>;
-
-    /// Parses the added fields of an object of this kind.
-    #[doc(hidden)]
-    fn parse_added<'de, D: Deserializer<'de>>(_object: D) -> Result<AddedFields, D::Error> {
-        Ok(None)
-    }
 }
 
-/// An object in a response that goes into the cache. A response that was parsed as `K` alone would remove the added
-/// fields from the cache until the object changes again.
-pub(super) type Response<K> = Extended<K, AddedTo<K>>;
-
-/// The added fields in a [`Response`].
-#[derive(Debug, Clone)]
-pub(super) struct AddedTo<K>(AddedFields, PhantomData<fn() -> K>);
-
-impl<'de, K: CachedKind> Deserialize<'de> for AddedTo<K> {
-    fn deserialize<D: Deserializer<'de>>(object: D) -> Result<Self, D::Error> {
-        Ok(Self(K::parse_added(object)?, PhantomData))
-    }
-}
-
-/// Converts a response into its cached form.
-pub(super) fn entry<K: CachedKind>(response: Response<K>) -> Entry<K::View> {
-    Entry { view: response.released.view(), added: response.added.0 }
-}
-
-/// Implements [`CachedKind`]. Each line names a kind, its store, its view, and the function that builds the view. The
-/// last type, if any, is cached beside the view.
+/// Implements [`CachedKind`]. Each line names a kind, its store, its view, and the function that builds the view.
 macro_rules! impl_cached_kind {
-    ($($kind:ty => $store:ident: $view:ty, $to_view:expr $(, $added:ty)?;)+) => {
+    ($($kind:ty => $store:ident: $view:ty, $to_view:expr;)+) => {
         $(impl CachedKind for $kind {
             type View = $view;
 
@@ -75,23 +45,19 @@ macro_rules! impl_cached_kind {
             fn store(stores: &Stores) -> &Store<$view> {
                 &stores.$store
             }
-
-            $(fn parse_added<'de, D: Deserializer<'de>>(object: D) -> Result<AddedFields, D::Error> {
-                <$added>::deserialize(object).map(erase::<$view>)
-            })?
         })+
     };
 }
 
 impl_cached_kind! {
-    EtcdCluster => clusters: ClusterView, |cluster| ClusterView::of(Ok(cluster)), added::Cluster;
-    EtcdMember => members: MemberEntry, |member| MemberEntry::of(Ok(member)), added::Member;
+    EtcdCluster => clusters: ClusterView, |cluster| ClusterView::of(Ok(cluster));
+    EtcdMember => members: MemberEntry, |member| MemberEntry::of(Ok(member));
     PersistentVolumeClaim => claims: PvcView, PvcView::from_pvc;
-    Pod => pods: PodView, PodView::from_pod, PodResources;
+    Pod => pods: PodView, PodView::from_pod;
 }
 
 /// A kind of object that the operator creates and deletes for a member.
-pub trait MemberObject: CachedKind {
+pub(crate) trait MemberObject: CachedKind {
     /// The full type, which is used to create the object.
     type Whole: ResourceExt + Serialize;
 

@@ -5,13 +5,10 @@ use kube::{
     ResourceExt,
     api::{DeleteParams, Patch, PatchParams, Preconditions},
 };
-use quorate_api::{
-    EtcdMember,
-    added::{self, Extended},
-};
+use quorate_api::EtcdMember;
 use serde_json::{Value, json};
 
-use super::{ApiWriter, CachedKind, MemberObject, Response, Result};
+use super::{ApiWriter, CachedKind, MemberObject, Result};
 use crate::{
     cache::{
         partial_types::{PersistentVolumeClaim, Pod},
@@ -34,11 +31,11 @@ fn still_exists(meta: &ObjectMeta) -> bool {
 
 impl ApiWriter {
     /// Creates one of a member's objects and caches it.
-    pub async fn create_for_member<K: MemberObject>(&self, object: &K::Whole) -> Result<()> {
-        let created = match self.create::<Response<K>, _>(object).await {
+    pub(crate) async fn create_for_member<K: MemberObject>(&self, object: &K::Whole) -> Result<()> {
+        let created = match self.create::<K, _>(object).await {
             Ok(created) => created,
             Err(refusal) => match K::otherwise(object, &refusal) {
-                Some(fallback) => self.create::<Response<K>, _>(&fallback).await?,
+                Some(fallback) => self.create::<K, _>(&fallback).await?,
                 None => return Err(refusal),
             },
         };
@@ -48,8 +45,8 @@ impl ApiWriter {
     }
 
     /// Creates an EtcdMember. If it already exists, an earlier attempt succeeded and its response was lost.
-    pub(crate) async fn create_member(&self, member: &Extended<EtcdMember, added::Member>) -> Result<()> {
-        match self.create::<Response<EtcdMember>, _>(member).await {
+    pub(crate) async fn create_member(&self, member: &EtcdMember) -> Result<()> {
+        match self.create::<EtcdMember, _>(member).await {
             // Read the member into the cache so that the next observation includes it.
             Err(error) if error.already_exists() => {
                 let namespace = member.namespace().unwrap_or_default();
@@ -66,30 +63,27 @@ impl ApiWriter {
     }
 
     /// Returns the EtcdMember as the API server would store it.
-    pub(crate) async fn try_member(
-        &self,
-        member: &Extended<EtcdMember, added::Member>,
-    ) -> Result<EtcdMember> {
+    pub(crate) async fn try_member(&self, member: &EtcdMember) -> Result<EtcdMember> {
         self.post(member, true).await
     }
 
     /// Applies a merge patch to an object and caches the result. Fails if the object's UID has changed.
-    pub async fn change<K: CachedKind>(&self, object: &Identity, change: Value) -> Result<()> {
-        let changed = self.patch::<Response<K>>(object, change).await?;
+    pub(crate) async fn change<K: CachedKind>(&self, object: &Identity, change: Value) -> Result<()> {
+        let changed = self.patch::<K>(object, change).await?;
         self.cache_response(changed);
         Ok(())
     }
 
     /// Deletes one of a member's objects if its UID still matches, and also its resourceVersion if
     /// [`MemberObject::EXACTLY`] is set. A Pod gets its normal grace period.
-    pub async fn delete<K: MemberObject>(&self, object: &Identity) -> Result<()> {
+    pub(crate) async fn delete<K: MemberObject>(&self, object: &Identity) -> Result<()> {
         self.delete_with::<K>(object, DeleteParams::background(), K::EXACTLY).await
     }
 
     /// Deletes an unused object without a grace period, whatever its resourceVersion. This is for a PVC that
     /// no Pod ever used, and for a Pod whose containers have exited, where it avoids waiting for the
     /// kubelet's cleanup.
-    pub async fn delete_unused<K: MemberObject>(&self, object: &Identity) -> Result<()> {
+    pub(crate) async fn delete_unused<K: MemberObject>(&self, object: &Identity) -> Result<()> {
         self.delete_with::<K>(object, DeleteParams::background().grace_period(0), false)
             .await
     }
@@ -105,7 +99,7 @@ impl ApiWriter {
             resource_version: requires_version.then(|| object.version.to_string()),
         });
 
-        let result = self.api::<Response<K>>(&object.namespace).delete(&object.name, &params).await;
+        let result = self.api::<K>(&object.namespace).delete(&object.name, &params).await;
         let last_state = match result.map_err(|source| failed::<K>("delete", &object.name, source)) {
             Ok(response) => response.left(),
             Err(error) if error.not_found() => None,
@@ -113,21 +107,21 @@ impl ApiWriter {
         };
 
         match last_state {
-            Some(state) if still_exists(state.released.meta()) => self.cache_response(state),
+            Some(state) if still_exists(state.meta()) => self.cache_response(state),
             _ => K::store(&self.stores).forget(object),
         }
         Ok(())
     }
 
     /// Records that etcd was started on a member's volume.
-    pub async fn mark_started(&self, member: &Identity) -> Result<()> {
+    pub(crate) async fn mark_started(&self, member: &Identity) -> Result<()> {
         let change = json!({ "metadata": { "uid": member.uid }, "status": { "started": true } });
         self.patch_subresource::<EtcdMember>(STATUS, member, Patch::Merge(change)).await
     }
 
     /// Detaches a PVC from its cluster so that it is neither deleted nor mounted again. A label records which
     /// cluster's data it holds.
-    pub async fn detach_pvc(&self, pvc: &Identity, cluster: &str) -> Result<()> {
+    pub(crate) async fn detach_pvc(&self, pvc: &Identity, cluster: &str) -> Result<()> {
         let labels = json!({
             labels::CLUSTER: null,
             labels::CLUSTER_UID: null,
@@ -140,7 +134,12 @@ impl ApiWriter {
 
     /// Adds (`owned`) or removes an owner reference on a PVC, which decides whether the PVC is garbage
     /// collected with that owner. Other owners are kept. Fails if the PVC's UID has changed.
-    pub async fn set_pvc_owner(&self, pvc: &Identity, owner: &OwnerReference, owned: bool) -> Result<()> {
+    pub(crate) async fn set_pvc_owner(
+        &self,
+        pvc: &Identity,
+        owner: &OwnerReference,
+        owned: bool,
+    ) -> Result<()> {
         let reference = if owned {
             json!(owner)
         } else {
@@ -148,7 +147,7 @@ impl ApiWriter {
         };
         let metadata = json!({ "uid": pvc.uid, "ownerReferences": [reference] });
 
-        let changed: Response<PersistentVolumeClaim> = self
+        let changed: PersistentVolumeClaim = self
             .api(&pvc.namespace)
             .patch(&pvc.name, &PatchParams::default(), &Patch::Strategic(json!({ "metadata": metadata })))
             .await
@@ -159,14 +158,14 @@ impl ApiWriter {
     }
 
     /// Resizes the CPU and memory of a running Pod's containers in place. Fails if the Pod's UID has changed.
-    pub async fn resize_pod(&self, pod: &Identity, containers: Vec<Value>) -> Result<()> {
+    pub(crate) async fn resize_pod(&self, pod: &Identity, containers: Vec<Value>) -> Result<()> {
         let change = json!({ "metadata": { "uid": pod.uid }, "spec": { "containers": containers } });
         self.patch_subresource::<Pod>(("resize", "resize"), pod, Patch::Strategic(change))
             .await
     }
 
     /// Opens or closes a Pod's readiness gate.
-    pub async fn set_in_service(&self, pod: &Identity, open: bool, reason: &str) -> Result<()> {
+    pub(crate) async fn set_in_service(&self, pod: &Identity, open: bool, reason: &str) -> Result<()> {
         self.set_condition(pod, labels::IN_SERVICE, open, reason).await
     }
 

@@ -28,8 +28,7 @@ use kube::{
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
-pub use self::kinds::{CachedKind, MemberObject};
-use self::kinds::{Response, entry};
+pub(crate) use self::kinds::{CachedKind, MemberObject};
 pub(crate) use self::warnings::{FAILED_MOUNT, SECRETS_STORE, USUAL_START};
 use super::terminating_namespaces::TerminatingNamespaces;
 use crate::{
@@ -42,7 +41,7 @@ type Result<T> = std::result::Result<T, CallError>;
 
 /// Sends requests to the API server and keeps the caches up to date with the responses.
 #[derive(Clone)]
-pub struct ApiWriter {
+pub(crate) struct ApiWriter {
     client: Client,
     /// The caches of the watched objects.
     pub stores: Arc<Stores>,
@@ -52,7 +51,7 @@ pub struct ApiWriter {
 
 impl ApiWriter {
     /// Creates a writer that records the results of its writes in `stores`.
-    pub fn new(client: Client, stores: Arc<Stores>) -> Self {
+    pub(crate) fn new(client: Client, stores: Arc<Stores>) -> Self {
         Self { client, stores, terminating: Arc::default() }
     }
 
@@ -99,7 +98,7 @@ impl ApiWriter {
         object: &Identity,
         change: Patch<Value>,
     ) -> Result<()> {
-        let api = self.api::<Response<K>>(&object.namespace);
+        let api = self.api::<K>(&object.namespace);
         let changed = api
             .patch_subresource(subresource, &object.name, &PatchParams::default(), &change)
             .await
@@ -110,8 +109,8 @@ impl ApiWriter {
     }
 
     /// Caches the response to a write.
-    fn cache_response<K: CachedKind>(&self, response: Response<K>) {
-        K::store(&self.stores).wrote_entry(entry(response));
+    fn cache_response<K: CachedKind>(&self, response: K) {
+        K::store(&self.stores).wrote(response.view());
     }
 
     /// Records the namespace if `result` shows that it is terminating, and returns `result` unchanged.

@@ -6,13 +6,13 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tracing::info;
 
-use super::{ApiWriter, MemberObject, Response, Result};
+use super::{ApiWriter, MemberObject, Result};
 use crate::{cache::partial_types::Pod, error::CallError, render};
 
 impl ApiWriter {
     /// Creates a member's Pod and caches it. `template` is the user's template, which `pod` already includes.
     pub(crate) async fn create_member_pod(&self, pod: &v1::Pod, template: Option<&Value>) -> Result<()> {
-        let created = self.create_pod::<Response<Pod>>(pod, template, false).await?;
+        let created = self.create_pod::<Pod>(pod, template, false).await?;
         self.cache_response(created);
         Ok(())
     }

@@ -7,7 +7,7 @@ use kube::{Api, Resource, ResourceExt, api::ListParams};
 use quorate_api::{EtcdCluster, EtcdMember};
 use serde::de::DeserializeOwned;
 
-use super::{ApiWriter, CachedKind, Response, Result, entry};
+use super::{ApiWriter, CachedKind, Result};
 use crate::{
     cache::{
         partial_types::{Node, PersistentVolume, PersistentVolumeClaim, Pod, StorageClass},
@@ -15,7 +15,7 @@ use crate::{
     },
     error::failed,
     labels,
-    render::FullCertificate,
+    render::Certificate,
 };
 
 /// Gets an object by name. Returns `None` if it does not exist.
@@ -29,7 +29,7 @@ where
 impl ApiWriter {
     /// Reads the EtcdCluster and a member's objects from the API server and updates the caches. Returns
     /// whether the caches were already up to date.
-    pub async fn refresh(&self, namespace: &str, cluster: &str, member: &str) -> Result<bool> {
+    pub(crate) async fn refresh(&self, namespace: &str, cluster: &str, member: &str) -> Result<bool> {
         let (cluster, object, pod, pvc) = futures::join!(
             self.read::<EtcdCluster>(namespace, cluster),
             self.read::<EtcdMember>(namespace, member),
@@ -40,7 +40,7 @@ impl ApiWriter {
     }
 
     /// Returns the IP addresses and hostnames currently assigned to a Service's load balancer.
-    pub async fn load_balancer(&self, namespace: &str, name: &str) -> Result<Vec<String>> {
+    pub(crate) async fn load_balancer(&self, namespace: &str, name: &str) -> Result<Vec<String>> {
         let service = find(self.api::<k8s_openapi::api::core::v1::Service>(namespace), name).await?;
         let ingresses = service
             .and_then(|service| service.status?.load_balancer?.ingress)
@@ -55,11 +55,11 @@ impl ApiWriter {
     async fn read<K: CachedKind>(&self, namespace: &str, name: &str) -> Result<bool> {
         let store = K::store(&self.stores);
         let before = store.get(namespace, name);
-        let found = find(self.api::<Response<K>>(namespace), name).await?;
+        let found = find(self.api::<K>(namespace), name).await?;
         // The cache may have been updated while the request was in flight.
         let after = store.get(namespace, name);
 
-        let Some(found) = found.map(entry) else {
+        let Some(found) = found.map(K::view) else {
             // Evict only the object that was cached before the read, not one that was created since.
             if let Some(gone) = &before {
                 store.forget(gone.identity());
@@ -67,12 +67,12 @@ impl ApiWriter {
             return Ok(before.is_none() && after.is_none());
         };
 
-        let live = found.view.identity();
+        let live = found.identity();
         let was_current = after.is_some_and(|cached| {
             live.uid == cached.identity().uid && live.version <= cached.identity().version
         });
 
-        store.learn_entry(found);
+        store.learn(found);
         Ok(was_current)
     }
 
@@ -85,12 +85,12 @@ impl ApiWriter {
     }
 
     /// Gets a Secret.
-    pub async fn secret(&self, namespace: &str, name: &str) -> Result<Option<Secret>> {
+    pub(crate) async fn secret(&self, namespace: &str, name: &str) -> Result<Option<Secret>> {
         find(self.api(namespace), name).await
     }
 
     /// Gets a Pod, whether or not the operator manages it.
-    pub async fn pod(&self, namespace: &str, name: &str) -> Result<Option<Pod>> {
+    pub(crate) async fn pod(&self, namespace: &str, name: &str) -> Result<Option<Pod>> {
         find(self.api(namespace), name).await
     }
 
@@ -100,17 +100,13 @@ impl ApiWriter {
     }
 
     /// Gets a Certificate. Also returns `None` if cert-manager is not installed.
-    pub(crate) async fn read_certificate(
-        &self,
-        namespace: &str,
-        name: &str,
-    ) -> Result<Option<FullCertificate>> {
+    pub(crate) async fn read_certificate(&self, namespace: &str, name: &str) -> Result<Option<Certificate>> {
         find(self.api(namespace), name).await
     }
 
-    /// Lists the names of the PVCs that restores of a cluster have set aside.
-    pub(crate) async fn former_pvcs(&self, namespace: &str, cluster: &str) -> Result<Vec<String>> {
-        let selector = ListParams::default().labels(&format!("{}={cluster}", labels::FORMER_DATA_OF));
+    /// Lists the PVCs that name the cluster in `label` and are not being deleted.
+    pub(crate) async fn pvc_names(&self, namespace: &str, label: &str, cluster: &str) -> Result<Vec<String>> {
+        let selector = ListParams::default().labels(&format!("{label}={cluster}"));
         let pvcs = self
             .api::<PersistentVolumeClaim>(namespace)
             .list(&selector)
@@ -125,12 +121,12 @@ impl ApiWriter {
     }
 
     /// Gets a PersistentVolume.
-    pub async fn volume(&self, name: &str) -> Result<Option<PersistentVolume>> {
+    pub(crate) async fn volume(&self, name: &str) -> Result<Option<PersistentVolume>> {
         find(Api::all(self.client.clone()), name).await
     }
 
     /// Lists the nodes on which `label` has this value.
-    pub async fn nodes(&self, label: &str, value: &str) -> Result<Vec<Node>> {
+    pub(crate) async fn nodes(&self, label: &str, value: &str) -> Result<Vec<Node>> {
         self.list_nodes(&ListParams::default().labels(&format!("{label}={value}")))
             .await
     }
@@ -151,13 +147,13 @@ impl ApiWriter {
     }
 
     /// Gets a StorageClass.
-    pub async fn class(&self, name: &str) -> Result<Option<StorageClass>> {
+    pub(crate) async fn class(&self, name: &str) -> Result<Option<StorageClass>> {
         find(Api::all(self.client.clone()), name).await
     }
 
     /// Returns whether an object with this name exists without the cluster UID label, which means that the
     /// operator does not manage it. Used for a Service or PodDisruptionBudget that is not in the cache.
-    pub async fn foreign<K>(&self, namespace: &str, name: &str) -> Result<bool>
+    pub(crate) async fn foreign<K>(&self, namespace: &str, name: &str) -> Result<bool>
     where
         K: Resource<Scope = NamespaceResourceScope> + Clone + DeserializeOwned + Debug,
         K::DynamicType: Default,

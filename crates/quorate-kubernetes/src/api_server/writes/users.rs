@@ -1,10 +1,7 @@
 //! Writes to EtcdUsers.
 
 use kube::api::{Patch, PatchParams};
-use quorate_api::{
-    EtcdUser,
-    added::{self, Extended},
-};
+use quorate_api::EtcdUser;
 use serde::Serialize;
 use serde_json::json;
 
@@ -12,12 +9,12 @@ use super::{ApiWriter, Result};
 use crate::{cache::store::Identity, error::failed};
 
 impl ApiWriter {
-    /// Updates the status of an EtcdUser, and returns the updated object. `status` may be [`Extended`].
+    /// Updates the status of an EtcdUser, and returns the updated object.
     pub(crate) async fn write_user_status(
         &self,
         user: &Identity,
         status: &(impl Serialize + Sync),
-    ) -> Result<Extended<EtcdUser, added::User>> {
+    ) -> Result<EtcdUser> {
         let change = Patch::Merge(json!({ "metadata": { "uid": user.uid }, "status": status }));
         let patched = self
             .api(&user.namespace)

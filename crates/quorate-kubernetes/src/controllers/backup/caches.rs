@@ -17,7 +17,7 @@ use crate::{
     },
     error::CallError,
     labels,
-    platform::{cluster::OperatorState, formed::formed},
+    platform::{cluster::Shared, formed::formed},
     render,
 };
 
@@ -29,7 +29,7 @@ pub(super) struct WorkerView {
 }
 
 impl WorkerView {
-    pub fn new(mut pod: Pod) -> Self {
+    pub(crate) fn new(mut pod: Pod) -> Self {
         pod.metadata.managed_fields = None;
         let cluster = [labels::RECORDS, labels::BACKUP_OF]
             .iter()
@@ -46,7 +46,7 @@ impl WorkerView {
         Self { identity, pod }
     }
 
-    pub fn is_older_than(&self, age: Duration, now: Timestamp) -> bool {
+    pub(crate) fn is_older_than(&self, age: Duration, now: Timestamp) -> bool {
         self.pod
             .creation_timestamp()
             .is_some_and(|created| elapsed(created.0, now) > age)
@@ -79,7 +79,7 @@ pub(super) fn is_managed(pod: &Pod) -> bool {
 
 /// The objects that only the backup controller watches.
 pub(super) struct Caches<'c> {
-    pub shared: &'c OperatorState,
+    pub shared: &'c Shared,
     pub backups: Store<BackupView>,
     /// The Pods with the label [`labels::RECORDS`].
     pub recorders: Store<WorkerView>,
@@ -88,19 +88,19 @@ pub(super) struct Caches<'c> {
 }
 
 impl<'c> Caches<'c> {
-    pub fn new(shared: &'c OperatorState) -> Self {
+    pub(crate) fn new(shared: &'c Shared) -> Self {
         Self { shared, backups: Store::default(), recorders: Store::default(), workers: Store::default() }
     }
 
     /// Returns the EtcdBackups of a cluster.
-    pub fn backups_of(&self, cluster: &Key) -> Vec<Arc<EtcdBackup>> {
+    pub(crate) fn backups_of(&self, cluster: &Key) -> Vec<Arc<EtcdBackup>> {
         let backups = self.backups.of_cluster(&cluster.namespace, &cluster.name);
         backups.iter().filter_map(|backup| backup.object.clone()).collect()
     }
 
     /// Returns the voters that hold the cluster's current data. A member that is being restored with replacement
     /// data is excluded.
-    pub fn voters(&self, cluster: &EtcdCluster) -> Vec<Arc<MemberView>> {
+    pub(crate) fn voters(&self, cluster: &EtcdCluster) -> Vec<Arc<MemberView>> {
         let stores = &self.shared.writer.stores;
         let mut members = stores.members_of(&cluster.namespace().unwrap_or_default(), &cluster.name_any());
         members.retain(|member| {
@@ -110,7 +110,7 @@ impl<'c> Caches<'c> {
     }
 
     /// Creates a Pod that was rendered from `policy`, adds it to `store`, and returns its name.
-    pub async fn create_pod(
+    pub(crate) async fn create_pod(
         &self,
         store: &Store<WorkerView>,
         pod: &v1::Pod,
@@ -124,7 +124,11 @@ impl<'c> Caches<'c> {
     }
 
     /// Deletes a Pod, and removes it from `store`.
-    pub async fn delete_pod(&self, store: &Store<WorkerView>, view: &WorkerView) -> Result<(), CallError> {
+    pub(crate) async fn delete_pod(
+        &self,
+        store: &Store<WorkerView>,
+        view: &WorkerView,
+    ) -> Result<(), CallError> {
         self.shared.writer.delete_of_backups(&view.pod).await?;
         store.forget(&view.identity);
         Ok(())

@@ -25,7 +25,7 @@ const CREATE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// What is checked, and with which Pod. A change cancels a check in progress.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Subject {
+pub(crate) struct Subject {
     pub cluster_id: ClusterId,
     pub store: BackupStore,
     /// The fingerprint of the Pod template and of the etcd version.
@@ -34,7 +34,7 @@ pub struct Subject {
 
 /// The facts whose change calls for a check. A fact that becomes `None` does not.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Causes {
+pub(crate) struct Causes {
     /// The name of the EtcdBackup that finished last.
     pub finished: Option<String>,
     /// The value of the annotation that requests a check.
@@ -65,7 +65,7 @@ struct Attempt {
 
 /// The checks of one cluster.
 #[derive(Debug, Clone)]
-pub struct Checks {
+pub(crate) struct Checks {
     subject: Subject,
     /// The cluster's position within [`INTERVAL`], which spreads the checks of many clusters.
     offset: i64,
@@ -81,7 +81,7 @@ pub struct Checks {
 }
 
 /// Returns whether two stores are at the same location, whichever Secrets they use.
-pub fn is_same_location(left: &BackupStore, right: &BackupStore) -> bool {
+pub(crate) fn is_same_location(left: &BackupStore, right: &BackupStore) -> bool {
     left.claim_name == right.claim_name
         && left.address("").trim_end_matches('/') == right.address("").trim_end_matches('/')
 }
@@ -89,7 +89,7 @@ pub fn is_same_location(left: &BackupStore, right: &BackupStore) -> bool {
 impl Checks {
     /// Continues from `reported`, the backup and the failure in the published status, so that an operator restart
     /// neither hides a loss nor checks all clusters at once. `seed` is any number that differs between clusters.
-    pub fn resume(subject: Subject, causes: Causes, reported: Backups, seed: u64) -> Self {
+    pub(crate) fn resume(subject: Subject, causes: Causes, reported: Backups, seed: u64) -> Self {
         let offset = (seed % INTERVAL.cast_unsigned()).cast_signed();
         let found = reported.newest.filter(|backup| backup.is_of(subject.cluster_id));
         let expected = found.clone().map(|backup| VerifiedBackup { restorable: None, ..backup });
@@ -106,6 +106,7 @@ impl Checks {
             expected: location(expected.as_ref()),
             newest: found,
             problem: reported.failure,
+            access: None,
         });
         Self {
             subject,
@@ -122,7 +123,7 @@ impl Checks {
 
     /// Takes note of the cluster's current state, and begins a check if one is due. `taken` is the newest backup
     /// that an EtcdBackup has written to the store.
-    pub fn observe(
+    pub(crate) fn observe(
         &mut self,
         subject: Subject,
         causes: Causes,
@@ -168,18 +169,18 @@ impl Checks {
     }
 
     /// Returns whether no check is in progress or due.
-    pub fn is_idle(&self, now: Timestamp) -> bool {
+    pub(crate) fn is_idle(&self, now: Timestamp) -> bool {
         self.attempt.is_none() && now < self.due
     }
 
     /// Returns the name of the Pod of the check in progress.
-    pub fn pod(&self) -> Option<&str> {
+    pub(crate) fn pod(&self) -> Option<&str> {
         let (_, pod) = self.attempt.as_ref()?.pod.as_ref()?;
         pod.as_deref().ok()
     }
 
     /// Returns the location for the Pod to expect, if a Pod is to be created now.
-    pub fn needs_pod(&self, now: Timestamp) -> Option<Option<String>> {
+    pub(crate) fn needs_pod(&self, now: Timestamp) -> Option<Option<String>> {
         let attempt = self.attempt.as_ref()?;
         match &attempt.pod {
             Some((_, Ok(_))) => None,
@@ -189,14 +190,14 @@ impl Checks {
     }
 
     /// Records the name of the Pod that was created, or the reason that none was.
-    pub fn created(&mut self, pod: Result<String, String>, now: Timestamp) {
+    pub(crate) fn created(&mut self, pod: Result<String, String>, now: Timestamp) {
         if let Some(attempt) = &mut self.attempt {
             attempt.pod = Some((now, pod));
         }
     }
 
     /// Ends the check in progress if its Pod has a result or the time is up. `progress` is `None` without a Pod.
-    pub fn follow(&mut self, progress: Option<PodProgress>, now: Timestamp) {
+    pub(crate) fn follow(&mut self, progress: Option<PodProgress>, now: Timestamp) {
         let Some(attempt) = &mut self.attempt else {
             return;
         };
@@ -223,7 +224,7 @@ impl Checks {
     }
 
     /// Ends the check in progress with its result, or with the reason that there is none.
-    pub fn finish(&mut self, result: Result<Checked, String>, now: Timestamp) {
+    pub(crate) fn finish(&mut self, result: Result<Checked, String>, now: Timestamp) {
         let Some(Attempt { expected, .. }) = self.attempt.take() else {
             return;
         };
@@ -247,7 +248,7 @@ impl Checks {
     }
 
     /// Adds the result of the last check to what the EtcdBackups show.
-    pub fn merge(&self, backups: Backups) -> Backups {
+    pub(crate) fn merge(&self, backups: Backups) -> Backups {
         let newest = self.newest_known(backups.newest.as_ref());
         Backups { newest, ..backups }.checked(Some(self.subject.cluster_id), self.result.as_ref())
     }
@@ -361,8 +362,12 @@ mod tests {
             Ok(StoreCheck { problem: Some("it is gone".into()), ..StoreCheck::default() }.into()),
             at(105),
         );
-        let lost =
-            Backups { newest: Some(backup("t1")), failure: Some("it is gone".into()), recording: None };
+        let lost = Backups {
+            access: None,
+            newest: Some(backup("t1")),
+            failure: Some("it is gone".into()),
+            recording: None,
+        };
         assert_eq!(reported(&checks), lost);
         assert!(!begins(&mut checks, 119) && begins(&mut checks, 120));
 

@@ -23,7 +23,7 @@ pub(super) async fn adopt(shared: &Shared, cluster: &EtcdCluster) -> Result<(), 
         let name = labels::authority_secret(&cluster.name_any(), side);
         shared
             .secrets
-            .adopt_from(Some(FROM_BACKUP), cluster, &name, &render::owner(cluster))
+            .adopt_from(Some(FROM_BACKUP), cluster, &name, Some(&render::owner(cluster)))
             .await?;
     }
     Ok(())

@@ -23,7 +23,7 @@ const START_TIMEOUT: Duration = RECORDER_TIMEOUT.saturating_add(Duration::from_s
 
 /// The responses of one recorder process.
 #[derive(Debug, Clone, Default)]
-pub struct Liveness {
+pub(crate) struct Liveness {
     /// The UID of the Pod and the start time of its container.
     process: (Option<String>, Option<Timestamp>),
     /// The last response.
@@ -36,7 +36,7 @@ pub struct Liveness {
 
 impl Liveness {
     /// Forgets the responses of any other process than the one in `pod`.
-    pub fn for_pod(self, pod: &Pod) -> Self {
+    pub(crate) fn for_pod(self, pod: &Pod) -> Self {
         let started_at = container(pod).and_then(|status| status.state.running.as_ref()?.started_at);
         let process = (pod.uid(), started_at);
 
@@ -48,7 +48,7 @@ impl Liveness {
     }
 
     /// Returns whether to send a request now.
-    pub fn is_due(&self, now: Timestamp) -> bool {
+    pub(crate) fn is_due(&self, now: Timestamp) -> bool {
         let is_unreachable = self.report.is_none() && self.is_silent();
         let is_recent = self.silence.is_some_and(|(_, last)| elapsed(last, now) < UNREACHABLE_INTERVAL);
         let (_, started_at) = &self.process;
@@ -56,7 +56,7 @@ impl Liveness {
     }
 
     /// Records the result of a request.
-    pub fn record_response(&mut self, response: Option<RecorderReport>, now: Timestamp) {
+    pub(crate) fn record_response(&mut self, response: Option<RecorderReport>, now: Timestamp) {
         let Some(report) = response else {
             let first_failure = self.silence.map_or(now, |(first, _)| first);
             self.silence = Some((first_failure, now));
@@ -71,7 +71,7 @@ impl Liveness {
     }
 
     /// Returns whether the recorder has to be replaced, because it or its kubelet has gone silent.
-    pub fn is_lost(&self, pod: &Pod) -> bool {
+    pub(crate) fn is_lost(&self, pod: &Pod) -> bool {
         if self.report.is_some() {
             self.is_silent()
         } else {
@@ -80,22 +80,22 @@ impl Liveness {
     }
 
     /// Returns whether only the Node can show that the recorder is lost.
-    pub fn needs_node(&self, pod: &Pod) -> bool {
+    pub(crate) fn needs_node(&self, pod: &Pod) -> bool {
         self.report.is_none() && !is_ready(pod)
     }
 
     /// Returns whether the last request got a response.
-    pub fn responds(&self) -> bool {
+    pub(crate) fn responds(&self) -> bool {
         self.report.is_some() && self.silence.is_none()
     }
 
     /// Returns the backlog in the last response.
-    pub fn backlog(&self) -> Option<Backlog> {
+    pub(crate) fn backlog(&self) -> Option<Backlog> {
         self.report.as_ref()?.backlog
     }
 
     /// Returns the state of a recorder that is not lost.
-    pub fn recording(&self, pod: &Pod, now: Timestamp) -> Recording {
+    pub(crate) fn recording(&self, pod: &Pod, now: Timestamp) -> Recording {
         if self.confirmed.is_some_and(|time| elapsed(time, now) <= TOLERANCE) {
             return Recording::Works;
         }
@@ -121,7 +121,7 @@ impl Liveness {
 }
 
 /// Describes a recorder that has gone silent.
-pub fn silence_message(pod: &Pod) -> String {
+pub(crate) fn silence_message(pod: &Pod) -> String {
     let node = pod.spec.node_name.as_deref().unwrap_or_default();
     format!("the recorder {} on node {node} does not respond", pod.name_any())
 }

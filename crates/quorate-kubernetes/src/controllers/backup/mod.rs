@@ -8,7 +8,7 @@ mod liveness;
 mod pod;
 mod policy;
 mod recorder;
-pub mod run;
+pub(crate) mod run;
 mod schedule;
 mod slots;
 mod status;

@@ -18,10 +18,7 @@ use super::{
     },
 };
 use crate::{
-    cache::{
-        cached::BackupView,
-        store::{Entry, Key},
-    },
+    cache::{cached::BackupView, store::Key},
     controllers::reconcile::Requeue,
     error::{CallError, RenderError},
     events::{EventDraft, EventSender, Kind},
@@ -59,9 +56,7 @@ pub(super) async fn reconcile(key: Key, caches: &Caches<'_>, events: Option<&Eve
 
     if after != before {
         let updated = writer.write_backup_status(backup, &after).await?;
-        caches
-            .backups
-            .learn_entry(Entry::from_parsed(Ok(updated), BackupView::from_parsed));
+        caches.backups.learn(BackupView::from_parsed(Ok(updated)));
     }
     if stage.is_some()
         && let Some(events) = events
@@ -71,9 +66,7 @@ pub(super) async fn reconcile(key: Key, caches: &Caches<'_>, events: Option<&Eve
     }
     if after.is_over() && annotated.is_none() {
         let annotated = writer.write_backup_result(backup, &result_annotation(backup, &after)).await?;
-        caches
-            .backups
-            .learn_entry(Entry::from_parsed(Ok(annotated), BackupView::from_parsed));
+        caches.backups.learn(BackupView::from_parsed(Ok(annotated)));
     }
 
     Ok(match stage {

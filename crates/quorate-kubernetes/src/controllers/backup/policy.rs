@@ -6,10 +6,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use jiff::Timestamp;
 use kube::ResourceExt;
 use parking_lot::Mutex;
-use quorate_api::{
-    BackupPolicy, EtcdBackup, EtcdCluster,
-    added::{self, Extended},
-};
+use quorate_api::{BackupPolicy, EtcdBackup, EtcdCluster};
 use quorate_backup::{
     CheckRequest,
     due::{BackupFacts, is_downgrading},
@@ -276,6 +273,7 @@ impl<'p> Policies<'p> {
             newest: cluster.status.as_ref().and_then(|status| status.backup.clone()),
             failure: Some(reason.to_owned()),
             recording: policy.continuous.then(|| Recording::Fails(reason.to_owned())),
+            access: None,
         };
         self.caches.shared.backups.lock().insert(key.clone(), summary);
     }
@@ -312,24 +310,22 @@ impl<'p> Policies<'p> {
     ) -> Result<(), CallError> {
         let writer = &self.caches.shared.writer;
         scheduled.retain(|backup| is_scheduled(backup));
-        let added_fields: added::Cluster = writer.stores.clusters.added(key);
 
         let voters = self.caches.voters(cluster);
         let versions = voters.iter().map(|member| member.object.spec.version);
         let repair = self.checks.lock().get(key).map(|checks| checks.repair).unwrap_or_default();
         let facts = BackupFacts {
             repair,
+            outdated_bytes: cluster.status.as_ref().and_then(ClusterStatus::outdated_backup_bytes),
             is_downgrading: is_downgrading(version(cluster), versions),
-            extra: added_fields.spec.backup.extra_backups.settings(),
+            extra: policy.extra_backups.settings(),
             backlog,
             ..BackupFacts::default()
         };
         let due = next(cluster, policy, &scheduled, facts, Timestamp::now());
 
         if let Some(backup) = self.admit(key, due, &scheduled) {
-            let added =
-                added::Backup { spec: added_fields.spec.backup.backup_spec(), ..added::Backup::default() };
-            if let Err(error) = writer.create_backup(&Extended { released: backup, added }).await {
+            if let Err(error) = writer.create_backup(&backup).await {
                 self.slots.lock().release(key);
                 return Err(error);
             }
@@ -549,7 +545,7 @@ fn published_summary(status: &ClusterStatus, policy: &BackupPolicy, backups: &[A
     Backups {
         newest: status.backup.clone().filter(|backup| !other_locations.contains(&backup.place)),
         failure: failure.map(|condition| condition.message.clone()),
-        recording: None,
+        ..Backups::default()
     }
 }
 

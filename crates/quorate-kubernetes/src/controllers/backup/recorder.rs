@@ -62,23 +62,23 @@ struct RecorderState {
 }
 
 impl Recorders {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { http: Http::new(), nodes: Nodes::default(), states: Mutex::default() }
     }
 
     /// Drops the state of the clusters that no longer exist.
-    pub fn retain(&self, exists: impl Fn(&Key) -> bool) {
+    pub(crate) fn retain(&self, exists: impl Fn(&Key) -> bool) {
         self.states.lock().retain(|key, _| exists(key));
     }
 
     /// Returns the backlog that a cluster's recorder last reported.
-    pub fn backlog(&self, key: &Key) -> Option<Backlog> {
+    pub(crate) fn backlog(&self, key: &Key) -> Option<Backlog> {
         self.states.lock().get(key)?.liveness.backlog()
     }
 
     /// Has a cluster's recorder check the store. Returns `None` if it does not, for example because it is of an earlier
     /// release.
-    pub async fn check(&self, key: &Key, check: &RecorderCheck) -> Option<Checked> {
+    pub(crate) async fn check(&self, key: &Key, check: &RecorderCheck) -> Option<Checked> {
         let url = self.states.lock().get(key)?.url.clone()?;
         let url = url + &recorder_state::check_path(&format!("{}/{}", key.namespace, key.name));
         let body = serde_json::to_vec(check).ok()?;

@@ -9,10 +9,7 @@ use futures::{
 };
 use kube::{Client, core::DeserializeGuard};
 use parking_lot::Mutex;
-use quorate_api::{
-    EtcdBackup,
-    added::{self, Extended},
-};
+use quorate_api::EtcdBackup;
 use tokio::{
     sync::mpsc,
     time::{Instant, sleep},
@@ -26,7 +23,7 @@ use super::{
 use crate::{
     cache::{
         cached::BackupView,
-        store::{Entry, Identity, Key},
+        store::{Identity, Key},
         watch::{Change, follow, scopes},
     },
     controllers::{
@@ -35,7 +32,7 @@ use crate::{
     },
     events::EventSender,
     labels::{BACKUP_OF, RECORDS},
-    platform::cluster::OperatorState,
+    platform::cluster::Shared,
 };
 
 /// How often policies are reconciled without an event. This reads only the caches.
@@ -59,7 +56,7 @@ fn is_fully_listed(listed: &ListedWatches, namespace: &str) -> bool {
 /// EtcdBackup CRD is not installed or the operator may not list EtcdBackups, the controller keeps retrying. `slots` is
 /// the number of scheduled backups that run at a time.
 pub(crate) async fn run(
-    shared: Arc<OperatorState>,
+    shared: Arc<Shared>,
     queue: Arc<WorkQueue>,
     events: Option<EventSender>,
     client: Client,
@@ -101,9 +98,7 @@ pub(crate) async fn run(
         let recorders = watch_pods(RECORDS, &caches.recorders);
         let workers = watch_pods(BACKUP_OF, &caches.workers);
 
-        let view = |object: DeserializeGuard<Extended<EtcdBackup, added::Backup>>| {
-            Entry::from_parsed(object.0, BackupView::from_parsed)
-        };
+        let view = |object: DeserializeGuard<EtcdBackup>| BackupView::from_parsed(object.0);
         let notify = move |change: Change<BackupView>| {
             on_change(BACKUPS, matches!(change, Change::Listed(_)), change.identities());
         };

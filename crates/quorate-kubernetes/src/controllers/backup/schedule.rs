@@ -19,7 +19,7 @@ const HISTORY: usize = 3;
 
 /// Returns the EtcdBackup to create now, if any. `backups` holds the automatic EtcdBackups, and `facts` what they do
 /// not show. Returns `None` while one of them is unfinished.
-pub fn next(
+pub(crate) fn next(
     cluster: &EtcdCluster,
     policy: &BackupPolicy,
     backups: &[Arc<EtcdBackup>],
@@ -48,7 +48,7 @@ pub fn next(
         DueBackup::Scheduled(time) => with_unused_name(named(time, ""), backups),
         DueBackup::Repair => with_unused_name(named(now, "-repair"), backups),
         DueBackup::Retry { since, failures } => {
-            let mut backup = named(since, &format!("-retry{failures}"));
+            let mut backup = with_unused_name(named(since, &format!("-retry{failures}")), backups);
             backup.annotations_mut().insert(labels::RETRY.to_owned(), failures.to_string());
             backup
         }
@@ -152,7 +152,7 @@ fn is_outdated(backup: &EtcdBackup, policy: &BackupPolicy) -> bool {
 }
 
 /// Returns the backups that have not started and whose spec is outdated. Once they are deleted, they are due again.
-pub fn superseded(policy: &BackupPolicy, backups: &[Arc<EtcdBackup>]) -> Vec<Arc<EtcdBackup>> {
+pub(crate) fn superseded(policy: &BackupPolicy, backups: &[Arc<EtcdBackup>]) -> Vec<Arc<EtcdBackup>> {
     backups
         .iter()
         .filter(|backup| backup.status.as_ref().and_then(unstarted).is_some())
@@ -162,7 +162,7 @@ pub fn superseded(policy: &BackupPolicy, backups: &[Arc<EtcdBackup>]) -> Vec<Arc
 }
 
 /// Returns the finished EtcdBackups that exceed the [`HISTORY`] limit. Extra backups count separately.
-pub fn expired(backups: &[Arc<EtcdBackup>]) -> Vec<Arc<EtcdBackup>> {
+pub(crate) fn expired(backups: &[Arc<EtcdBackup>]) -> Vec<Arc<EtcdBackup>> {
     let mut newest_first = backups.to_vec();
     newest_first
         .sort_by_key(|backup| Reverse(backup.metadata.creation_timestamp.as_ref().map(|time| time.0)));
@@ -285,7 +285,7 @@ mod tests {
         let retry = next_at(&corrected, &all, noon).unwrap();
         assert_eq!(
             (retry.name_any().as_str(), &retry.spec.store),
-            ("demo-20261220-0421-retry6", &corrected.store)
+            ("demo-20261220-0421-retry0", &corrected.store)
         );
         all.push(reached(retry, noon, "Complete"));
         assert_eq!(next_at(&corrected, &all, at("2026-12-20T23:00:00Z")), None);

@@ -46,12 +46,12 @@ pub(super) struct Slots {
 }
 
 impl Slots {
-    pub fn new(count: usize) -> Self {
+    pub(crate) fn new(count: usize) -> Self {
         Self { count, ..Self::default() }
     }
 
     /// Returns whether a cluster may create this backup now. Otherwise the cluster waits, and has to ask again.
-    pub fn acquire(&mut self, cluster: &Key, backup: &str, now: Instant) -> bool {
+    pub(crate) fn acquire(&mut self, cluster: &Key, backup: &str, now: Instant) -> bool {
         // The cache may not have the backup yet.
         if self.holders.get(cluster).is_some_and(|holder| holder.backup == backup) {
             return true;
@@ -70,13 +70,13 @@ impl Slots {
     }
 
     /// Returns the waiting clusters for which a slot is free.
-    pub fn admissible(&self, now: Instant) -> impl Iterator<Item = &Key> {
+    pub(crate) fn admissible(&self, now: Instant) -> impl Iterator<Item = &Key> {
         let taken = self.holders.values().filter(|holder| now - holder.since < holder.limit).count();
         self.queue.values().take(self.count.saturating_sub(taken))
     }
 
     /// Notes that a cluster has an unfinished backup, which an earlier operator process may have created.
-    pub fn hold(&mut self, cluster: &Key, backup: &str, progress: Progress, now: Instant) {
+    pub(crate) fn hold(&mut self, cluster: &Key, backup: &str, progress: Progress, now: Instant) {
         let since = match self.holders.get(cluster) {
             Some(holder) if holder.backup == backup => holder.since,
             _ => now,
@@ -89,7 +89,7 @@ impl Slots {
     }
 
     /// Gives up the slot of a cluster, or its place in the queue.
-    pub fn release(&mut self, cluster: &Key) {
+    pub(crate) fn release(&mut self, cluster: &Key) {
         self.holders.remove(cluster);
         if let Some(ticket) = self.tickets.remove(cluster) {
             self.queue.remove(&ticket);
@@ -97,7 +97,7 @@ impl Slots {
     }
 
     /// Releases the clusters that no longer exist.
-    pub fn retain(&mut self, exists: impl Fn(&Key) -> bool) {
+    pub(crate) fn retain(&mut self, exists: impl Fn(&Key) -> bool) {
         let deleted: Vec<_> = self
             .holders
             .keys()

@@ -22,7 +22,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The progress of a backup.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Stage {
+pub(crate) enum Stage {
     /// The Pod cannot be created yet, for the given reason.
     Waiting(String),
     /// The Pod is not running yet, for the given reason.
@@ -35,7 +35,7 @@ pub enum Stage {
 
 /// The reason in the conditions of an EtcdBackup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Reason {
+pub(crate) enum Reason {
     Waiting,
     Starting,
     Running,
@@ -47,7 +47,7 @@ pub enum Reason {
 
 impl Reason {
     /// Returns the reason of a condition, unless this release does not know it.
-    pub fn from_condition(condition: &Condition) -> Option<Self> {
+    pub(crate) fn from_condition(condition: &Condition) -> Option<Self> {
         use Reason::{Failed, NotVerified, Running, Starting, VerificationFailed, Verified, Waiting};
         [Waiting, Starting, Running, Failed, VerificationFailed, Verified, NotVerified]
             .into_iter()
@@ -76,7 +76,7 @@ impl Reason {
 }
 
 /// Returns the stage that a backup Pod has reached.
-pub fn pod_stage(progress: PodProgress) -> Stage {
+pub(crate) fn pod_stage(progress: PodProgress) -> Stage {
     match progress {
         PodProgress::Starts(reason) => Stage::Starting(reason),
         PodProgress::Runs => Stage::Running,
@@ -88,12 +88,12 @@ pub fn pod_stage(progress: PodProgress) -> Stage {
 }
 
 /// Returns whether an EtcdBackup was created by a cluster's schedule.
-pub fn is_scheduled(backup: &EtcdBackup) -> bool {
+pub(crate) fn is_scheduled(backup: &EtcdBackup) -> bool {
     backup.labels().contains_key(labels::SCHEDULED)
 }
 
 /// Returns the condition that ended a backup, which is `Complete` or `Failed`.
-pub fn terminal_condition(status: &EtcdBackupStatus) -> Option<&Condition> {
+pub(crate) fn terminal_condition(status: &EtcdBackupStatus) -> Option<&Condition> {
     status
         .conditions
         .iter()
@@ -101,7 +101,7 @@ pub fn terminal_condition(status: &EtcdBackupStatus) -> Option<&Condition> {
 }
 
 /// Returns the first condition of a backup whose Pod is not running yet.
-pub fn unstarted(status: &EtcdBackupStatus) -> Option<&Condition> {
+pub(crate) fn unstarted(status: &EtcdBackupStatus) -> Option<&Condition> {
     status
         .conditions
         .first()
@@ -109,7 +109,7 @@ pub fn unstarted(status: &EtcdBackupStatus) -> Option<&Condition> {
 }
 
 /// Returns the backup that finished last, and the condition that ended it.
-pub fn last_finished(backups: &[Arc<EtcdBackup>]) -> Option<(&EtcdBackup, &Condition)> {
+pub(crate) fn last_finished(backups: &[Arc<EtcdBackup>]) -> Option<(&EtcdBackup, &Condition)> {
     let finished = backups
         .iter()
         .filter_map(|backup| Some((&**backup, terminal_condition(backup.status.as_ref()?)?)));
@@ -117,7 +117,7 @@ pub fn last_finished(backups: &[Arc<EtcdBackup>]) -> Option<(&EtcdBackup, &Condi
 }
 
 /// Returns the value of the annotation [`labels::RESULT`] for a finished backup.
-pub fn result_annotation(backup: &EtcdBackup, status: &EtcdBackupStatus) -> String {
+pub(crate) fn result_annotation(backup: &EtcdBackup, status: &EtcdBackupStatus) -> String {
     // The conditions after `Complete` and `Failed` are derived from those two.
     let conditions = status.conditions.iter().take(2).cloned().collect();
     let result = EtcdBackupStatus { conditions, observed_generation: None, ..status.clone() };
@@ -125,7 +125,7 @@ pub fn result_annotation(backup: &EtcdBackup, status: &EtcdBackupStatus) -> Stri
 }
 
 /// Returns the result in the annotation [`labels::RESULT`]. A copy under another name is a new backup, and has none.
-pub fn annotated_result(backup: &EtcdBackup) -> Option<EtcdBackupStatus> {
+pub(crate) fn annotated_result(backup: &EtcdBackup) -> Option<EtcdBackupStatus> {
     let (name, result) = backup.annotations().get(labels::RESULT)?.split_once('/')?;
     if name != backup.name_any() {
         return None;
@@ -135,7 +135,7 @@ pub fn annotated_result(backup: &EtcdBackup) -> Option<EtcdBackupStatus> {
 }
 
 /// Returns the failure message if a backup has not started within [`START_TIMEOUT`].
-pub fn start_timed_out(stage: &Stage, before: &EtcdBackupStatus, now: Timestamp) -> Option<String> {
+pub(crate) fn start_timed_out(stage: &Stage, before: &EtcdBackupStatus, now: Timestamp) -> Option<String> {
     let (Stage::Waiting(reason) | Stage::Starting(reason)) = stage else {
         return None;
     };
@@ -149,7 +149,7 @@ pub fn start_timed_out(stage: &Stage, before: &EtcdBackupStatus, now: Timestamp)
 }
 
 /// Returns the verified backup that an EtcdBackup has produced.
-pub fn verified(backup: &EtcdBackup) -> Option<VerifiedBackup> {
+pub(crate) fn verified(backup: &EtcdBackup) -> Option<VerifiedBackup> {
     let status = backup.status.as_ref().filter(|status| status.verified)?;
     Some(VerifiedBackup {
         place: status.place.clone()?,
@@ -162,7 +162,7 @@ pub fn verified(backup: &EtcdBackup) -> Option<VerifiedBackup> {
 
 /// Summarizes a cluster's EtcdBackups: the newest verified backup, and the failure if a scheduled backup cannot
 /// start or the last backup to finish failed.
-pub fn summarize(backups: &[Arc<EtcdBackup>], now: Timestamp) -> Backups {
+pub(crate) fn summarize(backups: &[Arc<EtcdBackup>], now: Timestamp) -> Backups {
     let start_failure = backups
         .iter()
         .filter(|backup| is_scheduled(backup))
@@ -172,6 +172,7 @@ pub fn summarize(backups: &[Arc<EtcdBackup>], now: Timestamp) -> Backups {
         .map(|(backup, end)| format!("EtcdBackup {}: {}", backup.name_any(), end.message));
 
     Backups {
+        access: None,
         newest: newest(backups.iter().filter_map(|backup| verified(backup))),
         failure: start_failure.or(last_failure),
         recording: None,
@@ -190,7 +191,7 @@ fn start_warning(backup: &EtcdBackup, now: Timestamp) -> Option<String> {
 
 /// Adds what kstatus reads, and with it Helm and Flux: the observed generation, and the conditions `Ready`, `Stalled`
 /// and `Reconciling`. They follow from `Complete` and `Failed`.
-pub fn with_health(mut status: EtcdBackupStatus, generation: Option<i64>) -> EtcdBackupStatus {
+pub(crate) fn with_health(mut status: EtcdBackupStatus, generation: Option<i64>) -> EtcdBackupStatus {
     status.conditions.truncate(2);
     if let [complete, failed] = status.conditions.as_slice() {
         let named = |kind: &str, like: &Condition| Condition { kind: kind.to_owned(), ..like.clone() };
@@ -232,7 +233,7 @@ fn describe_outcome(outcome: &Outcome) -> (Reason, String) {
 }
 
 /// Returns the EtcdBackup status for a stage. A condition's transition time changes only with its status.
-pub fn status(stage: &Stage, before: &EtcdBackupStatus, now: Timestamp) -> EtcdBackupStatus {
+pub(crate) fn status(stage: &Stage, before: &EtcdBackupStatus, now: Timestamp) -> EtcdBackupStatus {
     let (reason, message) = describe(stage);
     let condition = |kind: &str, holds: bool| {
         let status = if holds { "True" } else { "False" };
@@ -407,7 +408,7 @@ mod tests {
                 true,
                 "it differs",
             ),
-            (terminated_pod("error: no such bucket", 1), "Failed", false, true, "no such bucket"),
+            (terminated_pod("no such bucket", 1), "Failed", false, true, "no such bucket"),
             (terminated_pod("", 137), "Failed", false, true, "137"),
             (json!({ "phase": "Failed", "message": "evicted" }), "Failed", false, true, "evicted"),
         ] {

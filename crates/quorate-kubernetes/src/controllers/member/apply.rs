@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1;
 use kube::ResourceExt;
 use parking_lot::Mutex;
-use quorate_api::{EtcdMember, cluster::requires_initial_check};
+use quorate_api::EtcdMember;
 use quorate_plan::{Eviction, elapsed};
 use serde_json::json;
 use tracing::info;
@@ -24,17 +24,13 @@ use crate::{
     cache::{
         cached::{ClusterView, MemberView, PodView, PvcView},
         partial_types::{PersistentVolumeClaim, Pod},
-        pod_resources::PodResources,
         store::{Identity, Key},
         watch::Stores,
     },
     controllers::reconcile::Requeue,
     error::{CallError, KubernetesError},
     labels,
-    platform::{
-        cluster::{OperatorState, Shared},
-        formed, member,
-    },
+    platform::{cluster::Shared, formed, member},
     render,
     resources::references,
 };
@@ -119,17 +115,16 @@ fn still_needs_volume(stores: &Stores, member: &MemberView) -> bool {
 
 /// A PVC that is not bound yet.
 #[derive(Debug, Clone)]
-pub struct Binding {
+pub(crate) struct Binding {
     since: Instant,
     /// The `volumeBindingMode` of the PVC's StorageClass, if it could be read.
     mode: Option<String>,
 }
 
 /// Creates and repairs the objects of members.
-pub struct MemberController {
+pub(crate) struct MemberController {
     /// State shared by all controllers.
     pub shared: Arc<Shared>,
-    pub(super) state: Arc<OperatorState>,
     /// New PVCs that must be bound before their member's Pod is created.
     binding: Mutex<BTreeMap<Key, Binding>>,
     attempts: Attempts,
@@ -139,14 +134,8 @@ pub struct MemberController {
 
 impl MemberController {
     /// Creates the controller.
-    pub(crate) fn new(state: Arc<OperatorState>) -> Self {
-        Self {
-            shared: Arc::clone(&state.released),
-            state,
-            binding: Mutex::default(),
-            attempts: Attempts::default(),
-            image_pull: None,
-        }
+    pub(crate) fn new(shared: Arc<Shared>) -> Self {
+        Self { shared, binding: Mutex::default(), attempts: Attempts::default(), image_pull: None }
     }
 
     /// Sets the registry mirror and pull Secrets of the members.
@@ -176,7 +165,7 @@ impl MemberController {
             return Ok(None);
         }
         let Some(MemberObjects { member, cluster, pod, pvc, started }) = find_objects(stores, key) else {
-            self.state.rejected_certificates.lock().remove(key);
+            self.shared.rejected_certificates.lock().remove(key);
             return Ok(None);
         };
 
@@ -194,7 +183,7 @@ impl MemberController {
 
         // An EtcdCluster that cannot be parsed has no certificate settings to apply.
         let renewed = match &cluster.object {
-            Ok(cluster) => self.state.certificates(cluster).ensure_member_secret(&member).await,
+            Ok(cluster) => self.shared.certificates(cluster).ensure_member_secret(&member).await,
             Err(_) => Ok(None),
         };
 
@@ -301,9 +290,8 @@ impl MemberController {
                 MemberPlan::DeletePod { why: reason } => {
                     info!(member = name, namespace, reason, "member Pod terminated; recreating it");
                     if let Some(pod) = pod {
-                        let PodResources { evicted, .. } = self.shared.writer.stores.pods.added(&key);
                         self.shared.writer.delete_unused::<Pod>(&pod.identity).await?;
-                        if evicted {
+                        if pod.evicted {
                             self.record_eviction(member, reason).await?;
                         }
                     }
@@ -320,7 +308,7 @@ impl MemberController {
 
         let mut pod = render::pod(&member.object, *started, &self.shared.render_context(namespace))?;
         if let Ok(cluster) = &cluster.object
-            && requires_initial_check(&cluster.spec)
+            && cluster.spec.requires_initial_check()
         {
             render::require_initial_check(&mut pod);
         }

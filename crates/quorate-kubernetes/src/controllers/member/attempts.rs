@@ -18,7 +18,7 @@ const ATTEMPT_MAX_AGE: Duration = Duration::from_secs(300);
 
 /// The attempts to create each member's Pod since it was last ready. An operator restart resets them.
 #[derive(Debug, Default)]
-pub struct Attempts(Mutex<BTreeMap<Key, Attempt>>);
+pub(crate) struct Attempts(Mutex<BTreeMap<Key, Attempt>>);
 
 #[derive(Debug)]
 struct Attempt {
@@ -32,7 +32,7 @@ struct Attempt {
 
 impl Attempts {
     /// Records that a Pod was created for the member.
-    pub fn record_creation(&self, member: Key, fingerprint: &str, now: Instant) {
+    pub(crate) fn record_creation(&self, member: Key, fingerprint: &str, now: Instant) {
         let mut attempts = self.0.lock();
         attempts.retain(|_, last| now.duration_since(last.created_at) < ATTEMPT_MAX_AGE);
 
@@ -44,12 +44,12 @@ impl Attempts {
     }
 
     /// Resets the backoff because the member's Pod became ready.
-    pub fn succeeded(&self, member: &Key) {
+    pub(crate) fn succeeded(&self, member: &Key) {
         self.0.lock().remove(member);
     }
 
     /// Returns the remaining delay before the member's next Pod may be created.
-    pub fn remaining_delay(&self, member: &Key, fingerprint: &str, now: Instant) -> Option<Duration> {
+    pub(crate) fn remaining_delay(&self, member: &Key, fingerprint: &str, now: Instant) -> Option<Duration> {
         let attempts = self.0.lock();
         let last = attempts.get(member)?;
         if last.fingerprint != fingerprint {

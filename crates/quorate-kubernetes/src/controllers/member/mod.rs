@@ -2,5 +2,5 @@
 
 pub(crate) mod apply;
 mod attempts;
-pub mod plan;
-pub mod run;
+pub(crate) mod plan;
+pub(crate) mod run;

@@ -7,7 +7,7 @@ use crate::cache::cached::{MemberView, PodView, PvcView};
 
 /// An action on one of a member's objects.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum MemberPlan {
+pub(crate) enum MemberPlan {
     /// Create the PVC.
     MakeClaim,
     /// Create the Pod.
@@ -25,7 +25,7 @@ pub enum MemberPlan {
 
 /// Returns whether the member's objects must be read from the API server. The watches do not see an object
 /// whose label was removed, so the caches alone could make an existing volume appear lost.
-pub fn needs_live_read(
+pub(crate) fn needs_live_read(
     member: &MemberView,
     pod: Option<&PodView>,
     pvc: Option<&PvcView>,
@@ -45,7 +45,7 @@ fn is_ephemeral(member: &MemberView) -> bool {
 
 /// Returns the actions that a member needs. `started` is whether etcd ever ran on the member's volume. If so,
 /// a lost PVC is not recreated, because a voter with an empty volume would vote on writes that it has lost.
-pub fn decide(
+pub(crate) fn decide(
     member: &MemberView,
     pod: Option<&PodView>,
     pvc: Option<&PvcView>,
@@ -99,7 +99,7 @@ const BINDING_TIMEOUT: Duration = Duration::from_secs(10);
 ///
 /// With `Immediate` binding, the scheduler may assign the Pod just before the kubelet sees that the PVC is
 /// bound. The kubelet then retries only after ten seconds or more.
-pub fn time_to_bind(mode: &str, waited: Duration) -> Option<Duration> {
+pub(crate) fn time_to_bind(mode: &str, waited: Duration) -> Option<Duration> {
     if mode != "Immediate" {
         return None;
     }

@@ -11,11 +11,11 @@ use crate::{
     cache::store::Key,
     controllers::reconcile::{Controller, Requeue, triggers},
     error::KubernetesError,
-    platform::cluster::OperatorState,
+    platform::cluster::Shared,
 };
 
 /// Runs the member controller. Members are reconciled independently, so a failing member delays no other.
-pub async fn run(
+pub(crate) async fn run(
     controller: Arc<MemberController>,
     metrics: Arc<Metrics>,
     events: mpsc::UnboundedReceiver<Key>,
@@ -26,7 +26,7 @@ pub async fn run(
     let reconcile = |key: Key| {
         async move {
             let result = controller.reconcile(&key).await;
-            publish_result(&controller.state, key, &result);
+            publish_result(&controller.shared, key, &result);
             result
         }
         .boxed()
@@ -40,18 +40,18 @@ pub async fn run(
 }
 
 /// Tells the cluster controller why a member's objects could not be created.
-fn publish_result(state: &OperatorState, key: Key, result: &Requeue) {
+fn publish_result(shared: &Shared, key: Key, result: &Requeue) {
     let quota = match result {
         Err(KubernetesError::Call(error)) => error.exceeded_quota(),
         _ => None,
     };
     match quota {
-        Some(quota) => state.exceeded_quotas.lock().insert(key.clone(), quota),
-        None => state.exceeded_quotas.lock().remove(&key),
+        Some(quota) => shared.exceeded_quotas.lock().insert(key.clone(), quota),
+        None => shared.exceeded_quotas.lock().remove(&key),
     };
 
     match result {
-        Ok(_) => state.setbacks.lock().remove(&key),
-        Err(error) => state.setbacks.lock().insert(key, error.to_string()),
+        Ok(_) => shared.setbacks.lock().remove(&key),
+        Err(error) => shared.setbacks.lock().insert(key, error.to_string()),
     };
 }

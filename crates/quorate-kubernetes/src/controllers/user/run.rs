@@ -4,10 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures::{FutureExt, future::join_all};
 use kube::Client;
-use quorate_api::{
-    EtcdUser,
-    added::{self, Extended},
-};
+use quorate_api::EtcdUser;
 use tokio::{
     sync::mpsc,
     time::{sleep, timeout},
@@ -16,7 +13,7 @@ use tokio::{
 use super::secrets::{RESYNC_INTERVAL, UserSecrets};
 use crate::{
     cache::{
-        store::{Entry, Key},
+        store::Key,
         users::{UserStore, UserView},
         watch::{Change, follow},
     },
@@ -25,7 +22,7 @@ use crate::{
         reconcile::{Controller, triggers},
     },
     events::EventSender,
-    platform::cluster::OperatorState,
+    platform::cluster::Shared,
 };
 
 /// The minimum delay between two resyncs. Every pass over a cluster that has users and is not idle requests one.
@@ -33,12 +30,7 @@ const MIN_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Runs the user controller. If the EtcdUser CRD is not installed, or the EtcdUsers cannot be listed or
 /// parsed, the users in etcd are left unchanged. Skipping an EtcdUser would revoke its access.
-pub(crate) async fn run(
-    shared: Arc<OperatorState>,
-    queue: Arc<WorkQueue>,
-    client: Client,
-    events: EventSender,
-) {
+pub(crate) async fn run(shared: Arc<Shared>, queue: Arc<WorkQueue>, client: Client, events: EventSender) {
     let shared = &*shared;
     let queue = &*queue;
     let UserStore { all, unlisted, changed, .. } = &shared.users;
@@ -49,9 +41,7 @@ pub(crate) async fn run(
         let scope = namespace.clone();
         let clusters_due = &clusters_due;
         let credential_specs = &shared.credential_specs;
-        let view = move |user: Extended<EtcdUser, added::User>| {
-            Entry::new(user, |user| credential_specs.record(user))
-        };
+        let view = move |user: EtcdUser| credential_specs.record(user);
 
         follow(client.clone(), namespace, None, view, all, move |change: Change<UserView>| {
             if let Change::Deleted(user) = &change {

@@ -10,23 +10,21 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::{Resource, ResourceExt};
 use parking_lot::Mutex;
-use quorate_api::{EtcdCluster, EtcdUser, EtcdUserStatus};
+use quorate_api::{Auth, EtcdCluster, EtcdUser, EtcdUserStatus};
 use quorate_pki::Password;
 use quorate_plan::{
-    auth::{AuthStore, MAX_PASSWORD_BYTES, Permission, UserState},
+    auth::{AuthStore, MAX_PASSWORD_BYTES, NOT_ENFORCED, Permission, UserState},
+    creations,
     status::{Condition, ConditionType},
 };
 
 use crate::{
-    cache::{
-        store::{Entry, Key},
-        users::UserView,
-    },
-    certificates::UserSource,
+    cache::{store::Key, users::UserView},
+    certificates::{UserInputs, UserSecretState, UserSource},
     controllers::reconcile::Requeue,
     error::CallError,
     events::{EventDraft, EventSender, Kind},
-    platform::cluster::OperatorState,
+    platform::cluster::Shared,
 };
 
 /// How often all users are reconciled without an event.
@@ -40,14 +38,14 @@ type Unready = Option<(&'static str, String)>;
 /// The result of the last check of a user's Secret.
 struct SecretCheck {
     at: Instant,
-    /// The user's generation, [`UserSource::mark`] and the user's password.
-    inputs: (Option<i64>, String, Option<Password>),
-    expires: Result<Option<Timestamp>, String>,
+    /// The resource's generation, [`UserSource::mark`] and the other inputs.
+    inputs: (Option<i64>, String, UserInputs),
+    result: Result<UserSecretState, String>,
 }
 
 impl SecretCheck {
     fn is_recent(&self) -> bool {
-        let ttl = if self.expires.is_ok() {
+        let ttl = if self.result.is_ok() {
             CHECK_TTL
         } else {
             RESYNC_INTERVAL
@@ -68,14 +66,14 @@ struct Round {
 /// Reconciles users. The unit of work is a cluster, because all its users' Secrets are made from one
 /// [`UserSource`], which is expensive to build.
 pub(super) struct UserSecrets<'u> {
-    shared: &'u OperatorState,
+    shared: &'u Shared,
     events: EventSender,
     /// The checks of each cluster's last round.
     checked: Mutex<BTreeMap<Key, BTreeMap<String, SecretCheck>>>,
 }
 
 impl<'u> UserSecrets<'u> {
-    pub(super) fn new(shared: &'u OperatorState, events: EventSender) -> Self {
+    pub(super) fn new(shared: &'u Shared, events: EventSender) -> Self {
         Self { shared, events, checked: Mutex::default() }
     }
 
@@ -137,10 +135,7 @@ impl<'u> UserSecrets<'u> {
         if let Some(event) = event(&user.status, status) {
             self.events.send(&regarding(&updated), event);
         }
-        shared
-            .users
-            .all
-            .learn_entry(Entry::new(updated, |user| shared.credential_specs.record(user)));
+        shared.users.all.learn(shared.credential_specs.record(updated));
         Ok(())
     }
 }
@@ -150,7 +145,7 @@ impl Round {
     /// enabled.
     async fn reconcile(
         &mut self,
-        shared: &OperatorState,
+        shared: &Shared,
         user: &UserView,
     ) -> Result<(Option<Timestamp>, bool), Unready> {
         let view = shared.writer.stores.clusters.get(&user.cluster.namespace, &user.cluster.name);
@@ -163,12 +158,12 @@ impl Round {
         let certificates = shared.certificates(cluster);
         let spec = shared.credential_specs.get(user);
         let mut desired = user.permissions.clone();
-        let mut password = None;
+        let mut login = None;
         if let Some(source) = &spec.password {
             let admin = certificates.password().await.ok().flatten().ok_or(None)?;
-            let user_password = shared.secrets.user_password(user, source, &admin).await;
-            let user_password = user_password.map_err(|error| Some(("NoPassword", error)))?;
-            if user_password.is_too_long() {
+            let own = shared.secrets.own_password(user, source).await;
+            let own = own.map_err(|error| Some(("NoPassword", error)))?;
+            if own.as_ref().is_some_and(Password::is_too_long) {
                 let reason = format!(
                     "the password is longer than the {MAX_PASSWORD_BYTES} bytes that etcd accepts; an existing user \
                      keeps its password"
@@ -176,8 +171,8 @@ impl Round {
                 return Err(Some(("NoPassword", reason)));
             }
 
-            desired.push(admin.mark(&user.name(), &user_password));
-            password = Some(user_password);
+            desired.push(admin.mark(&user.name(), own.as_ref()));
+            login = Some((admin, own));
         }
 
         let store = in_etcd(shared, user, &desired, cluster)?;
@@ -186,19 +181,34 @@ impl Round {
         }
         let source = self.source.as_ref().ok_or(None)?;
 
-        let inputs = (user.generation, source.mark(), password.clone());
+        let mode = cluster.spec.auth.as_ref().and_then(Auth::is_enabled);
+        let generation = creations::generation(&store, &user.name());
+        let user_inputs = UserInputs {
+            password: login
+                .map(|(admin, own)| own.unwrap_or_else(|| admin.of_user(&user.name(), generation))),
+            generation,
+            may_create: store.may_issue_credentials(mode),
+        };
+
+        let inputs = (user.generation, source.mark(), user_inputs.clone());
         let checked = match self.before.remove(&user.identity.uid) {
             Some(last) if last.inputs == inputs && last.is_recent() => last,
             _ => SecretCheck {
                 at: Instant::now(),
                 inputs,
-                expires: certificates.ensure_user_secret(user, &spec.secret, password, source).await,
+                result: certificates.ensure_user_secret(user, &spec.secret, &user_inputs, source).await,
             },
         };
 
-        let expires = checked.expires.clone();
+        let result = checked.result.clone();
         self.checked.insert(user.identity.uid.clone(), checked);
-        let expires = expires.map_err(|error| Some(("NoSecret", error)))?;
+        let expires = match result.map_err(|error| Some(("NoSecret", error)))? {
+            UserSecretState::Issued(expires) if user_inputs.may_create => expires,
+            _ if mode == Some(true) => {
+                return Err(Some((UPDATING, "authentication is being enabled".into())));
+            }
+            _ => return Err(Some(("NotEnforced", NOT_ENFORCED.into()))),
+        };
         check_access(shared, user, cluster)?;
         Ok((expires, store.enabled))
     }
@@ -220,7 +230,7 @@ const UPDATING: &str = "Updating";
 
 /// Returns the cluster's auth store once the user in etcd matches the spec.
 fn in_etcd(
-    shared: &OperatorState,
+    shared: &Shared,
     user: &UserView,
     desired: &[Permission],
     cluster: &EtcdCluster,
@@ -234,6 +244,11 @@ fn in_etcd(
 
     let store = shared.users.in_etcd.lock().get(&cluster.uid().unwrap_or_default()).cloned();
     let store = store.ok_or(None)?;
+    if creations::is_predecessor(&store, &user.name(), &cluster.uid().unwrap_or_default(), &user.identity.uid)
+    {
+        return Err(None);
+    }
+
     match store.state(&user.name(), desired) {
         UserState::Ready => Ok(store),
         // A restore, a new password or a manual change has undone what the status reports.
@@ -252,7 +267,7 @@ fn in_etcd(
 }
 
 /// Fails if the user's credentials are known not to work, or if etcd cannot confirm them.
-fn check_access(shared: &OperatorState, user: &UserView, cluster: &EtcdCluster) -> Result<(), Unready> {
+fn check_access(shared: &Shared, user: &UserView, cluster: &EtcdCluster) -> Result<(), Unready> {
     if let Some(status) = &cluster.status
         && status.holds(ConditionType::QuorumLost)
     {

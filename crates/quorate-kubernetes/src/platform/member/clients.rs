@@ -16,7 +16,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 ///
 /// The operator closes the readiness gate, the kubelet marks the Pod unready, and the Pod is removed from the
 /// Service endpoints. On a busy node, each step takes time.
-pub fn draining(facts: &Facts<'_>) -> Option<Draining> {
+pub(crate) fn draining(facts: &Facts<'_>) -> Option<Draining> {
     let since: Timestamp = facts.member.object.spec.draining.as_deref()?.parse().ok()?;
     let propagated = match facts.pod.filter(|pod| !pod.identity.deleting).map(|pod| &pod.ready) {
         Some(Readiness { is: true, .. }) => {
@@ -30,7 +30,7 @@ pub fn draining(facts: &Facts<'_>) -> Option<Draining> {
 }
 
 /// Returns when clients were last routed to the member, either for the first time or after a drain.
-pub fn returned(facts: &Facts<'_>) -> Option<Timestamp> {
+pub(crate) fn returned(facts: &Facts<'_>) -> Option<Timestamp> {
     let reopened: Option<Timestamp> =
         facts.member.object.spec.returned.as_deref().and_then(|text| text.parse().ok());
     let open_pod = facts.pod.filter(|pod| !pod.identity.deleting && pod.in_service == Some(true));
@@ -51,7 +51,7 @@ const READY_GRACE_PERIOD: Duration = Duration::from_secs(10);
 
 /// Returns why a Pod is unready regardless of its readiness gate, for example because of another container or another
 /// gate.
-pub fn closed(facts: &Facts<'_>) -> Option<String> {
+pub(crate) fn closed(facts: &Facts<'_>) -> Option<String> {
     let pod = facts.pod.filter(|pod| !pod.identity.deleting)?;
     let Readiness { is: is_ready, since, why: reason } = &pod.ready;
 
@@ -71,7 +71,7 @@ pub fn closed(facts: &Facts<'_>) -> Option<String> {
 }
 
 /// Converts a timestamp from the node's clock to the operator's clock.
-pub fn to_operator_clock(facts: &Facts<'_>, node_time: Timestamp) -> Timestamp {
+pub(crate) fn to_operator_clock(facts: &Facts<'_>, node_time: Timestamp) -> Timestamp {
     // The guard reports whole seconds, so a small offset is only noise.
     let ahead = facts.clock_offset.filter(|ahead| ahead.abs() > SignedDuration::from_secs(2));
     ahead.and_then(|ahead| node_time.checked_sub(ahead).ok()).unwrap_or(node_time)

@@ -3,10 +3,10 @@
 use crate::cache::cached::ContainerView;
 
 /// The reason of a container that exited and is waiting to be restarted.
-pub const BACK_OFF: &str = "CrashLoopBackOff";
+pub(crate) const BACK_OFF: &str = "CrashLoopBackOff";
 
 /// Returns whether the kubelet has lost track of a container, as after a reboot, and has not started it again.
-pub fn is_lost(container: &ContainerView) -> bool {
+pub(crate) fn is_lost(container: &ContainerView) -> bool {
     let has_unknown_exit = container
         .ended
         .as_ref()
@@ -19,11 +19,11 @@ pub fn is_lost(container: &ContainerView) -> bool {
     container.running.is_none() && has_unknown_exit && awaits_restart
 }
 
-pub fn is_creating(reason: &str) -> bool {
+pub(crate) fn is_creating(reason: &str) -> bool {
     reason == "PodInitializing" || reason == "ContainerCreating"
 }
 
 /// Returns whether a container has exited, and is not in a crash loop.
-pub fn restarts_soon(container: &ContainerView) -> bool {
+pub(crate) fn restarts_soon(container: &ContainerView) -> bool {
     container.ended.is_some() && container.restarts < 2 && !is_lost(container)
 }

@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
-use quorate_member::guard::protocol::{ExitReport, GuardState, Phase};
-use quorate_plan::{Admission, ClusterState, Contents, Data, Drift, DriftCause, elapsed};
+use quorate_member::guard::protocol::{ExitReport, GuardReport, Phase};
+use quorate_plan::{Admission, ClusterState, Contents, Data, elapsed};
 
 use super::{Facts, container::restarts_soon};
 use crate::cache::cached::{ContainerView, MemberView, PodView};
@@ -14,7 +14,7 @@ use crate::cache::cached::{ContainerView, MemberView, PodView};
 ///
 /// This is the case if the start is recorded, the guard reports it, the member is an initial member of a
 /// cluster that has formed, or the member was created on an existing volume.
-pub fn started(member: &MemberView, formed: bool, guard: Option<&GuardState>) -> bool {
+pub(crate) fn started(member: &MemberView, formed: bool, guard: Option<&GuardReport>) -> bool {
     let admission = member.object.spec.admission.as_ref();
     let is_initial_member = admission.is_some_and(|admission| admission.state == ClusterState::New);
 
@@ -31,7 +31,7 @@ const STARTUP_GRACE_PERIOD: Duration = Duration::from_secs(3);
 const FIRST_START_GRACE_PERIOD: Duration = Duration::from_secs(60);
 
 /// Returns whether etcd has written data, and whether that data is still present.
-pub fn data(facts: &Facts<'_>) -> Data {
+pub(crate) fn data(facts: &Facts<'_>) -> Data {
     let started = !is_creating_files(facts) && started(facts.member, facts.formed, facts.guard);
     if facts.volume_gone.is_some() || is_given_up(facts) {
         return Data { started, contents: Contents::Absent };
@@ -55,22 +55,19 @@ fn is_creating_files(facts: &Facts<'_>) -> bool {
 
     facts.guard.is_some_and(|guard| {
         guard.phase == Phase::Running
-            && !guard.present
+            && !guard.has_data()
             && guard.since.is_some_and(|since| elapsed(since, facts.now) < grace)
     })
 }
 
 fn contents(facts: &Facts<'_>, started: bool) -> Contents {
-    match (&facts.guard_contents, facts.guard) {
-        (Some(contents), _) => contents.clone(),
-        (None, Some(guard)) if guard.present => Contents::Present,
-        (None, Some(_)) if started => Contents::Unreadable(format!(
-            "its guard finds no data, and is too old to report an error; check the volume, or run `quorate replace {}`",
-            facts.member.identity.name
-        )),
-        // Without the guard, assume that the data exists as long as the volume does.
-        (None, None) if started && volume_exists(facts) => after_crash(facts).unwrap_or(Contents::Present),
-        (None, _) => Contents::Absent,
+    match (facts.guard, facts.old_guard) {
+        (Some(guard), _) => guard.data.clone().into(),
+        // Without a report, assume that the data exists as long as the volume does.
+        (None, _) if started && volume_exists(facts) => after_crash(facts).unwrap_or(Contents::Present),
+        // The guard may have started etcd without the operator's knowledge.
+        (None, Some(message)) => Contents::Unreadable(message.to_owned()),
+        (None, None) => Contents::Absent,
     }
 }
 
@@ -87,19 +84,9 @@ fn after_crash(facts: &Facts<'_>) -> Option<Contents> {
     }
 }
 
-/// Asks for a new Pod if etcd is down and only a current guard can tell whether its data is lost.
-pub fn outdated_guard(facts: &Facts<'_>, data: &Data) -> Option<Drift> {
-    let old_guard_refuses = facts.guard?.phase == Phase::Refused && facts.guard_contents.is_none();
-    if !old_guard_refuses || !data.is_unreadable() {
-        return None;
-    }
-
-    Some(Drift::new(DriftCause::Guard, "a newer guard must check whether its data is lost"))
-}
-
 /// Returns whether the member's PVC is being deleted, and etcd will not run on it again. The deletion cannot be canceled,
 /// and no new Pod can mount the PVC. This is how an administrator declares the data of a failed member lost.
-pub fn is_given_up(facts: &Facts<'_>) -> bool {
+pub(crate) fn is_given_up(facts: &Facts<'_>) -> bool {
     facts.pvc.is_some_and(|pvc| pvc.identity.deleting) && !facts.pod.is_some_and(|pod| may_serve(facts, pod))
 }
 
@@ -117,7 +104,7 @@ fn may_serve(facts: &Facts<'_>, pod: &PodView) -> bool {
 }
 
 /// Returns whether the member's data is in an emptyDir, and is therefore deleted with its Pod.
-pub fn is_ephemeral(facts: &Facts<'_>) -> bool {
+pub(crate) fn is_ephemeral(facts: &Facts<'_>) -> bool {
     let storage = facts.member.object.spec.storage.as_ref();
     storage.is_some_and(|storage| storage.empty_dir.is_some())
 }

@@ -9,13 +9,13 @@ mod tests;
 
 use jiff::{SignedDuration, Timestamp};
 
-pub use self::data::started;
-use quorate_member::guard::protocol::GuardState;
-use quorate_plan::{Blocker, Contents, Drift, Member, MemberName, MemberTemplate, PeerDomain, Scheme};
+pub(crate) use self::data::started;
+use quorate_member::guard::protocol::GuardReport;
+use quorate_plan::{Drift, Member, MemberName, MemberTemplate, PeerDomain, Scheme};
 
 use self::{
     clients::{closed, draining, returned},
-    data::{data, is_ephemeral, outdated_guard},
+    data::{data, is_ephemeral},
     process::process,
 };
 use crate::{
@@ -28,19 +28,17 @@ use crate::{
 
 /// Everything that was observed about one member.
 #[derive(Debug, Clone)]
-pub struct Facts<'a> {
+pub(crate) struct Facts<'a> {
     /// The member's EtcdMember.
     pub member: &'a MemberView,
     /// The member's Pod, if it exists.
     pub pod: Option<&'a PodView>,
     /// The member's PVC, if it exists.
     pub pvc: Option<&'a PvcView>,
-    /// The guard's state, if the guard responded in this pass.
-    pub guard: Option<&'a GuardState>,
-    /// What keeps the guard from starting etcd, if the planner treats it specially.
-    pub guard_blocker: Option<Blocker>,
-    /// What the guard finds on the volume. `None` also for a guard that cannot tell an error from missing data.
-    pub guard_contents: Option<Contents>,
+    /// The guard's report, if it sent a usable one in this pass.
+    pub guard: Option<&'a GuardReport>,
+    /// The message about the guard, if it is too old for its report to be used.
+    pub old_guard: Option<&'a str>,
     /// Whether the member's node has stopped reporting, so that the Pod's status is out of date.
     pub node_failed: bool,
     /// How far the node's clock is ahead of the operator's, according to the guard's response.
@@ -78,7 +76,7 @@ pub struct Facts<'a> {
 }
 
 /// Returns the member as the planner sees it.
-pub fn from_facts(facts: &Facts<'_>) -> Member {
+pub(crate) fn from_facts(facts: &Facts<'_>) -> Member {
     let Facts { member, pod, .. } = facts;
     let spec = &member.object.spec;
     let name = MemberName(member.identity.name.clone());
@@ -112,7 +110,7 @@ pub fn from_facts(facts: &Facts<'_>) -> Member {
         blocker,
         supervised: true,
         supervisor_responded: facts.guard.is_some(),
-        drift: outdated_guard(facts, &data).or_else(|| facts.drift.clone()),
+        drift: facts.drift.clone(),
         ephemeral: is_ephemeral(facts),
         closed: closed(facts),
         awaits_probe: facts.obstructed_since.is_none(),

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
-use quorate_member::guard::protocol::{ExitReport, GuardState, Phase};
+use quorate_member::guard::protocol::{ExitReport, GuardReport, Phase};
 use quorate_plan::{Admission, Blocker, Process, elapsed};
 
 use super::{
@@ -26,7 +26,7 @@ use crate::{
 const START_PERIOD: Duration = Duration::from_secs(30);
 
 /// Returns the state of the etcd process. If etcd cannot start, the state says why and since when.
-pub fn process(facts: &Facts<'_>) -> (Process, Option<Blocker>) {
+pub(crate) fn process(facts: &Facts<'_>) -> (Process, Option<Blocker>) {
     match state(facts) {
         (process @ Process::Blocked { .. }, _) if is_starting(facts) => (process, Some(Blocker::Starting)),
         state => state,
@@ -38,7 +38,7 @@ fn is_starting(facts: &Facts<'_>) -> bool {
     is_in_normal_stage(facts)
         && facts.creation_error.is_none()
         && facts.volume_gone.is_none()
-        && facts.guard_blocker.is_none()
+        && facts.guard.and_then(GuardReport::blocker).is_none()
         && elapsed(blocked_since(facts), facts.now) < START_PERIOD
 }
 
@@ -99,7 +99,7 @@ fn state(facts: &Facts<'_>) -> (Process, Option<Blocker>) {
         && pod.container.running.is_some()
     {
         return match from_guard(facts, guard) {
-            process @ Process::Blocked { .. } => (process, facts.guard_blocker.clone()),
+            process @ Process::Blocked { .. } => (process, guard.blocker()),
             process => (process, None),
         };
     }
@@ -206,7 +206,7 @@ fn is_being_created(pod: &PodView) -> bool {
 }
 
 /// Returns the process state that the guard reports.
-fn from_guard(facts: &Facts<'_>, guard: &GuardState) -> Process {
+fn from_guard(facts: &Facts<'_>, guard: &GuardReport) -> Process {
     let blocked = |reason: String| Process::Blocked { why: reason, at: blocked_since(facts) };
     let reason = || guard.why.clone().unwrap_or_else(|| "its guard is preparing the start".into());
 

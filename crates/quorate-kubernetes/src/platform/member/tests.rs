@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use quorate_api::{EtcdMember, EtcdMemberSpec};
-use quorate_member::guard::protocol::{GuardState, Phase};
+use quorate_member::guard::protocol::{DataReport, GuardReport, Phase};
 use quorate_plan::{Blocker, Contents, Data, Member, PeerDomain, Process, Scheme};
 
 use super::{Facts, PodWait, from_facts};
@@ -22,8 +22,8 @@ struct Fixture {
     member: MemberView,
     pod: Option<PodView>,
     pvc: Option<PvcView>,
-    guard: Option<GuardState>,
-    contents: Option<Contents>,
+    guard: Option<GuardReport>,
+    old_guard: Option<&'static str>,
     node_failed: bool,
     setback: Option<&'static str>,
     volume_gone: Option<String>,
@@ -52,18 +52,11 @@ fn fixture() -> Fixture {
             ..PodView::default()
         }),
         pvc: Some(PvcView { phase: "Bound".into(), ..PvcView::default() }),
-        guard: Some(GuardState {
-            restored: None,
-            phase: Phase::Running,
-            why: None,
-            started: true,
-            present: true,
+        guard: Some(GuardReport {
             since: Some(at("2026-01-01T00:00:00Z")),
-            told: None,
-            unfit: None,
-            snapshots: Vec::new(),
+            ..GuardReport::new(Phase::Running, true, DataReport::Present)
         }),
-        contents: None,
+        old_guard: None,
         node_failed: false,
         setback: None,
         volume_gone: None,
@@ -93,10 +86,9 @@ fn observed(change: impl FnOnce(&mut Fixture)) -> Member {
         volume_gone: fixture.volume_gone.as_deref(),
         pod_wait: fixture.pod_wait.clone(),
         creation_error: fixture.setback,
-        guard_contents: fixture.contents.clone(),
+        old_guard: fixture.old_guard,
         node_failed: fixture.node_failed,
         restart_all: None,
-        guard_blocker: None,
         drift: None,
         misplaced: None,
         clients: Scheme::Http,
@@ -144,7 +136,7 @@ fn data_counts_as_lost_only_when_that_is_certain() {
     assert!(blocked(&observed(foreign)).contains("its PVC demo-a belongs to another cluster"));
     let node_lost = |fixture: &mut Fixture| fixture.volume_gone = Some("its volume is on node x".into());
     assert_eq!(observed(node_lost).data, LOST);
-    let emptied = |fixture: &mut Fixture| fixture.contents = Some(Contents::Absent);
+    let emptied = |fixture: &mut Fixture| fixture.guard.as_mut().unwrap().data = DataReport::Absent;
     assert_eq!(observed(emptied).data, LOST);
 }
 
@@ -152,13 +144,13 @@ fn data_counts_as_lost_only_when_that_is_certain() {
 fn a_new_process_may_not_have_created_its_files_yet() {
     let young = observed(|fixture| {
         let guard = fixture.guard.as_mut().unwrap();
-        (guard.present, guard.since) = (false, Some(at("2026-01-01T00:00:58Z")));
+        (guard.data, guard.since) = (DataReport::Absent, Some(at("2026-01-01T00:00:58Z")));
     });
     assert!(!young.data.started, "{:?}", young.data);
     let slow = observed(|fixture| {
-        (fixture.member.object.status, fixture.contents) = (None, Some(Contents::Absent));
+        fixture.member.object.status = None;
         let guard = fixture.guard.as_mut().unwrap();
-        (guard.present, guard.since) = (false, Some(at("2026-01-01T00:00:30Z")));
+        (guard.data, guard.since) = (DataReport::Absent, Some(at("2026-01-01T00:00:30Z")));
     });
     assert!(!slow.data.started, "a slow first start is no data loss");
 }
@@ -361,7 +353,7 @@ fn a_replaced_pod_is_blocked_since_its_drain_began() {
 fn a_member_is_blocked_if_its_guard_could_not_start_etcd() {
     let incompatible = observed(|fixture| {
         let guard = fixture.guard.as_mut().unwrap();
-        (guard.phase, guard.started, guard.present) = (Phase::Waiting, false, false);
+        (guard.phase, guard.started, guard.data) = (Phase::Waiting, false, DataReport::Absent);
         guard.unfit = Some("its peer certificates cannot be used".into());
         fixture.member.object.status = None;
     });
@@ -381,7 +373,7 @@ fn a_terminating_or_foreign_pod_does_not_count_as_running() {
 fn a_waiting_guard_counts_as_not_started_once_its_peers_are_scheduled() {
     let waiting = |fixture: &mut Fixture| {
         let guard = fixture.guard.as_mut().unwrap();
-        (guard.phase, guard.started, guard.present) = (Phase::Waiting, false, false);
+        (guard.phase, guard.started, guard.data) = (Phase::Waiting, false, DataReport::Absent);
         fixture.member.object.status = None;
     };
     let member = observed(waiting);
@@ -460,14 +452,15 @@ fn a_deleted_pvc_keeps_its_data_while_etcd_can_serve_from_it() {
 }
 
 #[test]
-fn an_old_guard_cannot_prove_a_loss_and_is_renewed_once_etcd_is_down() {
-    for (phase, is_renewed) in [(Phase::Running, false), (Phase::Refused, true)] {
-        let member = observed(|fixture| {
-            let guard = fixture.guard.as_mut().unwrap();
-            (guard.phase, guard.present) = (phase, false);
-        });
-        assert_eq!((member.data.is_unreadable(), member.drift.is_some()), (true, is_renewed));
-    }
+fn a_guard_that_is_too_old_never_means_that_data_is_absent() {
+    let old = |fixture: &mut Fixture| (fixture.guard, fixture.old_guard) = (None, Some("too old"));
+    assert_eq!(observed(old).data, INTACT);
+
+    let unrecorded = observed(|fixture| {
+        old(fixture);
+        fixture.member.object.status = None;
+    });
+    assert_eq!(unrecorded.data.contents, Contents::Unreadable("too old".into()));
 }
 
 #[test]
@@ -480,7 +473,7 @@ fn the_exit_report_tells_damage_from_an_io_error() {
     assert_eq!(evidence(r#""Present""#, "[signal SIGBUS"), None);
     assert!(evidence(r#""Present","integrity":"CorruptDatabase""#, "panic: q8zt").is_some());
     assert_eq!(evidence(r#""Present","integrity":"Intact""#, "panic: invalid database"), None);
-    assert!(evidence(r#""Present""#, "panic: invalid database").is_some(), "an older guard");
+    assert_eq!(evidence(r#""Present""#, "panic: invalid database"), None);
     assert_eq!(evidence(r#"{"Unreadable":"I/O error"}"#, "panic: invalid database"), None);
 }
 

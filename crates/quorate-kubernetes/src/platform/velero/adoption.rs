@@ -1,6 +1,6 @@
 //! Decides whether the restored volumes hold a cluster. Does no I/O.
 
-use quorate_member::guard::protocol::{GuardState, Phase};
+use quorate_member::guard::protocol::{GuardReport, Phase};
 use quorate_plan::quorum;
 
 /// The revision of an etcd cluster to which no key was ever written.
@@ -24,11 +24,11 @@ impl Content {
     ///
     /// The Pod of an initial member still has the instruction to bootstrap. On an empty volume, it forms an
     /// empty cluster with the former cluster's ID, so the presence of files proves nothing.
-    pub(super) fn in_restored_pod(guard: Option<&GuardState>, revision: Option<i64>) -> Self {
+    pub(super) fn in_restored_pod(guard: Option<&GuardReport>, revision: Option<i64>) -> Self {
         match (guard, revision) {
-            (Some(guard), _) if !guard.present => Self::Empty,
+            (Some(guard), _) if !guard.has_data() => Self::Empty,
             (Some(_), Some(FIRST_REVISION)) => Self::Empty,
-            (Some(_), Some(revision)) if revision > FIRST_REVISION => Self::Data,
+            (_, Some(revision)) if revision > FIRST_REVISION => Self::Data,
             // For example, the restored certificates have expired. Adoption renews them.
             (Some(guard), _) if guard.phase == Phase::Refused => Self::Data,
             _ => Self::Awaited,
@@ -36,9 +36,9 @@ impl Content {
     }
 
     /// Judges a volume by the guard of a Pod that the operator created, which never bootstraps on it.
-    pub(super) fn in_own_pod(guard: Option<&GuardState>) -> Self {
+    pub(super) fn in_own_pod(guard: Option<&GuardReport>) -> Self {
         match guard {
-            Some(guard) if guard.present => Self::Data,
+            Some(guard) if guard.has_data() => Self::Data,
             Some(_) => Self::Empty,
             None => Self::Unknown,
         }
@@ -72,14 +72,22 @@ pub(super) fn decide(volumes: &[Content]) -> AdoptionDecision {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use quorate_member::guard::protocol::DataReport;
 
     use super::{Content::*, *};
 
     #[test]
     fn a_cluster_that_a_restored_pod_bootstrapped_is_not_data() {
-        let guard = |phase: Phase, present: bool| -> Option<GuardState> {
-            serde_json::from_value(json!({ "phase": phase, "started": true, "present": present })).ok()
+        let guard = |phase: Phase, has_data: bool| {
+            Some(GuardReport::new(
+                phase,
+                true,
+                if has_data {
+                    DataReport::Present
+                } else {
+                    DataReport::Absent
+                },
+            ))
         };
         for (case, guard, revision, expected) in [
             ("Velero is copying files", None, None, Awaited),
@@ -87,6 +95,7 @@ mod tests {
             ("bootstrapped on an empty volume", guard(Phase::Running, true), Some(1), Empty),
             ("etcd is starting", guard(Phase::Running, true), None, Awaited),
             ("the former data", guard(Phase::Running, true), Some(2), Data),
+            ("the former data, beside a guard that is too old", None, Some(2), Data),
             ("expired certificates", guard(Phase::Refused, true), None, Data),
         ] {
             assert_eq!(Content::in_restored_pod(guard.as_ref(), revision), expected, "{case}");

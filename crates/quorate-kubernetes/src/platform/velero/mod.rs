@@ -206,7 +206,7 @@ impl KubernetesPlatform {
             return Content::Unknown;
         };
 
-        let guard = guards.query(&pod).await.map(|(guard, _)| guard);
+        let guard = guards.query(&pod).await.report();
         match pod.owner {
             Some(_) => Content::in_own_pod(guard.as_ref()),
             None => Content::in_restored_pod(guard.as_ref(), guards.revision(&pod).await),

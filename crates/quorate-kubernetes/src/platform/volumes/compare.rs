@@ -8,7 +8,7 @@ use crate::{cache::cached::PvcView, render::DEFAULT_MODE};
 
 /// The change that makes a member's storage match the spec.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum VolumeChange {
+pub(crate) enum VolumeChange {
     /// The storage already matches the spec.
     Unchanged,
     /// Raise the PVC's request, if its StorageClass allows volume expansion.
@@ -29,7 +29,7 @@ pub enum VolumeChange {
 ///
 /// A PVC is compared directly. An emptyDir is compared through `created`, the storage spec at the time when the
 /// member was created.
-pub fn required_change(
+pub(crate) fn required_change(
     created: Option<&Storage>,
     pvc: Option<&PvcView>,
     desired: Option<&Storage>,
@@ -52,7 +52,11 @@ pub fn required_change(
 
 /// Returns the replacement that shrinks a volume, if the spec allows it and has dropped below `satisfied`, the
 /// largest size that it has asked of this volume.
-pub fn shrink_by_replacement(pvc: &PvcView, satisfied: &Quantity, desired: &Storage) -> Option<VolumeChange> {
+pub(crate) fn shrink_by_replacement(
+    pvc: &PvcView,
+    satisfied: &Quantity,
+    desired: &Storage,
+) -> Option<VolumeChange> {
     let size = smaller_size(pvc, desired)?;
     if !desired.replaces() || !is_less(&size, satisfied) {
         return None;
@@ -65,13 +69,13 @@ pub fn shrink_by_replacement(pvc: &PvcView, satisfied: &Quantity, desired: &Stor
 }
 
 /// Returns the size in the spec if the PVC requests more.
-pub fn smaller_size(pvc: &PvcView, desired: &Storage) -> Option<Quantity> {
+pub(crate) fn smaller_size(pvc: &PvcView, desired: &Storage) -> Option<Quantity> {
     let requested = Quantity(pvc.requested.clone()?);
     Storage::volume_size(Some(desired)).filter(|size| is_less(size, &requested))
 }
 
 /// Returns whether a volume has reached the `desired` size, and has not been known to satisfy that size before.
-pub fn is_new_maximum(pvc: &PvcView, satisfied: Option<Quantity>, desired: &Quantity) -> bool {
+pub(crate) fn is_new_maximum(pvc: &PvcView, satisfied: Option<Quantity>, desired: &Quantity) -> bool {
     let has_reached_size = pvc
         .capacity
         .clone()
@@ -80,7 +84,7 @@ pub fn is_new_maximum(pvc: &PvcView, satisfied: Option<Quantity>, desired: &Quan
 }
 
 /// Returns whether two storage specs describe different volumes. Ignores the state of existing volumes.
-pub fn volume_spec_differs(created: Option<&Storage>, desired: Option<&Storage>) -> bool {
+pub(crate) fn volume_spec_differs(created: Option<&Storage>, desired: Option<&Storage>) -> bool {
     let volume = |storage: &Storage| (storage.volume_claim_template.clone(), storage.empty_dir.clone());
     created.map(volume) != desired.map(volume)
 }
@@ -144,7 +148,7 @@ fn is_less(size: &Quantity, other: &Quantity) -> bool {
 
 /// Returns a message if a volume is smaller than both its PVC's request and the spec. The expansion is either
 /// in progress or has failed.
-pub fn pending_expansion(pvc: &PvcView, desired: Option<&Storage>) -> Option<String> {
+pub(crate) fn pending_expansion(pvc: &PvcView, desired: Option<&Storage>) -> Option<String> {
     let requested = Quantity(pvc.requested.clone()?);
     let capacity = Quantity(pvc.capacity.clone()?);
     let desired = desired.and_then(|storage| storage.volume_claim_template.as_ref());

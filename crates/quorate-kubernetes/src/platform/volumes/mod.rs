@@ -32,14 +32,14 @@ const CACHE_TTL: Duration = Duration::from_secs(20);
 
 /// Caches which volumes are lost, and which StorageClasses exist and allow expansion.
 #[derive(Debug, Default)]
-pub struct Volumes {
+pub(crate) struct Volumes {
     locations: LookupCache<VolumeLocation>,
     classes: LookupCache<Option<StorageClass>>,
 }
 
 /// Where the volume of an unschedulable Pod is.
 #[derive(Debug, Clone, Default)]
-pub struct VolumeLocation {
+pub(crate) struct VolumeLocation {
     /// Why the volume is permanently unreachable, or `None` if it may come back.
     pub lost_reason: Option<String>,
     /// The node of a local volume.
@@ -75,7 +75,7 @@ impl<T: Clone> LookupCache<T> {
 
 /// The differences between the members' storage and the spec.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Storage {
+pub(crate) struct Storage {
     /// The members that need a new volume, by name, each with a description of the difference.
     pub misplaced: BTreeMap<String, String>,
     /// A message for each change that is pending or has failed.
@@ -108,7 +108,7 @@ impl Storage {
     }
 
     /// Adds these facts to the observed members.
-    pub fn complete(&self, members: &mut [Member]) {
+    pub(crate) fn complete(&self, members: &mut [Member]) {
         for member in members {
             member.shrinks_to = self.shrinking.get(&member.name.0).copied();
 
@@ -261,7 +261,7 @@ impl Volumes {
     ///
     /// A volume is lost if its PV was deleted, or if it is local to a node that was deleted or marked as out of
     /// service. A failed request proves nothing.
-    pub async fn locate(
+    pub(crate) async fn locate(
         &self,
         writer: &ApiWriter,
         pod: Option<&PodView>,
@@ -281,7 +281,7 @@ impl Volumes {
 
     /// Applies the spec's deletion policy, PVC metadata and size to the PVCs. A PVC grows only if its
     /// StorageClass allows expansion. Returns a message for each failure.
-    pub async fn ensure(
+    pub(crate) async fn ensure(
         &self,
         writer: &ApiWriter,
         cluster: &EtcdCluster,
@@ -324,7 +324,7 @@ impl Volumes {
     }
 
     /// Compares the members' volumes with `spec.storage`.
-    pub async fn observe(
+    pub(crate) async fn observe(
         &self,
         writer: &ApiWriter,
         cluster: &EtcdCluster,

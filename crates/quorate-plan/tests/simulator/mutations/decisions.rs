@@ -2,7 +2,7 @@
 
 use quorate_plan::{
     ClusterState, Decision, MemberConfig, MemberTemplate, Membership, OperationKind, Side, Step, Transport,
-    World, certificates::Source, compat::member_config, transport::Listen,
+    World, certificates::Source, transport::Listen,
 };
 
 use super::Mutation;
@@ -124,7 +124,7 @@ fn renew_before_start(steps: &mut Vec<Step>, world: &World) {
 
 /// Returns the member template for the current spec.
 fn template(world: &World, transport: &Transport) -> MemberConfig {
-    member_config(MemberTemplate {
+    MemberConfig::unplanned(MemberTemplate {
         version: world.desired.version,
         options: world.desired.options.clone(),
         transport: transport.clone(),
@@ -148,6 +148,6 @@ fn edit(config: &mut MemberConfig, change: impl FnOnce(&mut MemberTemplate)) {
     let mut template = config.template().clone();
     change(&mut template);
     if template != *config.template() {
-        *config = member_config(template);
+        *config = MemberConfig::unplanned(template);
     }
 }

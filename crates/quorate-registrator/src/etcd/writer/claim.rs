@@ -56,7 +56,7 @@ impl Writer {
     /// # Errors
     /// Returns an error if there is no lease. At startup, also returns an error if the host name cannot be
     /// claimed or no output can be read.
-    pub(crate) async fn prepare(&mut self) -> Result<(), CallError> {
+    pub async fn prepare(&mut self) -> Result<(), CallError> {
         let previous_lease = Box::pin(self.choose_lease()).await?;
         let _previous_renewal = previous_lease.map(|lease| self.keep_during_startup(lease));
         self.acquire_lease().await?;

@@ -4,17 +4,18 @@
 
 use std::collections::BTreeMap;
 
+use quorate_util::text::printable;
 use tokio::time::Instant;
 
 use super::{Task, Writer};
 use crate::{
-    container::printable,
     diff::{Change, Entries, OnConflict, Operation, Owner, applied, plan},
     etcd::{
         error::{CallError, Kind},
         ledger::records,
         write::Outcome,
     },
+    layout::target_in,
 };
 
 /// How often the guard of an operation may fail in one pass before the operation is postponed.
@@ -259,7 +260,7 @@ impl Writer {
                 "added"
             };
             let service = desired.get(key).map_or_else(|| "-".into(), |target| target.service.clone());
-            tracing::info!("{verb}: {service} {key} = {}", printable(value));
+            tracing::info!("{verb}: {service} {key} = {}", printable(&target_in(value)));
             self.labels.insert(key.clone(), service);
         } else {
             let service = self.labels.remove(key);

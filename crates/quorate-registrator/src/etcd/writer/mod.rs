@@ -33,7 +33,7 @@ use super::{
     store::Store,
 };
 use crate::{
-    cli::{LEASE_TTL, Options, Settings},
+    cli::{LEASE_TTL, Settings},
     diff::{Change, Entries, Mirror, OnConflict},
     docker::Engine,
     host::holds_address,
@@ -122,11 +122,7 @@ const FULL_READ_TICKS: u128 = 6;
 impl Writer {
     /// Creates a writer for a host without connecting to etcd.
     pub fn new(settings: &Settings, host: &str, metrics: Metrics) -> Self {
-        Self::in_scope(settings, &Scope::new(settings, None), host, metrics)
-    }
-
-    fn in_scope(settings: &Settings, scope: &Scope, host: &str, metrics: Metrics) -> Self {
-        let id = scope.lease_id(host);
+        let id = Scope::new(settings).lease_id(host);
         let outputs = settings.outputs_of(host);
         let lease = if settings.lease_ttl.is_some() { id } else { 0 };
         let time = Duration::from_secs(settings.lease_ttl.unwrap_or(LEASE_TTL).unsigned_abs());
@@ -141,8 +137,8 @@ impl Writer {
             refresh,
             on_conflict: settings.on_conflict,
             on_exit: settings.on_exit,
-            cleanup: false,
-            is_sidecar: false,
+            cleanup: settings.cleanup,
+            is_sidecar: settings.rules.compose_project.is_some(),
             marker: Marker::new(id, time),
             claim: Claim::Pending,
             renewal: Renewal::default(),
@@ -175,40 +171,32 @@ impl Writer {
     /// running containers' IDs and start times.
     pub(crate) fn for_engine(
         settings: &Settings,
-        options: &Options,
         source: Source,
         runs: watch::Receiver<Vec<u64>>,
         metrics: Metrics,
     ) -> Self {
         let Source { engine, kind, host, container, .. } = source;
-        let scope = Scope::new(settings, options.compose_project.as_deref());
         let engine_run = if container.is_some() {
             namespace::engine_run()
         } else {
             None
         };
 
-        let mut writer = Self {
-            runs,
-            engine_run,
-            cleanup: options.cleanup,
-            is_sidecar: options.compose_project.is_some(),
-            ..Self::in_scope(settings, &scope, &host.name, metrics)
-        };
-        writer.predecessors = Some(Predecessors::new(engine, scope));
+        let mut writer = Self { runs, engine_run, ..Self::new(settings, &host.name, metrics) };
+        writer.predecessors = Some(Predecessors::new(engine, Scope::new(settings)));
 
         let address = settings.rules.forced_ip().or(host.address()).unwrap_or(NO_ADDRESS);
         writer.set_place(format!("{} {address} {kind}", host.name));
         writer.marker.own.starts_at_address = holds_address(&host);
         writer.marker.own.container = container;
         writer.marker.is_optional = writer.is_sidecar;
-        writer.store.discovers = options.discover_endpoints;
+        writer.store.discovers = settings.discover_endpoints;
 
         writer
     }
 
     /// Sets the host's name and address, and the kind of container engine, for the marker.
-    pub(crate) fn set_place(&mut self, place: String) {
+    pub fn set_place(&mut self, place: String) {
         self.marker.own.place = place;
     }
 

@@ -1,5 +1,6 @@
 //! Reads from etcd which keys belong to this host.
 
+use quorate_util::text::printable;
 use std::{
     collections::BTreeSet,
     sync::{Arc, LazyLock},
@@ -7,7 +8,6 @@ use std::{
 
 use super::{Task, Work, Writer};
 use crate::{
-    container::printable,
     diff::{Entries, ObservedKey, Owner},
     etcd::{
         error::{CallError, Kind},

@@ -69,7 +69,7 @@ fn run(docker: Docker, ttl: u64) {
 
     let stage = Stage::new(docker, &[]);
     let proxy = Proxy::start(&stage);
-    let flags = format!("-lease-ttl={ttl} -resync=2 -deregister-on-exit=false -retry-attempts=-1");
+    let flags = format!("-lease-ttl={ttl} -resync=2 -retry-attempts=-1");
     let (foreign, healthy) = Default::default();
     let mut host = Host {
         registrator: stage.start(PROXY, &flags),

@@ -24,7 +24,7 @@ fn manual_keys_survive_and_the_leftovers_of_earlier_releases_do_not() {
         all.insert(key("gone"), format!("{ADDRESS}:1"));
         all.iter().for_each(|(key, value)| stage.put(key, value));
         let run = |flags: &str| {
-            let mut registrator = stage.start(ETCD, flags);
+            let mut registrator = stage.start(ETCD, format!("-deregister-on-exit {flags}").trim());
             wait_for_readiness(true);
             let marker = stage.read(BOOKKEEPING).into_keys().next().unwrap();
             assert!(registrator.terminate().success());

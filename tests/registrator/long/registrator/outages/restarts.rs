@@ -176,7 +176,8 @@ fn a_key_that_two_registrators_want_gets_one_owner_and_one_warning() {
         stage.docker.run_web("web", IN_PROJECT);
         let host = stage.start(ETCD, "-resync=1 -on-conflict=take");
         stage.converge();
-        let mut sidecar = stage.start(ETCD, "-resync=1 -compose-project=shop -listen=127.0.0.1:8480");
+        let mut sidecar =
+            stage.start(ETCD, "-resync=1 -compose-project=shop -listen=127.0.0.1:8480 -deregister-on-exit");
         wait_for_log(&host, "another registrator also registers");
         assert!(host.log().contains("stop this registrator"));
         let before = revision(&stage);

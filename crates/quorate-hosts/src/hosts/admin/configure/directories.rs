@@ -24,7 +24,7 @@ impl Installation {
     ///
     /// # Errors
     /// Returns an error that lists the hosts on which the sandbox could not be changed.
-    pub async fn grant_directories(
+    pub(crate) async fn grant_directories(
         &self,
         backup: Option<&BackupPolicy>,
         from_manifest: bool,

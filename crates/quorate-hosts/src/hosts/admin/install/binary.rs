@@ -27,7 +27,7 @@ pub(super) struct Binary {
 }
 
 impl Binary {
-    pub async fn read(path: &Path, install_path: String) -> Result<Self> {
+    pub(crate) async fn read(path: &Path, install_path: String) -> Result<Self> {
         let failed = |error| FileError::io("reading", path, error);
         let file = fs::File::open(path).map_err(failed)?;
 
@@ -42,18 +42,18 @@ impl Binary {
     }
 
     /// Returns whether the host has this binary.
-    pub fn is_on(&self, inspection: &Inspection) -> bool {
+    pub(crate) fn is_on(&self, inspection: &Inspection) -> bool {
         inspection.binaries.get(&self.install_path) == Some(&self.sum)
     }
 
     /// Returns whether the host lacks this binary and can run it.
-    pub fn needs_upload(&self, inspection: &Inspection) -> bool {
+    pub(crate) fn needs_upload(&self, inspection: &Inspection) -> bool {
         inspection.has_same_architecture() && !self.is_on(inspection)
     }
 
     /// Copies an etcd binary or tool to `VERSION/NAME` in `dir`. Later commands need exactly this version to
     /// restore backups and to add hosts, even after a package upgrade has replaced the original.
-    pub async fn keep_copy(&self, dir: &Path) -> Result<()> {
+    pub(crate) async fn keep_copy(&self, dir: &Path) -> Result<()> {
         let Ok(name) = Path::new(&self.install_path).strip_prefix(ETCD_BINARY_DIR) else {
             return Ok(());
         };
@@ -88,7 +88,7 @@ impl Binary {
     }
 
     /// Uploads the binary.
-    pub async fn put(&self, host: &HostSpec) -> Result<()> {
+    pub(crate) async fn put(&self, host: &HostSpec) -> Result<()> {
         let Self { path, sum, install_path } = self;
         let file = tokio::fs::File::open(path)
             .await

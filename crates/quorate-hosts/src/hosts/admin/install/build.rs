@@ -21,14 +21,14 @@ pub(super) struct Build {
 
 impl Build {
     /// Parses the lines of `quorate version`.
-    pub fn read<'a>(mut lines: impl Iterator<Item = &'a str>) -> Option<Self> {
+    pub(crate) fn read<'a>(mut lines: impl Iterator<Item = &'a str>) -> Option<Self> {
         let version = lines.next()?.strip_prefix("quorate ")?.parse().ok()?;
         let commit = lines.find_map(|line| line.strip_prefix("commit ")).map(str::trim);
         Some(Self { version, commit: commit.filter(|commit| *commit != "unknown").map(str::to_owned) })
     }
 
     /// Asks the running binary, because the libraries do not know the commit.
-    pub async fn current() -> Result<Self> {
+    pub(crate) async fn current() -> Result<Self> {
         let failed = |reason: String| HostsError::Failed(format!("cannot run `quorate version`: {reason}"));
         let output = Command::new(CURRENT_EXE).arg("version").output().await;
         let output = output.map_err(|error| failed(error.to_string()))?;

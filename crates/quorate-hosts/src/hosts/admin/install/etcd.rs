@@ -14,7 +14,7 @@ use tokio::io::empty;
 use super::{Binary, Inspection, Installation, collect_results, ssh};
 use crate::{
     error::{HostsError, Result},
-    hosts::{admin, host_dir::ETCD_BINARY_DIR},
+    hosts::host_dir::ETCD_BINARY_DIR,
     supervisor::binaries::Binaries,
 };
 
@@ -111,7 +111,7 @@ impl Installation {
             return Ok(());
         };
 
-        let members = admin::observe(&self.admin, &survey.replica).await?.members;
+        let members = self.admin.observe(&survey.replica).await?.members;
         let running = members.iter().filter_map(|member| Minor::of(&member.report.as_ref()?.version));
         if running.min().is_none_or(|oldest| oldest <= configured.minor()) {
             return Ok(());

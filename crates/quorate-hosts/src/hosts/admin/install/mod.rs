@@ -108,7 +108,7 @@ impl Installation {
     ///
     /// # Errors
     /// Returns an error that lists the hosts that had a member but have no cluster state.
-    pub fn check_kept(&self, state: &StoredState) -> Result<()> {
+    pub(crate) fn check_kept(&self, state: &StoredState) -> Result<()> {
         let checks = self
             .reached()
             .map(|(host, inspection)| check_member_kept(state, host, inspection));

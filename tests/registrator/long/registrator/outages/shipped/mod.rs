@@ -184,10 +184,11 @@ fn the_dns_example_fails_no_request() {
     });
 }
 
-/// Starts a default cluster, and waits for the credentials of these users and of the consumers.
+/// Starts a cluster with TLS, and waits for the credentials of these users and of the consumers.
 fn default_cluster(users: &str, names: &[&str]) -> Up {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
-    up.apply("", users);
+    // The tests combine the user of one page with the commands of another.
+    up.apply("auth: {mode: Disabled}", users);
     up.run();
     up.wait_ready(3);
     for name in names.iter().chain(&["coredns", "traefik"]) {

@@ -1,0 +1,137 @@
+//! `--wait` and `--timeout`: their flags, the syntax of a duration, and the loop in which every command waits.
+
+use std::{ops::ControlFlow, time::Duration};
+
+use clap::Args;
+use jiff::{Span, SpanRelativeTo};
+use tokio::time::{Instant, sleep};
+
+use super::exit::{CommandError, ExitCode};
+
+/// The flags that make a command wait for its request to complete.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct WaitArgs {
+    /// Show progress and wait until the operation is complete.
+    #[arg(long)]
+    pub(super) wait: bool,
+    /// How long to wait with --wait, such as 90s or 5m. The operation continues after a timeout.
+    #[arg(long, default_value = "10m", value_name = "DURATION", value_parser = duration)]
+    timeout: Duration,
+}
+
+impl WaitArgs {
+    /// Starts the timeout, or returns `None` without `--wait`.
+    pub(crate) fn deadline(&self) -> Option<Deadline> {
+        self.wait.then(|| Deadline::after(self.timeout))
+    }
+}
+
+/// Accepts `--wait` in a command that always waits, so that a script can pass it to every command.
+#[derive(Debug, Args)]
+pub(super) struct AlwaysWaits {
+    /// Has no effect, because the command always waits.
+    #[arg(long, hide = true)]
+    wait: bool,
+}
+
+/// Parses a duration such as `90s`, `5m` or `1h30m`, or a number of seconds.
+pub(super) fn duration(text: &str) -> Result<Duration, &'static str> {
+    if let Ok(seconds) = text.parse() {
+        return Ok(Duration::from_secs(seconds));
+    }
+    duration_with_units(text).ok_or("expected a duration such as 90s, 5m or 1h30m, or a number of seconds")
+}
+
+fn duration_with_units(text: &str) -> Option<Duration> {
+    let span: Span = text.parse().ok()?;
+    span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?.try_into().ok()
+}
+
+/// A timeout that has started.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Deadline {
+    start: Instant,
+    limit: Option<Duration>,
+}
+
+impl Deadline {
+    /// Starts a timeout. `None` never expires.
+    pub(crate) fn after(limit: impl Into<Option<Duration>>) -> Self {
+        Self { start: Instant::now(), limit: limit.into() }
+    }
+
+    /// Returns this timeout, or starts `default` if there is none.
+    pub(crate) fn or(self, default: Duration) -> Self {
+        if self.limit.is_some() {
+            self
+        } else {
+            Self::after(default)
+        }
+    }
+
+    /// Returns the time that is left.
+    pub(crate) fn remaining(self) -> Duration {
+        self.limit
+            .map_or(Duration::MAX, |limit| limit.saturating_sub(self.start.elapsed()))
+    }
+
+    /// Returns the error for this timeout. `outcome` tells what became of the operation.
+    pub(crate) fn error(self, outcome: &str) -> CommandError {
+        let seconds = self.limit.unwrap_or_default().as_secs_f64();
+        CommandError::new(ExitCode::TimedOut, format!("timed out after {seconds} s, {outcome}"))
+    }
+}
+
+/// Calls `poll` until it breaks, and at least once. While it continues, it describes what it waits for.
+pub(super) async fn poll_until<T>(
+    deadline: Deadline,
+    interval: Duration,
+    mut poll: impl AsyncFnMut() -> Result<ControlFlow<T, String>, CommandError>,
+) -> Result<T, CommandError> {
+    loop {
+        match Box::pin(poll()).await? {
+            ControlFlow::Break(result) => return Ok(result),
+            ControlFlow::Continue(last) if deadline.remaining().is_zero() => {
+                return Err(deadline.error(&format!("but the operation continues; last status: {last}")));
+            }
+            ControlFlow::Continue(_) => sleep(interval).await,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_duration_has_units_or_is_in_seconds() {
+        for (text, seconds) in
+            [("0", 0), ("600", 600), ("90s", 90), ("5m", 300), ("1h30m", 5400), ("2d", 172_800)]
+        {
+            assert_eq!(duration(text), Ok(Duration::from_secs(seconds)), "{text}");
+        }
+        assert_eq!(duration("1.5s"), Ok(Duration::from_millis(1500)));
+        for text in ["", "-1", "-5m", "5m ago", "m", "5x", "1mo", "1.5", "99999999999999999999h"] {
+            assert!(duration(text).is_err(), "{text}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_wait_expires_only_with_a_timeout() {
+        let wait_an_hour = async |limit: Option<Duration>| {
+            let start = Instant::now();
+            let poll = async || match start.elapsed().as_secs() {
+                3600.. => Ok(ControlFlow::Break(())),
+                _ => Ok(ControlFlow::Continue("busy".to_owned())),
+            };
+            poll_until(Deadline::after(limit), Duration::from_secs(1), poll).await
+        };
+        assert!(wait_an_hour(None).await.is_ok() && wait_an_hour(Some(Duration::MAX)).await.is_ok());
+        let error = wait_an_hour(Some(Duration::from_secs(300))).await.unwrap_err();
+        assert_eq!(error.code, ExitCode::TimedOut);
+        assert_eq!(
+            error.to_string(),
+            "timed out after 300 s, but the operation continues; last status: busy"
+        );
+    }
+}
