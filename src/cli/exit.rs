@@ -41,6 +41,8 @@ pub(crate) enum ExitCode {
 pub(crate) struct CommandError {
     /// The exit code of the process.
     pub code: ExitCode,
+    /// Whether a later attempt may succeed without any action of the user.
+    pub is_transient: bool,
     message: String,
 }
 
@@ -52,7 +54,9 @@ impl fmt::Display for CommandError {
 
 impl<E: std::error::Error + 'static> From<E> for CommandError {
     fn from(error: E) -> Self {
-        Self::new(exit_code(&error), error.to_string())
+        let cause: &(dyn std::error::Error + 'static) = &error;
+        let is_transient = matches!(cause.downcast_ref(), Some(AdminError::Unavailable(_)));
+        Self { code: exit_code(cause), is_transient, message: error.to_string() }
     }
 }
 
@@ -98,7 +102,7 @@ fn exit_code(error: &(dyn std::error::Error + 'static)) -> ExitCode {
 
 impl CommandError {
     pub(super) fn new(code: ExitCode, message: impl Into<String>) -> Self {
-        Self { code, message: message.into() }
+        Self { code, is_transient: false, message: message.into() }
     }
 
     pub(super) fn failed(message: impl ToString) -> Self {

@@ -8,6 +8,9 @@ use tokio::time::{Instant, sleep};
 
 use super::exit::{CommandError, ExitCode};
 
+/// How long a wait outlasts transient errors, such as the loss of an API server.
+const OUTAGE_LIMIT: Duration = Duration::from_mins(2);
+
 /// The flags that make a command wait for its request to complete.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct WaitArgs {
@@ -88,8 +91,20 @@ pub(super) async fn poll_until<T>(
     interval: Duration,
     mut poll: impl AsyncFnMut() -> Result<ControlFlow<T, String>, CommandError>,
 ) -> Result<T, CommandError> {
+    let mut succeeded_at = Instant::now();
+
     loop {
-        match Box::pin(poll()).await? {
+        let may_retry = |since: Instant| since.elapsed() < OUTAGE_LIMIT && !deadline.remaining().is_zero();
+        let progress = match Box::pin(poll()).await {
+            Err(error) if error.is_transient && may_retry(succeeded_at) => {
+                sleep(interval).await;
+                continue;
+            }
+            result => result?,
+        };
+        succeeded_at = Instant::now();
+
+        match progress {
             ControlFlow::Break(result) => return Ok(result),
             ControlFlow::Continue(last) if deadline.remaining().is_zero() => {
                 return Err(deadline.error(&format!("but the operation continues; last status: {last}")));
@@ -133,5 +148,26 @@ mod tests {
             error.to_string(),
             "timed out after 300 s, but the operation continues; last status: busy"
         );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_wait_outlasts_a_short_outage_of_the_api_server() {
+        use quorate_kubernetes::admin::AdminError;
+
+        let unavailable: fn(String) -> AdminError = AdminError::Unavailable;
+        for (error, seconds, succeeds) in
+            [(unavailable, 60, true), (unavailable, 180, false), (AdminError::Failed, 1, false)]
+        {
+            let end = Instant::now() + Duration::from_secs(seconds);
+            let poll = async || {
+                if Instant::now() < end {
+                    return Err(error("no response".into()).into());
+                }
+                Ok(ControlFlow::Break(()))
+            };
+
+            let result = poll_until(Deadline::after(None), Duration::from_secs(1), poll).await;
+            assert_eq!(result.is_ok(), succeeds, "{seconds} s");
+        }
     }
 }

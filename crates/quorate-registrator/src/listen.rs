@@ -5,13 +5,17 @@ use std::time::Duration;
 use quorate_telemetry::last_error::LastError;
 use tokio::{
     sync::mpsc,
-    time::{Instant, sleep},
+    time::{Instant, sleep, timeout},
 };
 
 use super::{
     docker::{ContainerEvent, Engine, EngineError},
     metrics::Metrics,
 };
+
+/// How long a subscription over TCP may be quiet before it is renewed. Docker sends no heartbeats, and a proxy responds to
+/// TCP keepalives even if the engine behind it has vanished.
+const QUIET_LIMIT: Duration = Duration::from_secs(30);
 
 /// A notification for the sync loop.
 pub(super) enum Event {
@@ -32,6 +36,11 @@ pub(super) async fn listen(
 ) -> EngineError {
     let mut pause = Duration::from_millis(100);
     let mut last_error = LastError::default();
+    let quiet_limit = if engine.tcp_host().is_some() {
+        QUIET_LIMIT
+    } else {
+        Duration::MAX
+    };
 
     loop {
         let start = Instant::now();
@@ -42,7 +51,13 @@ pub(super) async fn listen(
 
         let mut received_any = false;
         let reason = loop {
-            match events.receive().await {
+            let Ok(received) = timeout(quiet_limit, events.receive()).await else {
+                events = engine.events();
+                let _ = sender.send(Event::Subscribed);
+                continue;
+            };
+
+            match received {
                 Ok(Some(event)) => {
                     received_any = true;
                     metrics.heard();
@@ -73,4 +88,22 @@ pub(super) async fn listen(
         sleep(pause).await;
         pause = (pause * 2).min(Duration::from_secs(5));
     }
+}
+
+#[cfg(test)]
+#[tokio::test(start_paused = true)]
+async fn a_quiet_subscription_over_tcp_is_renewed() {
+    // The kernel accepts connections and responds to keepalives, as a proxy does.
+    let proxy = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let access = crate::cli::DockerAccess {
+        host: Some(proxy.local_addr().unwrap().to_string()),
+        ..Default::default()
+    };
+    let engine = Engine::new(&access, crate::template::Template::parse("", false).unwrap(), None).unwrap();
+    let (sender, mut events) = mpsc::unbounded_channel();
+
+    let _ = timeout(QUIET_LIMIT * 3, listen(engine, sender, Metrics::default())).await;
+
+    let received = Vec::from_iter(std::iter::from_fn(|| events.try_recv().ok()));
+    assert!(received.iter().filter(|event| matches!(event, Event::Subscribed)).count() >= 3);
 }

@@ -17,6 +17,9 @@ pub enum AdminError {
     /// A Pod did not start in time.
     #[error("{0}")]
     TimedOut(String),
+    /// The API server did not respond, or has a problem of its own. A later request may succeed.
+    #[error("{0}")]
+    Unavailable(String),
     /// The operation failed for another reason.
     #[error("{0}")]
     Failed(String),
@@ -72,14 +75,20 @@ pub(super) fn call_error(server: &str, description: &str, error: &kube::Error) -
             ),
         ),
         kube::Error::Api(status) => {
-            (AdminError::Failed, format!("{server} returned status {}: {}", status.code, status.message))
+            let is_transient = status.code == 429 || status.code >= 500;
+            let kind = if is_transient {
+                AdminError::Unavailable
+            } else {
+                AdminError::Failed
+            };
+            (kind, format!("{server} returned status {}: {}", status.code, status.message))
         }
         kube::Error::SerdeError(error) => (
             AdminError::Failed,
             format!("{error}; this binary and the installed CRDs may be from different versions"),
         ),
         error => (
-            AdminError::Failed,
+            AdminError::Unavailable,
             format!(
                 "no response from {server}: {}; check that it is reachable, or choose another --context",
                 chain(error)

@@ -28,6 +28,10 @@ use crate::labels;
 /// The page size of list requests.
 const PAGE_SIZE: u32 = 50;
 
+/// After this many seconds, the API server ends a watch, and the next watch continues from there. kube abandons a watch
+/// that has been quiet for five seconds longer, so this limits how long a dead connection goes unnoticed.
+const WATCH_SECONDS: u32 = 30;
+
 /// The caches of the watched objects.
 #[derive(Debug, Default)]
 pub(crate) struct Stores {
@@ -224,7 +228,12 @@ pub(crate) async fn follow<K, V: View + Clone>(
         None => Api::all(client),
     };
     let label_selector = label.map(str::to_owned);
-    let config = watcher::Config { label_selector, page_size: Some(PAGE_SIZE), ..watcher::Config::default() };
+    let config = watcher::Config {
+        label_selector,
+        page_size: Some(PAGE_SIZE),
+        timeout: Some(WATCH_SECONDS),
+        ..watcher::Config::default()
+    };
     let mut events = watcher(api, config).default_backoff().boxed();
 
     let mut list = Vec::new();

@@ -33,6 +33,8 @@ struct State {
     forwarded: Vec<String>,
     faults: usize,
     resumed_watches: usize,
+    /// How many of the next writes are throttled.
+    throttled: usize,
     dead: bool,
     recorded: Lists,
     /// The paths whose next watch fails with 410 Expired.
@@ -92,6 +94,11 @@ impl Connection {
         state.expired = state.followed.clone();
     }
 
+    /// Responds to the next `count` writes with 429.
+    pub fn throttle(&self, count: usize) {
+        self.0.lock().unwrap().throttled = count;
+    }
+
     /// Stops forwarding and answering calls.
     pub fn cut_off(&self) {
         self.0.lock().unwrap().dead = true;
@@ -122,6 +129,12 @@ impl Connection {
         {
             state.faults += 1;
             return Action::Recorded(old);
+        }
+
+        if call.writes() && state.throttled > 0 {
+            state.throttled -= 1;
+            state.faults += 1;
+            return Action::Inject(Fault::Respond(429, false));
         }
 
         if call.writes() {

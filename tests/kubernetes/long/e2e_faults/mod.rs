@@ -5,6 +5,7 @@
 //!
 //! Each test starts its own operator, so `scripts/test` scales the installed operator to zero meanwhile.
 
+mod api_server;
 mod connection;
 mod crash_loop;
 mod idle;

@@ -12,7 +12,12 @@ use std::{
 use axum::{Router, body::Body, extract::State, response::Response, routing::any};
 use hyper::http::{Request, header};
 use kube::{Client, Config, config::KubeConfigOptions};
-use tokio::runtime::Runtime;
+use tokio::{
+    io::copy_bidirectional,
+    net::{TcpListener, TcpStream},
+    runtime::Runtime,
+    sync::Notify,
+};
 
 use super::{
     connection::Connection,
@@ -25,6 +30,7 @@ const LIMIT: usize = 16 << 20;
 pub struct Proxy {
     address: SocketAddr,
     connections: Connections,
+    freeze: Arc<Notify>,
     _runtime: Runtime,
 }
 
@@ -39,15 +45,26 @@ impl Proxy {
             .unwrap();
 
         let connections = Connections::default();
-        let listener = runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).unwrap();
-        let address = listener.local_addr().unwrap();
+        let [front, listener] = [(); 2].map(|()| runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap());
+        let address = front.local_addr().unwrap();
+        let freeze = Arc::new(Notify::new());
+        runtime.spawn(relay(front, listener.local_addr().unwrap(), Arc::clone(&freeze)));
         let client = runtime.block_on(client());
         let app = Router::new()
             .fallback(any(forward))
             .with_state((client, Arc::clone(&connections)));
         runtime.spawn(async move { axum::serve(listener, app).await });
 
-        Self { address, connections, _runtime: runtime }
+        Self { address, connections, freeze, _runtime: runtime }
+    }
+
+    pub fn port(&self) -> u16 {
+        self.address.port()
+    }
+
+    /// Forwards nothing more on the open TCP connections, but keeps them open. New connections work.
+    pub fn freeze_connections(&self) {
+        self.freeze.notify_waiters();
     }
 
     /// Creates the connection for one process, and returns it with the server URL for that process.
@@ -57,6 +74,24 @@ impl Proxy {
         let connection = Arc::new(Connection::new(number as u64, script));
         connections.push(Arc::clone(&connection));
         (connection, format!("http://{}/{number}", self.address))
+    }
+}
+
+/// Forwards TCP connections, as a load balancer in front of an API server does.
+async fn relay(listener: TcpListener, server: SocketAddr, freeze: Arc<Notify>) {
+    while let Ok((mut client, _)) = listener.accept().await {
+        let frozen = Arc::clone(&freeze).notified_owned();
+        tokio::spawn(async move {
+            let mut server = TcpStream::connect(server).await.unwrap();
+            for stream in [&client, &server] {
+                stream.set_nodelay(true).unwrap();
+            }
+
+            tokio::select! {
+                _ = copy_bidirectional(&mut client, &mut server) => {}
+                () = frozen => std::future::pending().await,
+            }
+        });
     }
 }
 

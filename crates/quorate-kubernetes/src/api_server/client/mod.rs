@@ -1,31 +1,42 @@
 //! The connection to the API server.
 //!
-//! Unlike kube's default client, this client never retries a request. After a lost response, a write may or
-//! may not have been applied, and only the caller knows how to check. Watches reconnect on their own.
+//! Unlike kube's default client, this client repeats only a [throttled](throttling) request. After a lost response, a
+//! write may or may not have been applied, and only the caller knows how to check.
+//!
+//! An API server can vanish without closing its connections. TCP keepalives detect that, unless a proxy in between keeps
+//! responding to them. For that case, each request has a deadline, watches are short, and idle connections are closed.
 
 mod call;
 mod layer;
 mod proxy;
+mod throttling;
 
 use std::{sync::Arc, time::Duration};
 
 use hyper::http::header::{HeaderValue, USER_AGENT};
 use hyper_timeout::TimeoutConnector;
-use hyper_util::{client::legacy, rt::TokioExecutor};
+use hyper_util::{
+    client::legacy,
+    rt::{TokioExecutor, TokioTimer},
+};
 use kube::{
     Client, Config,
     client::ConfigExt,
     config::{InClusterError, KubeConfigOptions, Kubeconfig, KubeconfigError},
 };
-use tower::{BoxError, ServiceBuilder};
+use tower::{BoxError, ServiceBuilder, retry::Retry};
 
-use self::layer::MeteredService;
 pub(crate) use self::layer::pending_requests;
 pub use self::{call::Call, proxy::config};
+use self::{layer::MeteredService, throttling::RepeatThrottled};
 use quorate_telemetry::metrics::Metrics;
 
 /// The timeout for opening a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long an unused connection is kept. All connections to a lost API server must be gone before the last of the
+/// leader's attempts to renew its Lease.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An error from creating the API server client.
 #[derive(Debug, thiserror::Error)]
@@ -98,13 +109,19 @@ pub fn client(mut config: Config, metrics: Arc<Metrics>) -> Result<Client, Conne
     let mut connector = TimeoutConnector::new(connector);
     connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
 
+    let pool = legacy::Client::builder(TokioExecutor::new())
+        .pool_timer(TokioTimer::new())
+        .pool_idle_timeout(IDLE_TIMEOUT)
+        .build(connector);
+
     let service = ServiceBuilder::new()
         .layer(config.base_uri_layer())
         .option_layer(config.auth_layer().map_err(unusable)?)
         .layer(config.extra_headers_layer().map_err(unusable)?)
         .map_err(BoxError::from)
-        .service(legacy::Client::builder(TokioExecutor::new()).build(connector));
-    Ok(Client::new(MeteredService::new(service, metrics), config.default_namespace))
+        .service(pool);
+    let service = Retry::new(RepeatThrottled::default(), MeteredService::new(service, metrics));
+    Ok(Client::new(service, config.default_namespace))
 }
 
 #[cfg(test)]
@@ -143,6 +160,25 @@ mod tests {
                 format!("quorate_kubernetes_calls_total{{verb=\"{verb}\",kind=\"pods\",code=\"503\"}} 1\n");
             assert!(text.contains(&line), "{line} is not in\n{text}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_throttled_write_is_repeated_with_its_body() {
+        let bodies = Arc::new(parking_lot::Mutex::new(Vec::new()));
+        let received = Arc::clone(&bodies);
+        let throttled_twice = move |body: String| async move {
+            received.lock().push(body.clone());
+            let is_throttled = received.lock().len() <= 2;
+            let code = if is_throttled { 429 } else { 201 };
+            (hyper::StatusCode::from_u16(code).unwrap(), [("retry-after", "0")], body)
+        };
+        let (client, metrics) = client_for(Router::new().fallback(any(throttled_twice))).await;
+
+        let pods: Api<Pod> = Api::namespaced(client, "a");
+        pods.create(&PostParams::default(), &Pod::default()).await.unwrap();
+
+        assert_eq!(*bodies.lock(), vec![serde_json::to_string(&Pod::default()).unwrap(); 3]);
+        assert!(metrics.render().unwrap().contains("code=\"429\"} 2\n"));
     }
 
     /// Returns a client whose server starts a response and never finishes it.

@@ -4,7 +4,7 @@
 //! kube's own proxy features are disabled. They match `NO_PROXY` against the proxy instead of the server, and
 //! they fail on a list with an extra comma.
 
-use std::net::IpAddr;
+use std::{net::IpAddr, time::Duration};
 
 use hyper::Uri;
 use hyper_rustls::MaybeHttpsStream;
@@ -27,6 +27,10 @@ use tokio::net::TcpStream;
 use tower::{BoxError, ServiceExt, util::BoxCloneSyncService};
 
 use super::ConnectError;
+
+/// A connection whose other end has vanished is closed after this many keepalive probes, at this interval.
+const KEEPALIVE_PROBES: u32 = 3;
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Opens plaintext connections to a server. TLS to the server is layered on top.
 pub(super) type Connector = BoxCloneSyncService<Uri, MaybeHttpsStream<TokioIo<TcpStream>>, BoxError>;
@@ -95,10 +99,12 @@ fn is_loopback(host: &str) -> bool {
 pub(super) fn connector(config: &Config) -> Result<Connector, ConnectError> {
     let mut tcp = HttpConnector::new();
     tcp.enforce_http(false);
-    let tcp = Connector::new(tcp.map_response(MaybeHttpsStream::Http).map_err(Into::into));
+    tcp.set_keepalive(Some(KEEPALIVE_INTERVAL));
+    tcp.set_keepalive_interval(Some(KEEPALIVE_INTERVAL));
+    tcp.set_keepalive_retries(Some(KEEPALIVE_PROBES));
 
     let Some(url) = &config.proxy_url else {
-        return Ok(tcp);
+        return Ok(plaintext(tcp));
     };
     let proxy = Matcher::builder().all(url.to_string()).build().intercept(&config.cluster_url);
     let proxy = proxy.ok_or(ConnectError::Proxy)?;
@@ -107,7 +113,7 @@ pub(super) fn connector(config: &Config) -> Result<Connector, ConnectError> {
     Ok(match address.scheme_str() {
         Some("http" | "https") => {
             let to_proxy = config
-                .rustls_https_connector()
+                .rustls_https_connector_with_connector(tcp)
                 .map_err(|source| ConnectError::for_client(config, source))?;
             let mut tunnel = Tunnel::new(address, to_proxy);
             if let Some(credentials) = proxy.basic_auth() {
@@ -116,7 +122,7 @@ pub(super) fn connector(config: &Config) -> Result<Connector, ConnectError> {
             Connector::new(tunnel.map_err(Into::into))
         }
         Some("socks5" | "socks5h") => {
-            let mut socks = SocksV5::new(address, tcp);
+            let mut socks = SocksV5::new(address, plaintext(tcp));
             if let Some((user, password)) = proxy.raw_auth() {
                 socks = socks.with_auth(user.to_owned(), password.to_owned());
             }
@@ -124,6 +130,10 @@ pub(super) fn connector(config: &Config) -> Result<Connector, ConnectError> {
         }
         _ => return Err(ConnectError::Proxy),
     })
+}
+
+fn plaintext(tcp: HttpConnector) -> Connector {
+    Connector::new(tcp.map_response(MaybeHttpsStream::Http).map_err(Into::into))
 }
 
 #[cfg(test)]
