@@ -89,7 +89,11 @@ const LOG_ROTATION: &str = r#"{"maxsize":16,"maxage":0,"maxbackups":2,"localtime
 /// options that have a field in the spec, then `extraArgs` verbatim in alphabetical order.
 pub fn render(launch: &Launch<'_>) -> Vec<String> {
     let check = launch.initial_check && launch.options.initial_corruption_check != Some(false);
-    let options = EtcdOptions { initial_corruption_check: check.then_some(true), ..launch.options.clone() };
+    let options = EtcdOptions {
+        initial_corruption_check: check.then_some(true),
+        log_level: launch.options.effective_log_level().map(str::to_owned),
+        ..launch.options.clone()
+    };
 
     let mut flags = managed_flags(launch);
     for option in OPTIONS {

@@ -1,4 +1,7 @@
 //! Finds evidence about a member's data in the result of an inspection and in the last lines of its log.
+//!
+//! etcd logs the keys of slow and failed requests, so a client can put any text into the log. Only the message and the
+//! error of a log entry count as evidence.
 
 use serde::{Deserialize, Serialize};
 
@@ -55,21 +58,34 @@ pub(crate) fn damage_in_files(is_truncated: bool, integrity: Option<Integrity>) 
 /// Describes the one loss that the files cannot show. A log that has lost its end is a valid, shorter log. Only the leader
 /// knows that the member had acknowledged more, and raft panics when the leader refers to those entries.
 fn describe_lost_entries(log: &str) -> Option<String> {
-    let line = log
-        .lines()
-        .rfind(|line| is_fatal(line) && line.contains("is out of range [lastIndex("))?;
+    let line = fatal_line(log)?;
+    let message = line.strip_prefix("panic: ").or_else(|| field(line, "msg"))?;
+    if !message.starts_with("tocommit(") || !message.contains("is out of range [lastIndex(") {
+        return None;
+    }
+
     Some(format!("its raft log lost entries that it had acknowledged ({})", shorten(line)))
 }
 
 /// Returns whether etcd's initial corruption check found a peer with different data. The check cannot tell
 /// which member is correct.
 pub(crate) fn reports_divergence(log: &str) -> bool {
-    log.contains("found data inconsistency with peers")
+    reports(log, "found data inconsistency with peers")
 }
 
 /// Returns whether the log reports a full disk.
 pub(crate) fn reports_full_disk(log: &str) -> bool {
-    log.contains("no space left on device")
+    reports(log, "no space left on device")
+}
+
+/// Returns whether etcd has logged `text`, other than as a part of a client's request.
+fn reports(log: &str, text: &str) -> bool {
+    log.lines().any(|line| match field(line, "msg") {
+        Some(message) => {
+            message.contains(text) || field(line, "error").is_some_and(|error| error.contains(text))
+        }
+        None => line.contains(text),
+    })
 }
 
 /// Returns whether a text quotes the kernel's error for a file system that has failed or has become read-only.
@@ -101,16 +117,13 @@ pub fn exit_cause(log: &str) -> Option<&str> {
 
 /// Returns whether a line of etcd's output states why etcd ends. A stack trace of any length may follow.
 pub fn is_fatal(line: &str) -> bool {
-    const MARKERS: [&str; 4] =
-        ["panic: ", "\"level\":\"panic\"", "\"level\":\"fatal\"", "flag provided but not defined"];
-    const FROM_RUNTIME: [&str; 2] = ["fatal error: ", "[signal SIGBUS"];
-
+    // A quote in a client's text is escaped.
+    const LEVELS: [&str; 2] = [r#""level":"panic""#, r#""level":"fatal""#];
     // Go prints the original panic first, and indents the panics that were raised while handling it.
-    if line.starts_with("\tpanic: ") {
-        return false;
-    }
+    const FROM_GO: [&str; 4] =
+        ["panic: ", "fatal error: ", "[signal SIGBUS", "flag provided but not defined"];
 
-    MARKERS.iter().any(|text| line.contains(text)) || FROM_RUNTIME.iter().any(|text| line.starts_with(text))
+    LEVELS.iter().any(|level| line.contains(level)) || FROM_GO.iter().any(|text| line.starts_with(text))
 }
 
 fn fatal_line(log: &str) -> Option<&str> {
@@ -293,6 +306,16 @@ mod tests {
         ] {
             assert_eq!(describe_damage(false, integrity, log).is_some(), is_damaged, "{integrity:?}: {log}");
         }
+    }
+
+    #[test]
+    fn the_key_of_a_client_is_no_evidence() {
+        let key = "panic: tocommit(41) is out of range [lastIndex(7)], found data inconsistency with peers, no space left on device";
+        let log =
+            format!(r#"{{"level":"warn","msg":"apply request took too long","request":"key:\"{key}\""}}"#);
+
+        assert_eq!(describe_damage(false, None, &log), None);
+        assert!(!is_fatal(&log) && !reports_divergence(&log) && !reports_full_disk(&log));
     }
 
     #[test]

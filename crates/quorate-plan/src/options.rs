@@ -42,6 +42,8 @@ pub(crate) const ELECTION_TIMEOUT_LIMIT: i64 = 50_000;
 const MIN_PROGRESS_INTERVAL: &str = "100ms";
 /// The values of `--log-level`, tested on 3.5, 3.6 and 3.7. etcd also accepts the undocumented `dpanic`.
 pub const LOG_LEVELS: [&str; 6] = ["debug", "info", "warn", "error", "panic", "fatal"];
+/// The quietest level at which etcd runs. Only its warnings tell which peers a corruption check has found to differ.
+const QUIETEST_LOG_LEVEL: &str = "warn";
 
 /// Generates a field of [`EtcdOptions`] and a row of [`OPTIONS`] for each option.
 macro_rules! etcd_options {
@@ -181,8 +183,8 @@ etcd_options! {
         in_extra_args: true,
     }
 
-    /// The etcd log level: debug, info, warn, error, panic or fatal. Defaults to info. Above warn, the log
-    /// may not show why a member exited.
+    /// The etcd log level: debug, info, warn, error, panic or fatal. Defaults to info. The levels above warn
+    /// act as warn, because Quorate needs etcd's warnings to repair a corrupt member.
     log_level: String {
         field: "logLevel",
         flag: &[(V3_5, "log-level")],
@@ -203,6 +205,16 @@ etcd_options! {
         takes: Switch(true),
         hint: "true or false",
         in_extra_args: false,
+    }
+}
+
+impl EtcdOptions {
+    /// Returns the log level at which etcd runs.
+    pub fn effective_log_level(&self) -> Option<&str> {
+        match self.log_level.as_deref()? {
+            "error" | "panic" | "fatal" => Some(QUIETEST_LOG_LEVEL),
+            level => Some(level),
+        }
     }
 }
 

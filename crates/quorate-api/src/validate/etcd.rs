@@ -31,6 +31,18 @@ pub(super) fn check(EtcdSpec(etcd): &EtcdSpec, problems: &mut Problems) -> EtcdO
     }
 }
 
+pub(super) fn log_level_warning(options: &EtcdOptions) -> Option<String> {
+    let requested = options.log_level.as_deref()?;
+    let effective = options.effective_log_level()?;
+    if requested == effective {
+        return None;
+    }
+
+    Some(format!(
+        "spec.etcd.logLevel {requested} acts as {effective}, because Quorate needs etcd's warnings to repair a corrupt member"
+    ))
+}
+
 fn check_option(option: &EtcdOption, etcd: &EtcdOptions, problems: &mut Problems) {
     let Some(value) = (option.value)(etcd) else {
         return;

@@ -92,7 +92,10 @@ pub fn check(name: &str, spec: &EtcdClusterSpec) -> Result<Desired, Vec<Problem>
 
     let auth = check_auth(spec, &mut problems);
     let server_only = check_server_only(spec, auth, &mut problems);
-    let warning = sample_key_warning(spec.backup.as_ref())
+    let warnings = [sample_key_warning(spec.backup.as_ref()), etcd::log_level_warning(&options)];
+    let warnings = warnings
+        .into_iter()
+        .flatten()
         .map(|message| SpecProblem { kind: ProblemKind::Warning, message });
 
     match (size, version) {
@@ -122,7 +125,7 @@ pub fn check(name: &str, spec: &EtcdClusterSpec) -> Result<Desired, Vec<Problem>
             restores: spec.source().is_some(),
             joins: spec.join().is_some(),
             join_request: None,
-            problems: Vec::from_iter(warning),
+            problems: warnings.collect(),
             pod: None,
         }),
         _ => Err(problems.0),

@@ -129,6 +129,8 @@ impl Members {
         self.prepare_certificates(&dir, &file)
             .map_err(|error| refuse(error.to_string()))?;
         let stderr = Stderr::replace(&dir)?;
+        super::log_tail::begin_run(&dir.log())
+            .map_err(|error| FileError::io("writing", &dir.log(), error))?;
         // Without this file, a restore only needs `--etcd`.
         let _ = fs::write(dir.binary(), binary.as_encoded_bytes());
 

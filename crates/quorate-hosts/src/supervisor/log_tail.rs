@@ -2,15 +2,26 @@
 
 use std::{
     fs::File,
-    io::{self, Read, Seek, SeekFrom},
+    io::{self, Read, Seek, SeekFrom, Write},
+    os::unix::fs::OpenOptionsExt,
     path::Path,
 };
 
+use jiff::Timestamp;
 use quorate_member::check_log::has_single_dissenter;
 use serde_json::Value;
 
 /// How many bytes of the log are searched. While it stops, etcd logs about 4 KiB for each peer.
-const TAIL: u64 = 64 * 1024;
+const TAIL: u64 = 256 * 1024;
+
+/// The message with which each run begins. etcd logs it too, but not at the level `warn`.
+const RUN_BEGINS: &str = r#""msg":"Running: ""#;
+
+/// Separates the next run of etcd from the earlier runs in its log.
+pub(super) fn begin_run(log: &Path) -> io::Result<()> {
+    let entry = format!(r#"{{"level":"info","ts":"{}","logger":"quorate",{RUN_BEGINS}}}"#, Timestamp::now());
+    writeln!(File::options().create(true).append(true).mode(0o600).open(log)?, "{entry}")
+}
 
 #[expect(clippy::disallowed_methods, reason = "an unreadable log is no evidence")]
 pub(super) fn tail(path: &Path, limit: u64) -> String {
@@ -29,9 +40,7 @@ fn read_tail(path: &Path, limit: u64) -> io::Result<String> {
 
 /// Strips the log entries of earlier runs, whose cause may have been fixed since.
 pub(super) fn last_run(log: &str) -> &str {
-    let earlier = log
-        .rsplit_once(r#""msg":"Running: ""#)
-        .and_then(|(before, _)| before.rfind('\n'));
+    let earlier = log.rsplit_once(RUN_BEGINS).and_then(|(before, _)| before.rfind('\n'));
     log.get(earlier.unwrap_or_default()..).unwrap_or(log)
 }
 
@@ -43,9 +52,11 @@ pub(crate) fn shows_removal(log: &Path) -> bool {
         .any(reports_removal)
 }
 
-/// Applies [`has_single_dissenter`] to etcd's last run.
+/// Applies [`has_single_dissenter`] to etcd's last run, unless the beginning of that run is out of reach.
 pub(super) fn shows_single_dissenter(log: &Path) -> bool {
-    has_single_dissenter(last_run(&tail(log, TAIL)))
+    tail(log, TAIL)
+        .rsplit_once(RUN_BEGINS)
+        .is_some_and(|(_, run)| has_single_dissenter(run))
 }
 
 /// A member learns of its removal from its raft log or from a peer.

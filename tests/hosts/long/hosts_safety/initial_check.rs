@@ -10,7 +10,7 @@ use quorate_test::{
 
 #[test]
 fn a_member_that_a_power_cut_has_damaged_never_serves() {
-    let (hosts, damaged) = start_and_damage_host3();
+    let (hosts, damaged) = start_and_damage_host3("warn");
     hosts.switch("off", &[3]);
     hosts.switch("on", &[3]);
 
@@ -24,7 +24,22 @@ fn a_member_that_a_power_cut_has_damaged_never_serves() {
 
 #[test]
 fn a_damaged_member_that_started_unchecked_does_not_lock_out_a_healthy_one() {
-    let (hosts, damaged) = start_and_damage_host3();
+    assert_no_lockout("info");
+}
+
+#[test]
+fn no_healthy_member_is_locked_out_at_the_log_level_debug() {
+    assert_no_lockout("debug");
+}
+
+/// The levels above `warn` act as `warn`.
+#[test]
+fn no_healthy_member_is_locked_out_at_the_log_level_fatal() {
+    assert_no_lockout("fatal");
+}
+
+fn assert_no_lockout(log_level: &str) {
+    let (hosts, damaged) = start_and_damage_host3(log_level);
     let healthy = [1, 2].map(|host| hosts.member_on(host).name);
 
     hosts.switch("off", &[1, 2, 3]);
@@ -62,9 +77,9 @@ fn members_that_the_quorum_needs_start_unchecked() {
 }
 
 /// Starts a cluster, freezes the member on host 3, and changes a value in its database file.
-fn start_and_damage_host3() -> (Hosts, MemberStatus) {
+fn start_and_damage_host3(log_level: &str) -> (Hosts, MemberStatus) {
     let hosts = Hosts::prepare(3);
-    hosts.up("size: 3, tls: {}", 3);
+    hosts.up(&format!("size: 3, tls: {{}}, etcd: {{logLevel: {log_level}}}"), 3);
     let damaged = hosts.member_on(3);
     let database = format!("{MEMBERS}/{}/data/member/snap/db", damaged.name);
 

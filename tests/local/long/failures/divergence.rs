@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_plan::version::Minor;
+use quorate_plan::{options::LOG_LEVELS, version::Minor};
 use quorate_test::{
     HANG_TIMEOUT,
     corruption::{WRITTEN, corrupt},
@@ -44,6 +44,10 @@ fn fails_its_corruption_check(minor: Minor) {
 
 #[test]
 fn a_guard_starts_a_member_that_only_one_peer_contradicts() {
+    LOG_LEVELS.into_iter().for_each(starts_despite_one_peer);
+}
+
+fn starts_despite_one_peer(log_level: &str) {
     let dir = tempfile::tempdir().unwrap();
     let (mut guards, _) = cluster(&binary(Minor::V3_6), dir.path());
     runtime().block_on(async {
@@ -54,6 +58,7 @@ fn a_guard_starts_a_member_that_only_one_peer_contradicts() {
 
     // The guard has not stopped etcd, so the next start is checked.
     let healthy = &mut guards[1];
+    healthy.assignment.options.log_level = Some(log_level.to_owned());
     healthy.signal_etcd(Signal::TERM);
     healthy.wait_exit();
     healthy.start();
