@@ -43,6 +43,11 @@ impl Failure {
         self.class == Class::Forbidden
     }
 
+    /// Returns whether etcd has received the request, and considers it invalid or not allowed.
+    pub fn is_refusal(&self) -> bool {
+        matches!(self.code, Some(tonic::Code::InvalidArgument | tonic::Code::FailedPrecondition))
+    }
+
     /// Returns whether a new token may help. Every change to a user invalidates a JSON Web Token.
     pub(super) fn needs_login(&self) -> bool {
         self.is_forbidden() || self.message.starts_with("revision")

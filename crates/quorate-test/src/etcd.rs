@@ -350,8 +350,8 @@ macro_rules! test_each_version {
     };
 }
 
-/// Values of `spec.etcd` that pass validation but make every etcd version exit, each with a part of etcd's error.
-pub const WRONG_OPTIONS: [(&str, &str); 9] = [
+/// Values of `spec.etcd` that pass validation but fail the trial with every etcd version, each with a part of etcd's error.
+pub const WRONG_OPTIONS: [(&str, &str); 10] = [
     ("extraArgs: {no-such-flag: 'yes'}", "flag provided but not defined: -no-such-flag"),
     ("extraArgs: {max-txn-ops: many}", "invalid value"),
     ("extraArgs: {tls-max-version: TLS9}", "TLS version"),
@@ -360,5 +360,25 @@ pub const WRONG_OPTIONS: [(&str, &str); 9] = [
     ("extraArgs: {auth-token: nonsense}", "invalid auth options"),
     ("extraArgs: {version: 'true'}", "exit status: 0"),
     ("extraArgs: {auth-token: 'jwt,priv-key=/missing,sign-method=RS256'}", "open /missing: no such file"),
+    ("extraArgs: {max-txn-ops: '0'}", "too many operations"),
     ("extraEnv: {GOMEMLIMIT: 2Gi}", "malformed GOMEMLIMIT"),
+];
+
+/// Values of `spec.etcd` that set every numeric option of etcd 3.6 to zero, and then to a tiny value, as far as Quorate
+/// accepts that. The options of features that are off, such as discovery and tracing, are left out.
+pub const EXTREME_OPTIONS: [&str; 2] = [
+    "quotaBackendBytes: 0, autoCompactionMode: revision, autoCompactionRetention: '0', extraArgs: {max-snapshots: '0', \
+     max-wals: '0', backend-batch-interval: 0s, backend-batch-limit: '0', grpc-keepalive-min-time: 0s, \
+     grpc-keepalive-interval: 0s, grpc-keepalive-timeout: 0s, max-concurrent-streams: '0', raft-read-timeout: 0s, \
+     raft-write-timeout: 0s, bcrypt-cost: '0', auth-token-ttl: '0', compaction-batch-limit: '0', \
+     compaction-sleep-interval: 0s, downgrade-check-time: 0s, warning-apply-duration: 0s, snapshot-catchup-entries: '0', \
+     bootstrap-defrag-threshold-megabytes: '0'}",
+    "quotaBackendBytes: 16777216, snapshotCount: 1, heartbeatInterval: 1, electionTimeout: 5, maxRequestBytes: 65536, \
+     autoCompactionMode: revision, autoCompactionRetention: '1', watchProgressNotifyInterval: 100ms, \
+     warningUnaryRequestDuration: 1ms, extraArgs: {max-snapshots: '1', max-wals: '1', max-txn-ops: '1', \
+     backend-batch-interval: 1ms, backend-batch-limit: '1', grpc-keepalive-min-time: 1ms, grpc-keepalive-interval: 1ms, \
+     grpc-keepalive-timeout: 1ms, max-concurrent-streams: '1', raft-read-timeout: 1ms, raft-write-timeout: 1ms, \
+     bcrypt-cost: '1', auth-token-ttl: '1', compaction-batch-limit: '1', compaction-sleep-interval: 1ms, \
+     downgrade-check-time: 1ms, warning-apply-duration: 1ms, snapshot-catchup-entries: '1', max-learners: '1', \
+     bootstrap-defrag-threshold-megabytes: '1'}",
 ];

@@ -4,8 +4,8 @@
 //! when it sent the last renewal. It writes the cluster state only in a transaction that checks that it still
 //! holds the leader key. A renewal is not a write.
 //!
-//! etcd grants no leases when it is out of space, and only a leading agent can reclaim space. In that case
-//! the agent on the host of etcd's Raft leader becomes a fallback leader. Raft has at most one leader per
+//! etcd grants no leases when it is out of space, and its options can make it refuse transactions. Only a leading agent
+//! can reclaim space or change those options. In these cases, the agent on the host of etcd's Raft leader becomes a fallback leader. Raft has at most one leader per
 //! term, and the term fences earlier leading agents. A majority of the hosts must accept every write or
 //! removal by a fallback leader first.
 
@@ -38,6 +38,11 @@ fn boot_time() -> Duration {
     #[cfg(not(target_os = "linux"))]
     let clock = ClockId::Monotonic;
     clock_gettime(clock).try_into().unwrap_or(Duration::MAX)
+}
+
+/// Returns whether etcd is out of space, or a request exceeds a limit that its options set.
+fn is_refused_write(failure: &Failure) -> bool {
+    matches!(failure.code, Some(tonic::Code::ResourceExhausted | tonic::Code::InvalidArgument))
 }
 
 /// The right to act as the leading agent.
@@ -153,7 +158,7 @@ impl Election {
         self.call_any(async |member| member.delete_if(LEADER, lease).await).await
     }
 
-    /// Becomes a fallback leader if etcd is out of space, no agent holds the leader key, and the member at
+    /// Becomes a fallback leader if etcd refuses elections, no agent holds the leader key, and the member at
     /// `own` is the Raft leader.
     pub(crate) async fn become_fallback_leader(&self, own: &Endpoint) -> Option<Lease> {
         let member = self.members.borrow().iter().find(|client| client.endpoint() == own)?.clone();
@@ -171,7 +176,7 @@ impl Election {
     async fn renew(&self, lease: &Lease) -> Result<()> {
         if !lease.is_fallback() {
             self.call_any(async |member| member.keep_alive(lease.id).await).await?;
-        } else if !self.is_full().await? {
+        } else if !self.refuses_elections().await? {
             return Err(HostsError::NotLeading);
         }
 
@@ -179,10 +184,14 @@ impl Election {
         self.confirm(lease).await
     }
 
-    async fn is_full(&self) -> Result<bool> {
-        self.call_any(async |member| match member.new_lease(TTL).await {
-            Err(Failure { code: Some(tonic::Code::ResourceExhausted), .. }) => Ok(true),
-            response => response.map(|_| false),
+    async fn refuses_elections(&self) -> Result<bool> {
+        self.call_any(async |member| {
+            // No key has the new lease, so the transaction deletes nothing.
+            let probe = async { member.delete_if(LEADER, member.new_lease(TTL).await?).await };
+            match probe.await {
+                Err(failure) if is_refused_write(&failure) => Ok(true),
+                response => response.map(|()| false),
+            }
         })
         .await
     }
@@ -228,8 +237,8 @@ impl Election {
         Ok(key.map(|key| key.value))
     }
 
-    /// Writes the signed cluster state and returns whether etcd stored it. etcd rejects writes while a
-    /// NOSPACE or CORRUPT alarm is active.
+    /// Writes the signed cluster state and returns whether etcd stored it. etcd also rejects writes while a
+    /// CORRUPT alarm is active.
     pub(crate) async fn write(&self, lease: &Lease, value: &[u8]) -> Result<bool> {
         if lease.is_fallback() {
             return Ok(false);
@@ -238,9 +247,9 @@ impl Election {
         let written = self.call_any(async |member| {
             let key = Key { value: value.into(), lease: 0 };
             match member.put_if((LEADER, lease.id), STATE_KEY, key).await {
-                Err(Failure {
-                    code: Some(tonic::Code::ResourceExhausted | tonic::Code::DataLoss), ..
-                }) => Ok(Some(false)),
+                Err(failure) if is_refused_write(&failure) || failure.code == Some(tonic::Code::DataLoss) => {
+                    Ok(Some(false))
+                }
                 response => Ok(response?.map(|_| true)),
             }
         });

@@ -1,10 +1,12 @@
 //! The requests that etcd must serve in a trial.
 //!
-//! Only a refused TLS handshake is a rejection. Any other failure may come from a slow machine, so the request is repeated.
+//! Only a refusal by etcd is a rejection. Any other failure may come from a slow machine, so the request is repeated.
 
 use std::{sync::Arc, time::Duration};
 
-use quorate_etcd::{Credentials, Endpoint, MemberClient, PATIENCE, handshake_alert, http::Http};
+use quorate_etcd::{
+    Credentials, Endpoint, Failure, Key, MemberClient, PATIENCE, handshake_alert, http::Http,
+};
 use quorate_plan::TrialError;
 use rustls::{AlertDescription, ClientConfig};
 use tokio::time::sleep;
@@ -15,7 +17,12 @@ use crate::readyz::EtcdReadiness;
 /// The interval between attempts.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Waits until etcd is ready, and has served a client, a peer and a client without TLS 1.3.
+const KEY: &str = "trial";
+const LEASE_SECONDS: i64 = 600;
+/// The peer URL of a learner that never starts. Nothing can listen on port 0.
+const LEARNER_URL: &str = "http://127.0.0.1:0";
+
+/// Waits until etcd is ready, and has served a client, a peer, a client without TLS 1.3, and Quorate's own requests.
 pub(super) async fn until_serving(
     endpoint: &Endpoint,
     metrics_url: &str,
@@ -51,6 +58,29 @@ pub(super) async fn until_serving(
         check_alert(alert, "clients")?;
         sleep(POLL_INTERVAL).await;
     }
+    let client = MemberClient::new(endpoint.clone(), http, None).patient();
+    while let Err(failure) = send_own_requests(&client).await {
+        if failure.is_refusal() {
+            let Failure { call, message, .. } = failure;
+            return Err(TrialError::Rejected(format!("Quorate cannot {call} with these options: {message}")));
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+
+    Ok(())
+}
+
+/// Sends what an election of the agents and the replacement of a member need.
+async fn send_own_requests(client: &MemberClient) -> Result<(), Failure> {
+    let lease = client.new_lease(LEASE_SECONDS).await?;
+    client.put_if((KEY, 0), KEY, Key { value: Vec::new(), lease }).await?;
+    client.keep_alive(lease).await?;
+
+    let (_, members) = client.members().await?;
+    if members.iter().all(|member| !member.learner) {
+        client.add_learner(LEARNER_URL).await?;
+    }
+
     Ok(())
 }
 
@@ -59,7 +89,7 @@ async fn serves_read(endpoint: &Endpoint, config: &Arc<ClientConfig>) -> bool {
     let Ok((cluster, _)) = client.members().await else {
         return false;
     };
-    client.key(cluster, "trial").await.is_ok()
+    client.key(cluster, KEY).await.is_ok()
 }
 
 fn http_client(config: &Arc<ClientConfig>) -> Http {

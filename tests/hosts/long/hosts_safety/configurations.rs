@@ -9,6 +9,7 @@ use std::{
 };
 
 use quorate_test::{
+    etcd::EXTREME_OPTIONS,
     hosts::{Hosts, MEMBERS, assert_refused, succeeded},
     output::assert_contains_all,
 };
@@ -32,6 +33,7 @@ fn with_faulty_etcd_on(count: usize) -> Hosts {
 case "$FAULT $*" in
 slow*--name=trial*) touch /srv/faults/delayed; sleep 12 ;;
 member*--name=trial*) ;;
+lenient*--name=trial*) set -- "$@" --max-txn-ops=128 ;;
 member* | first*--advertise-client-urls=https://10.9.???.201:*) touch /srv/faults/failed; echo injected fault >&2; exit 1 ;;
 later*) if [ -e /srv/broken ]; then echo injected fault >&2; exit 1; fi ;;
 esac
@@ -282,4 +284,34 @@ fn a_leader_commits_an_edit_that_was_stored_behind_a_partition() {
     hosts.switch("reconnect", &[isolated]);
     hosts.wait("the edit is applied", |status| status.observed_generation > generation && status.is("Ready"));
     (1..=3).for_each(|host| _ = hosts.sh(host, &format!("grep FAULT {MEMBERS}/*/member.yaml")));
+}
+
+#[test]
+fn options_with_which_no_agent_can_be_elected_can_be_reverted() {
+    let hosts = with_faulty_etcd();
+    succeeded(up(&hosts, "size: 3", 180));
+    hosts.etcdctl(&["put", "key", "kept"]);
+
+    succeeded(up(&hosts, "size: 3, etcd: {extraEnv: {FAULT: lenient}, extraArgs: {max-txn-ops: '0'}}", 180));
+    hosts.switch("off", &[1, 2, 3]);
+    hosts.switch("on", &[1, 2, 3]);
+    hosts.wait_healthy();
+
+    succeeded(up(&hosts, "size: 3", 180));
+    hosts.wait_healthy();
+    assert!(!hosts.etcdctl(&["get", "/quorate/leader", "--print-value-only"]).is_empty());
+    assert_has_key(&hosts);
+}
+
+#[test]
+fn extreme_options_can_be_reverted() {
+    let hosts = Hosts::start(3);
+    hosts.etcdctl(&["put", "key", "kept"]);
+
+    for options in EXTREME_OPTIONS {
+        hosts.up(&format!("size: 3, etcd: {{{options}}}"), 3);
+    }
+
+    hosts.up("size: 3", 3);
+    assert_has_key(&hosts);
 }

@@ -9,6 +9,7 @@ mod guard;
 mod inactive_peers;
 mod join;
 mod maintenance;
+mod options;
 mod repair;
 mod resize;
 mod rolling;

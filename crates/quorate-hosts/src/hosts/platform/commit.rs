@@ -96,7 +96,7 @@ impl HostsPlatform {
     }
 
     /// Changes the cluster state. The change is committed once etcd stores it. If etcd does not exist yet or
-    /// is out of space, it is committed once a majority of the hosts stores it.
+    /// refuses the write, it is committed once a majority of the hosts stores it.
     pub(super) async fn change(&self, edit: impl FnOnce(&mut Replica) -> Result<()>) -> Result<()> {
         let _writing = self.writing.lock().await;
         let mut next = Replica::clone(&self.replica());
