@@ -5,7 +5,7 @@ use kube::ResourceExt;
 use quorate_pki::{Authorities, Entries, create_authority};
 use quorate_plan::{Policy, Side};
 
-use super::{ClusterCertificates, SecretView, foreign_secret_message, is_owned};
+use super::{ClusterCertificates, SecretView, is_owned};
 use crate::{
     error::{KubernetesError, LeafError},
     labels, render,
@@ -18,7 +18,7 @@ impl ClusterCertificates<'_> {
         Ok(match self.secret(&name).await? {
             None => Authorities::default(),
             Some(secret) if !is_owned(&secret, &self.uid()) => {
-                Authorities::unusable(foreign_secret_message(&name))
+                Authorities::unusable(self.foreign_secret_message(&name, &secret))
             }
             Some(secret) => Authorities::of(&secret.held).kept_in(&format!("Secret {name}")),
         })

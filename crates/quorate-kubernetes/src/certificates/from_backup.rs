@@ -4,7 +4,7 @@ use kube::ResourceExt;
 use quorate_backup::{ClusterCredentials, pod::FROM_BACKUP};
 use quorate_plan::{Desired, Side, certificates::Source};
 
-use super::{ClusterCertificates, foreign_secret_message, is_owned};
+use super::{ClusterCertificates, is_owned};
 use crate::{error::KubernetesError, labels, render};
 
 fn is_managed(desired: &Desired, side: Side) -> bool {
@@ -22,7 +22,7 @@ impl ClusterCertificates<'_> {
             let name = labels::authority_secret(&self.cluster.name_any(), side);
             match self.secret(&name).await.map_err(|error| error.to_string())? {
                 Some(secret) if !is_owned(&secret, &self.uid()) && !is_owned(&secret, FROM_BACKUP) => {
-                    return Err(foreign_secret_message(&name));
+                    return Err(self.foreign_secret_message(&name, &secret));
                 }
                 Some(_) => {}
                 None => lacks_ca = true,

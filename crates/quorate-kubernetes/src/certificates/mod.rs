@@ -95,16 +95,22 @@ fn is_of_member(secret: &SecretView, member: &MemberView) -> bool {
     is_owned(secret, &member.object.spec.cluster_uid) || is_owned(secret, &member.identity.uid)
 }
 
-fn foreign_secret_message(name: &str) -> String {
-    format!(
-        "Secret {name} already exists and does not belong to this cluster (label {} is missing or differs), \
-         so it is left unchanged; set spec.bootstrap.adopt to true to bring back the former cluster that it \
-         belongs to, or else delete or rename the Secret, or rename the cluster",
-        labels::CLUSTER_UID
-    )
-}
-
 impl ClusterCertificates<'_> {
+    fn foreign_secret_message(&self, name: &str, secret: &SecretView) -> String {
+        let is_adopting = self.cluster.spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.adopt);
+        let adoption = if secret.cluster_uid.is_some() && !is_adopting {
+            "set spec.bootstrap.adopt to true to bring back the former cluster that it belongs to, or else "
+        } else {
+            ""
+        };
+
+        format!(
+            "Secret {name} already exists and does not belong to this cluster (label {} is missing or differs), \
+             so it is left unchanged; {adoption}delete or rename the Secret, or rename the cluster",
+            labels::CLUSTER_UID
+        )
+    }
+
     fn namespace(&self) -> String {
         self.cluster.namespace().unwrap_or_default()
     }
@@ -280,7 +286,7 @@ impl ClusterCertificates<'_> {
         match self.secret(&name).await {
             Ok(None) => Ok(SecretData::default()),
             Ok(Some(secret)) if is_of_member(&secret, member) => Ok(secret.held),
-            Ok(Some(_)) => Err(foreign_secret_message(&name)),
+            Ok(Some(secret)) => Err(self.foreign_secret_message(&name, &secret)),
             Err(error) => Err(format!("cannot read Secret {name}: {error}")),
         }
     }
@@ -303,7 +309,9 @@ impl ClusterCertificates<'_> {
             }
         };
         if !is_owned(&secret, &self.uid()) {
-            certificates.problem.get_or_insert_with(|| foreign_secret_message(&name));
+            certificates
+                .problem
+                .get_or_insert_with(|| self.foreign_secret_message(&name, &secret));
             return None;
         }
 

@@ -167,6 +167,37 @@ pub(crate) fn obstacle(member: &Member) -> Option<String> {
     }
 }
 
+/// Returns the [obstacles](obstacle) of `members`, with the root cause first.
+pub(crate) fn obstacles<'m>(members: impl IntoIterator<Item = &'m Member>) -> Vec<String> {
+    let mut members = Vec::from_iter(members);
+    members.sort_by_key(|member| Origin::for_member(member));
+    members.into_iter().filter_map(obstacle).collect()
+}
+
+/// Where the obstacle of a member comes from, in the order of interest.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Origin {
+    OwnFault,
+    /// The member waits for its platform.
+    Platform,
+    /// The member is in a stage that every start or stop goes through.
+    Progress,
+    /// Any obstacle of another member would explain this one.
+    Peers,
+}
+
+impl Origin {
+    fn for_member(member: &Member) -> Self {
+        match member.blocker {
+            Some(Blocker::Infrastructure) => Self::Platform,
+            Some(Blocker::Starting | Blocker::Stopping | Blocker::Restoring) => Self::Progress,
+            Some(Blocker::Peers) => Self::Peers,
+            None if member.running() && member.resources.stall == Some(crate::Stall::Dns) => Self::Peers,
+            _ => Self::OwnFault,
+        }
+    }
+}
+
 /// Like [`obstacle`], for messages that already name the member.
 pub(crate) fn cause(member: &Member) -> Option<String> {
     if member.data.is_unreadable() {

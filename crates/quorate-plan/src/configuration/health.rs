@@ -36,7 +36,10 @@ pub(crate) fn is_suspect(member: &Member) -> bool {
     match member.process {
         Process::Exited { .. } => member.crash_loop_log().is_some(),
         Process::Blocked { .. } => {
-            matches!(member.blocker, None | Some(Blocker::Unschedulable | Blocker::Infrastructure))
+            matches!(
+                member.blocker,
+                None | Some(Blocker::Unschedulable | Blocker::Infrastructure | Blocker::Peers)
+            )
         }
         Process::NotStarted | Process::Running { .. } => false,
     }
@@ -62,12 +65,14 @@ pub(crate) fn has_failed(world: &World, member: &Member, now: Timestamp) -> bool
     match member.process {
         Process::NotStarted => false,
         Process::Exited { .. } => is_suspect(member),
-        Process::Blocked { at, .. } => is_suspect(member) && elapsed(at, now) >= start_timeout(world, member),
+        Process::Blocked { at, .. } => {
+            is_suspect(member) && elapsed(at, now) >= start_timeout(world, member, at)
+        }
         Process::Running { since } => never_becomes_ready(world, member, since, now),
     }
 }
 
-fn start_timeout(world: &World, member: &Member) -> Duration {
+fn start_timeout(world: &World, member: &Member, blocked_at: Timestamp) -> Duration {
     if !member.supervised {
         return Duration::ZERO;
     }
@@ -75,8 +80,19 @@ fn start_timeout(world: &World, member: &Member) -> Duration {
     match member.blocker {
         Some(Blocker::Infrastructure) => SLOW_START_TIMEOUT,
         Some(Blocker::Unschedulable) if can_wait_for_node(world, member) => SLOW_START_TIMEOUT,
+        Some(Blocker::Unschedulable) => {
+            (outage_before(member, blocked_at) / 2).clamp(START_TIMEOUT, SLOW_START_TIMEOUT)
+        }
         _ => START_TIMEOUT,
     }
+}
+
+/// Returns how long a member had been down when its latest start was blocked. While it tries two configurations in turn,
+/// each turn has to be longer, because an autoscaler removes a node that arrives after its Pod is gone.
+fn outage_before(member: &Member, blocked_at: Timestamp) -> Duration {
+    member
+        .draining_since()
+        .map_or(Duration::ZERO, |drained_at| elapsed(drained_at, blocked_at))
 }
 
 /// An edit may select nodes that an autoscaler has yet to add. The wait lasts only while other members serve the clients,

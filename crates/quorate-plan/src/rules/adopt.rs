@@ -81,7 +81,7 @@ fn wait_for_deletion(world: &World) -> Option<Decision> {
 
 fn wait_for_quorum(adopted_members: &[&Member]) -> Decision {
     let ready = adopted_members.iter().filter(|member| is_ready(member)).count();
-    let obstacle = adopted_members.iter().find_map(|member| start::obstacle(member));
+    let obstacle = start::obstacles(adopted_members.iter().copied()).into_iter().next();
     let detail = obstacle.map(|reason| format!("; {reason}")).unwrap_or_default();
 
     let reason = format!(

@@ -294,7 +294,7 @@ fn wait_to_form(world: &World, now: Timestamp) -> Decision {
         return decision;
     }
 
-    let obstacle = world.members.iter().find_map(start::obstacle);
+    let obstacle = start::obstacles(&world.members).into_iter().next();
     let desired = initial_size(world);
     if desired < world.members.len()
         && let Some(reason) = &obstacle

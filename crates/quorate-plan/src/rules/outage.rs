@@ -7,6 +7,7 @@ use jiff::Timestamp;
 pub(crate) use crate::voters::{Voters, voters};
 use crate::{
     changes::{recreate, start, template},
+    configuration,
     decision::{Decision, WaitingOn},
     hosts::out_of_service,
     presence::Presence,
@@ -171,7 +172,7 @@ fn stopped_voters(world: &World, voters: &Voters<'_>) -> String {
     let down = || voters.intact.iter().filter(|member| world.presence(member) == Presence::Down);
 
     let mut message = String::new();
-    let obstacles: Vec<_> = down().filter_map(|member| start::obstacle(member)).collect();
+    let obstacles = start::obstacles(down().copied());
     if !obstacles.is_empty() {
         message = format!("; restarting the others with their existing data: {}", obstacles.join("; "));
     }
@@ -182,6 +183,17 @@ fn stopped_voters(world: &World, voters: &Voters<'_>) -> String {
         message += &format!("; {}", space::remedy(world, member));
     } else if down().any(|member| member.crash_loop_log().is_some()) {
         message += "; if a change of the spec makes etcd exit, revert it";
+    }
+
+    let desired = world.desired.version;
+    if let Some(member) = down().find(|member| member.version.minor() != desired.minor())
+        && !configuration::is_cluster_at(world, desired)
+    {
+        message += &format!(
+            "; the minor version cannot change without a quorum, so if the members need another image or binary, first \
+             choose one of etcd {}",
+            member.version.minor()
+        );
     }
 
     let blocked: Vec<_> = down()

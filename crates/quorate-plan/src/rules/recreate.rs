@@ -193,5 +193,12 @@ fn within_minor(world: &World, mut config: MemberConfig, member: &Member) -> Opt
     }
 
     config.template.version = member.version;
+    // A custom image contains the other minor version.
+    if let Some(pod) = &mut config.pod
+        && pod.image.is_some()
+    {
+        pod.image = member.pod.as_ref().and_then(|own| own.image.clone());
+    }
+
     would_change(world, &config, member).then_some(config)
 }

@@ -1,7 +1,9 @@
 //! Bootstrapping a new cluster, up to recording its ID.
 
 use super::builder::*;
-use crate::{Admission, ClusterState, Data, Member, PlatformKind, Process, Record, Report, Step, World};
+use crate::{
+    Admission, Blocker, ClusterState, Data, Member, PlatformKind, Process, Record, Report, Step, World,
+};
 
 /// Returns `count` reserved members, of which the first `admitted` are admitted.
 fn reserved_members(count: u64, admitted: u64) -> World {
@@ -189,5 +191,25 @@ fn a_new_cluster_is_not_degraded_while_its_volumes_are_attached() {
         });
 
         assert_eq!(world.condition("Degraded").reason, expected);
+    }
+}
+
+#[test]
+fn a_forming_cluster_names_the_member_that_the_others_wait_for() {
+    for pending in 0..3 {
+        let world = reserved_members(3, 3).with(|world| {
+            for (index, member) in world.members.iter_mut().enumerate() {
+                let (why, blocker) = if index == pending {
+                    ("no node has room", Blocker::Unschedulable)
+                } else {
+                    ("it waits for DNS", Blocker::Peers)
+                };
+                member.process = Process::Blocked { why: why.into(), at: ago(40) };
+                member.blocker = Some(blocker);
+                member.supervised = true;
+            }
+        });
+
+        world.waits_for("no node has room");
     }
 }

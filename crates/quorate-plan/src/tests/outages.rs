@@ -286,3 +286,22 @@ fn the_status_counts_no_member_as_updated_and_shows_no_version_that_never_ran() 
         assert!(!status.contains("3 of 3 members updated") && !status.contains("0 of 0"), "{status}");
     }
 }
+
+#[test]
+fn members_without_an_image_are_not_given_that_of_another_minor_version() {
+    let with_image = |image: &str| Some(PodSettings { image: Some(image.into()), ..PodSettings::default() });
+    let world = cluster(3, 3).no_quorum().with(|world| {
+        world.desired.version = "3.6.18".parse().unwrap();
+        world.desired.pod = with_image("mirror/etcd:v3.6.18");
+
+        for member in &mut world.members {
+            member.version = "3.5.37".parse().unwrap();
+            member.pod = with_image("gone/etcd:v3.5.37");
+            member.process = Process::Blocked { why: "ErrImagePull".into(), at: crate::fixtures::ago(90) };
+            member.supervised = true;
+            member.report = None;
+        }
+    });
+
+    reviewed(world, PASSES).waits_for("first choose one of etcd 3.5");
+}

@@ -78,6 +78,8 @@ pub enum Blocker {
     Infrastructure,
     /// The scheduler finds no node for the member's Pod.
     Unschedulable,
+    /// The member waits for the Pods of its peers to get addresses, or for their DNS names.
+    Peers,
     /// An administrator has to act, and the message names the commands.
     Manual,
     /// The member is the successor of this member, whose removal would free the node or quota that it lacks.

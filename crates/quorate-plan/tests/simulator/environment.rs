@@ -15,13 +15,16 @@ const BRIEF_RUN: i64 = 6_000;
 /// How long a Pod takes to start once it has a node, in ms.
 const POD_START: i64 = 1_000;
 
+/// How long Karpenter keeps an empty node, in ms.
+const EMPTY_NODE_LIFETIME: i64 = 15_000;
+
 /// What is wrong with the Pods of one template.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PodDefect {
     /// No node accepts a new Pod. Running Pods stay until they are evicted.
     NoNodes,
     /// Every member needs a new node, which arrives this many milliseconds after its Pod first asked for it. An
-    /// autoscaler does not cancel a node whose Pod is gone.
+    /// autoscaler does not cancel a node whose Pod is gone, but removes it once it has been empty for a moment.
     SlowNodes(i64),
     /// A sidecar fails this many milliseconds after the Pod has started. etcd stays healthy.
     Sidecar(i64),
@@ -108,6 +111,14 @@ impl Model {
     /// Applies the environment to the true state.
     pub fn apply_environment(&mut self) {
         let now = self.now;
+        self.environment.arrivals.retain(|&(template, uid), arrival| {
+            let has_pod = self
+                .members
+                .iter()
+                .any(|member| member.uid == uid && member.pod.template == template);
+            has_pod || now < *arrival + EMPTY_NODE_LIFETIME
+        });
+
         for member in &mut self.members {
             let pod = &mut member.pod;
             if pod.is_pending && self.environment.find_node(pod.template, member.uid, now) {

@@ -493,6 +493,19 @@ fn members_follow_the_spec_when_their_node_pool_is_removed() {
 }
 
 #[test]
+fn members_without_a_node_get_one_that_takes_longer_than_their_first_attempt() {
+    some_seeds("members_without_a_node", DIRECTED_SEEDS, |model| {
+        let mut run = select_pool_early(model)?;
+        let delay = run.model.rng.between(65_000, 100_000);
+        run.model.set_pod_defect(NEW, Some(PodDefect::SlowNodes(delay)));
+
+        run.model.set_pod_defect(OLD, Some(PodDefect::NoNodes));
+        run.evict_all();
+        run.converge()
+    });
+}
+
+#[test]
 fn a_reservation_from_an_earlier_edit_does_not_hold_up_a_repair() {
     some_seeds("a_reservation_from", DIRECTED_SEEDS, |model| {
         model.configurations.trials_run_etcd = true;

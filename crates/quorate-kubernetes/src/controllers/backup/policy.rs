@@ -322,7 +322,11 @@ impl<'p> Policies<'p> {
             backlog,
             ..BackupFacts::default()
         };
-        let due = next(cluster, policy, &scheduled, facts, Timestamp::now());
+        // A backup that becomes due while the cluster forms is taken afterward.
+        let due = match published_id(cluster) {
+            Some(_) => next(cluster, policy, &scheduled, facts, Timestamp::now()),
+            None => None,
+        };
 
         if let Some(backup) = self.admit(key, due, &scheduled) {
             if let Err(error) = writer.create_backup(&backup).await {

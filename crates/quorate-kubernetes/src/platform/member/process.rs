@@ -98,10 +98,7 @@ fn state(facts: &Facts<'_>) -> (Process, Option<Blocker>) {
     if let Some(guard) = facts.guard
         && pod.container.running.is_some()
     {
-        return match from_guard(facts, guard) {
-            process @ Process::Blocked { .. } => (process, guard.blocker()),
-            process => (process, None),
-        };
+        return from_guard(facts, guard);
     }
 
     // A missing Secret or ConfigMap looks like a volume that cannot be mounted.
@@ -206,22 +203,27 @@ fn is_being_created(pod: &PodView) -> bool {
 }
 
 /// Returns the process state that the guard reports.
-fn from_guard(facts: &Facts<'_>, guard: &GuardReport) -> Process {
-    let blocked = |reason: String| Process::Blocked { why: reason, at: blocked_since(facts) };
+fn from_guard(facts: &Facts<'_>, guard: &GuardReport) -> (Process, Option<Blocker>) {
+    let blocked_by =
+        |reason: String, blocker| (Process::Blocked { why: reason, at: blocked_since(facts) }, blocker);
+    let blocked = |reason: String| blocked_by(reason, guard.blocker());
+    let waits_for_peers =
+        |reason: &str| blocked_by(reason.to_owned(), guard.blocker().or(Some(Blocker::Peers)));
     let reason = || guard.why.clone().unwrap_or_else(|| "its guard is preparing the start".into());
 
     match guard.phase {
         Phase::Running => {
-            Process::Running { since: guard.since.map_or(facts.now, |since| to_operator_clock(facts, since)) }
+            let since = guard.since.map_or(facts.now, |since| to_operator_clock(facts, since));
+            (Process::Running { since }, None)
         }
         // The guard has already been told to start etcd, and reports what it is waiting for.
         Phase::Waiting if guard.told.is_some() && guard.told == facts.member.object.spec.admission => {
             blocked(reason())
         }
         Phase::Waiting if guard.unfit.is_some() => blocked(guard.unfit.clone().unwrap_or_default()),
-        Phase::Waiting if facts.peers_placed => Process::NotStarted,
-        Phase::Waiting => blocked("the Pods of its peers have no IP addresses yet".into()),
-        Phase::Resolving => blocked("it is waiting for the DNS names of its peers to resolve".into()),
+        Phase::Waiting if facts.peers_placed => (Process::NotStarted, None),
+        Phase::Waiting => waits_for_peers("the Pods of its peers have no IP addresses yet"),
+        Phase::Resolving => waits_for_peers("it is waiting for the DNS names of its peers to resolve"),
         Phase::Refused => blocked(reason()),
         Phase::Stopping => blocked("it is being stopped".into()),
     }
