@@ -2,8 +2,8 @@
 
 use jiff::Timestamp;
 use quorate_plan::{
-    Decision, MemberName, ProblemKind, Ruling, World, auth::MAX_PASSWORD_BYTES, backlog::Backlog,
-    status::OptionalPart,
+    Decision, MemberName, ProblemKind, Ruling, SpecProblem, World, auth::MAX_PASSWORD_BYTES,
+    backlog::Backlog, status::OptionalPart,
 };
 
 use super::{Engine, Platform, maintenance::Maintenance, observe_world, trials::Trials};
@@ -58,7 +58,7 @@ impl<P: Platform> Engine<P> {
         self.decide(&unapplied).await
     }
 
-    async fn decide(&mut self, unapplied: &[String]) -> Result<Decided, P::Error> {
+    async fn decide(&mut self, unapplied: &[SpecProblem]) -> Result<Decided, P::Error> {
         loop {
             if let Some(decided) = self.try_to_decide(false, unapplied).await? {
                 return Ok(decided);
@@ -70,7 +70,7 @@ impl<P: Platform> Engine<P> {
     async fn try_to_decide(
         &mut self,
         trust_kubelet: bool,
-        unapplied: &[String],
+        unapplied: &[SpecProblem],
     ) -> Result<Option<Decided>, P::Error> {
         let mut observation = self.observe_with(trust_kubelet, unapplied).await?;
 
@@ -88,10 +88,10 @@ impl<P: Platform> Engine<P> {
     async fn observe_with(
         &mut self,
         trust_kubelet: bool,
-        unapplied: &[String],
+        unapplied: &[SpecProblem],
     ) -> Result<Observation, P::Error> {
         let mut observed = self.platform.observe().await?;
-        observed.desired.report(ProblemKind::NotApplied, unapplied.iter().cloned());
+        observed.desired.problems.extend_from_slice(unapplied);
         self.configurations.complete(&mut observed.configurations);
 
         // An edit is likely to need a step, for which the cluster would be observed again.

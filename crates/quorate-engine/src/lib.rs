@@ -68,8 +68,8 @@ pub use self::{
     run::{Driver, PassError, Turn},
 };
 use quorate_plan::{
-    self as plan, Attempts, Decision, Desired, MemberName, Policy, Step, World, divergence::Divergence,
-    status::ClusterStatus,
+    self as plan, Attempts, Decision, Desired, MemberName, Policy, SpecProblem, Step, World,
+    divergence::Divergence, status::ClusterStatus,
 };
 use quorate_telemetry::{last_error::LastError, metrics::Metrics};
 
@@ -133,11 +133,12 @@ pub struct Pass {
     pub rest: Duration,
 }
 
-/// Returns the decision as the status shows it: a wait with the error, if a step failed.
+/// Returns the decision as the status shows it: a wait, if a step failed. A deferral is normal, and shows no error.
 fn decision_for_status(decision: &Decision, outcomes: &[Outcome], delay: Duration) -> Decision {
-    match outcomes.iter().find_map(|outcome| outcome.error.as_ref()) {
-        Some(error) => decision.after_failure(error, delay),
-        None => decision.clone(),
+    match outcomes.last() {
+        Some(Outcome { is_deferred: true, .. }) => decision.after_failure(None, delay),
+        Some(Outcome { error: Some(error), .. }) => decision.after_failure(Some(error), delay),
+        _ => decision.clone(),
     }
 }
 
@@ -289,12 +290,12 @@ impl<P: Platform> Engine<P> {
         Ok(Pass { status, decision: ruling.decision, outcomes, rest: delay })
     }
 
-    /// Runs [`Platform::ensure`], the first stage of a reconcile pass. Returns a message for each part of the
-    /// spec that could not be applied.
+    /// Runs [`Platform::ensure`], the first stage of a reconcile pass. Returns the parts of the spec that
+    /// could not be applied.
     ///
     /// # Errors
     /// Returns the platform's error.
-    pub async fn ensure(&self) -> Result<Vec<String>, P::Error> {
+    pub async fn ensure(&self) -> Result<Vec<SpecProblem>, P::Error> {
         self.platform.ensure().await
     }
 
@@ -378,12 +379,8 @@ impl<P: Platform> Engine<P> {
 
     /// Counts a failed reconcile pass and returns a status that reports the failure. The previous status
     /// could wrongly show a healthy cluster.
-    pub(crate) fn pass_failed(&self, reason: &str) -> ClusterStatus {
-        let now = Timestamp::now();
-        let status = match self.platform.invalid_generation() {
-            Some(generation) => plan::status::invalid_spec(self.status(), reason, generation, now),
-            None => plan::status::unobserved(self.status(), reason, now),
-        };
+    pub(crate) fn pass_failed(&self, failure: &SpecProblem, generation: Option<i64>) -> ClusterStatus {
+        let status = plan::status::after_failed_pass(self.status(), failure, generation, Timestamp::now());
 
         self.metrics.failed_pass();
         self.metrics.unobserved(&status);

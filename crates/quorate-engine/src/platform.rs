@@ -11,7 +11,8 @@ use quorate_etcd::{Credentials, Endpoint, IdleStream, MemberClient};
 use quorate_pki::Password;
 use quorate_plan::{
     Admission, Change, ClusterId, ConfigurationRecord, Desired, Member, MemberConfig, MemberName, PeerDomain,
-    PlatformKind, Record, Side, Sides, Snapshot, Step, Successor, TrialError, World,
+    PlatformKind, ProblemKind, Record, Side, Sides, Snapshot, SpecProblem, Step, Successor, TrialError,
+    World,
     auth::AuthStore,
     backlog::Backlog,
     backups::Backups,
@@ -93,9 +94,9 @@ pub trait Platform {
     type Error: Error + Send + Sync + 'static;
 
     /// Creates or repairs the cluster-wide resources, such as Services, and the members' resources other than
-    /// etcd. Nothing in this stage may keep a member from serving. Returns a status message
-    /// for each part of the spec that could not be applied.
-    fn ensure(&self) -> impl Future<Output = Result<Vec<String>, Self::Error>>;
+    /// etcd. Nothing in this stage may keep a member from serving. Returns the parts of the
+    /// spec that could not be applied.
+    fn ensure(&self) -> impl Future<Output = Result<Vec<SpecProblem>, Self::Error>>;
     /// Sets whether [`Self::ensure`] and [`Self::observe`] may rely on what an earlier pass has read, and returns whether
     /// they will. No step is based on such an observation.
     fn reuse_reads(&self, _is_allowed: bool) -> impl Future<Output = bool> {
@@ -202,11 +203,16 @@ pub trait Platform {
     /// Verifies with an uncached, consistent read that the member to be removed or deleted still matches the
     /// last observation.
     fn confirm(&self, step: &Step) -> impl Future<Output = Result<(), Self::Error>>;
-    /// Returns the generation of the spec, if that spec is so invalid that every reconcile pass fails. A platform that
-    /// validates a spec before it stores the spec needs no implementation.
-    fn invalid_generation(&self) -> Option<i64> {
+    /// Returns the generation of the spec, if the platform knows it even when it cannot observe the cluster.
+    fn generation(&self) -> Option<i64> {
         None
     }
+
+    /// Returns what the error of a failed pass proves about the spec.
+    fn classify(_error: &Self::Error) -> ProblemKind {
+        ProblemKind::NotApplied
+    }
+
     /// Returns whether a step failed only because an object has changed since it was observed.
     fn is_stale(_error: &Self::Error) -> bool {
         false

@@ -2,7 +2,10 @@
 
 use std::{ops::ControlFlow, pin::pin, sync::Arc, time::Duration};
 
-use quorate_plan::status::{ClusterStatus, MAX_AGE};
+use quorate_plan::{
+    ProblemKind, SpecProblem,
+    status::{ClusterStatus, MAX_AGE},
+};
 use quorate_telemetry::last_error::LastError;
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::{debug, error};
@@ -121,6 +124,8 @@ impl<P: Platform> Engine<P> {
         turn: Turn<D::Guard>,
         Retries { failures, last_error }: &mut Retries,
     ) -> ControlFlow<(), Duration> {
+        // Read first, so that the failure of one spec is never reported for its correction.
+        let generation = self.platform.generation();
         let result = match turn {
             Turn::Run(_guard) => match timeout(D::PASS_TIMEOUT, self.pass_with_expiry()).await {
                 Ok(result) => result.map_err(PassError::Platform),
@@ -152,7 +157,11 @@ impl<P: Platform> Engine<P> {
             error!(error = %message, "reconcile pass failed");
         }
 
-        let status = self.pass_failed(&message);
+        let kind = match &error {
+            PassError::Platform(error) => P::classify(error),
+            PassError::TimedOut(_) | PassError::Skipped(_) => ProblemKind::NotApplied,
+        };
+        let status = self.pass_failed(&SpecProblem { kind, message }, generation);
         if let Err(error) = self.keep_routing(&status).await {
             debug!(%error, "failed to route clients to recreated members");
         }

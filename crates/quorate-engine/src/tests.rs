@@ -57,7 +57,7 @@ impl Platform for EmptyPlatform {
         is_allowed
     }
 
-    async fn ensure(&self) -> Result<Vec<String>, PlatformError> {
+    async fn ensure(&self) -> Result<Vec<plan::SpecProblem>, PlatformError> {
         Ok(Vec::new())
     }
 
@@ -189,7 +189,12 @@ async fn a_new_decision_is_rate_limited_but_new_losses_are_not() {
     status.losses = Some(Default::default());
     engine.publish(status.clone()).await.unwrap();
     assert_eq!(engine.published, Some(status));
-    assert_eq!(engine.pass_failed("no response").losses, None);
+    assert_eq!(
+        engine
+            .pass_failed(&plan::SpecProblem::not_applied("no response".into()), None)
+            .losses,
+        None
+    );
 }
 
 #[tokio::test(start_paused = true)]

@@ -7,7 +7,7 @@ use quorate_api::{Amount, Quantity};
 use quorate_etcd::{IdentityError, http::HttpError};
 use quorate_join::JoinError;
 use quorate_pki::PkiError;
-use quorate_plan::{MemberName, Side, transport::AuthorityId};
+use quorate_plan::{MemberName, ProblemKind, Side, transport::AuthorityId};
 
 /// An error from an operation on the Kubernetes platform.
 #[derive(Debug, thiserror::Error)]
@@ -76,6 +76,16 @@ impl KubernetesError {
                 error.is_namespace_terminating() || (error.not_found() && error.kind == quorate_api::KIND)
             }
             _ => false,
+        }
+    }
+
+    /// Returns what the error proves about the spec.
+    pub(crate) fn problem_kind(&self) -> ProblemKind {
+        match self {
+            Self::Refused { .. } | Self::Render(RenderError::Template { .. }) => ProblemKind::Invalid,
+            Self::Foreign { .. } => ProblemKind::Denied,
+            Self::Call(error) => error.problem_kind(),
+            _ => ProblemKind::NotApplied,
         }
     }
 
@@ -157,6 +167,15 @@ impl CallError {
             Some(status)
         } else {
             None
+        }
+    }
+
+    /// An admission webhook denies a request with 400, unless it chooses another code.
+    fn problem_kind(&self) -> ProblemKind {
+        match self.status().map(|status| status.code) {
+            Some(422) => ProblemKind::Invalid,
+            Some(400 | 403 | 413) => ProblemKind::Denied,
+            _ => ProblemKind::NotApplied,
         }
     }
 

@@ -159,7 +159,7 @@ async fn a_failing_pod_webhook_is_reported_and_does_not_stop_the_pass() {
     let pod = Identity { cluster: Some("demo".into()), ..Identity::default() };
     let (_server, shared) = operator(BTreeMap::new(), pod).await;
     let platform = KubernetesPlatform::new(Arc::new(shared), &key("demo"), "c".into(), Arc::default());
-    assert_eq!(platform.ensure_objects().await.unwrap(), [""; 0]);
+    assert_eq!(platform.ensure_objects().await.unwrap(), []);
     let member = platform.observe_cluster().await.unwrap().members.remove(0);
     assert!(member.in_place.due.is_some());
     quorate_engine::Platform::update_in_place(&platform, &member.name)

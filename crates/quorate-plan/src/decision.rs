@@ -174,10 +174,14 @@ impl Decision {
         Self::Wait { on, operation: operation.into(), reason: reason.into(), again: RECHECK_INTERVAL }
     }
 
-    /// Returns the wait that the status shows after a step of this decision has failed with `error`.
-    pub fn after_failure(&self, error: &str, again: Duration) -> Self {
+    /// Returns the wait that the status shows after a step of this decision has failed, with its `error` if that is
+    /// worth showing.
+    pub fn after_failure(&self, error: Option<&str>, again: Duration) -> Self {
         let operation = self.operation().cloned();
-        let reason = format!("{}; {error}", self.reason());
+        let reason = match error {
+            Some(error) => format!("{}; {error}", self.reason()),
+            None => self.reason().to_owned(),
+        };
         Self::Wait { on: WaitingOn::Retry, operation, reason, again }
     }
 

@@ -19,7 +19,8 @@ use quorate_etcd::OperatorCredentials;
 use quorate_pki::Password;
 use quorate_pki::{Authorities, Entries};
 use quorate_plan::{
-    Admission, Change, ClusterId, Member, MemberName, MemberTemplate, Side, Step, TrialError, World,
+    Admission, Change, ClusterId, Member, MemberName, MemberTemplate, Side, SpecProblem, Step, TrialError,
+    World,
     auth::{AuthStore, UserState},
     backups::{Recording, StoreCheck},
     configuration::{ConfigurationRecord, MemberConfig},
@@ -283,7 +284,7 @@ impl Platform for &HostsPlatform {
 
     /// Rewrites the cluster state in etcd if a client deleted or changed it. A missing quorum is not an error
     /// here, because the observation reports it.
-    async fn ensure(&self) -> Result<Vec<String>> {
+    async fn ensure(&self) -> Result<Vec<SpecProblem>> {
         let Some((election, lease)) = &self.elected else {
             return Ok(Vec::new());
         };
@@ -295,7 +296,8 @@ impl Platform for &HostsPlatform {
         election.follow(&replica.register, &self.own_id, observe::credentials(&replica, &self.credentials)?);
         let mut warnings = Vec::new();
         if let Err(error) = Box::pin(self.apply_password()).await {
-            warnings.push(format!("the admin password is not set in etcd: {error}"));
+            warnings
+                .push(SpecProblem::not_applied(format!("the admin password is not set in etcd: {error}")));
         }
 
         self.repair_state_key(election, lease).await?;

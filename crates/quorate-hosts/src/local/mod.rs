@@ -33,8 +33,8 @@ use quorate_backup::backlog::BacklogMeter;
 use quorate_engine::{Observed, Platform};
 use quorate_pki::{Authorities, Password, create_authority};
 use quorate_plan::{
-    Admission, Change, ClusterId, Member, MemberName, PlatformKind, Policy, Record, Side, Step, TrialError,
-    World,
+    Admission, Change, ClusterId, Member, MemberName, PlatformKind, Policy, Record, Side, SpecProblem, Step,
+    TrialError, World,
     auth::AuthStore,
     backups::{Backups, Recording, StoreCheck},
     configuration::{self, ConfigurationRecord, MemberConfig},
@@ -242,11 +242,11 @@ impl ProcessPlatform {
 impl Platform for ProcessPlatform {
     type Error = ProcessError;
 
-    async fn ensure(&self) -> Result<Vec<String>, ProcessError> {
+    async fn ensure(&self) -> Result<Vec<SpecProblem>, ProcessError> {
         // A request that cannot be answered must not stop the management of the current members.
         let mut warnings = Vec::new();
         if let Err(error) = handover::serve(&self.members).await {
-            warnings.push(format!("cannot switch to the restored data: {error}"));
+            warnings.push(SpecProblem::not_applied(format!("cannot switch to the restored data: {error}")));
         }
         // Complete a switch that failed after its commit.
         restore::finish(&self.dir)?;

@@ -9,9 +9,9 @@ use quorate_engine::{Observed, Platform};
 use quorate_etcd::{IdleStream, MemberClient};
 use quorate_member::guard::protocol::Phase;
 use quorate_plan::{
-    Admission, Change, ClusterId, ConfigurationRecord, Member, MemberConfig, MemberName, PodSettings, Side,
-    Step, TrialError, World, auth::AuthStore, join::Join, restore::Withdrawal, security,
-    status::ClusterStatus, transport::AuthorityId, version::Minor,
+    Admission, Change, ClusterId, ConfigurationRecord, Member, MemberConfig, MemberName, PodSettings,
+    ProblemKind, Side, SpecProblem, Step, TrialError, World, auth::AuthStore, join::Join,
+    restore::Withdrawal, security, status::ClusterStatus, transport::AuthorityId, version::Minor,
 };
 use serde_json::{Value, json};
 
@@ -39,7 +39,7 @@ use crate::{
 impl Platform for KubernetesPlatform {
     type Error = KubernetesError;
 
-    async fn ensure(&self) -> Result<Vec<String>, KubernetesError> {
+    async fn ensure(&self) -> Result<Vec<SpecProblem>, KubernetesError> {
         if self.objects.cluster()?.spec.paused {
             return Ok(Vec::new());
         }
@@ -340,8 +340,12 @@ impl Platform for KubernetesPlatform {
         Ok(())
     }
 
-    fn invalid_generation(&self) -> Option<i64> {
-        ParsedCluster::invalid_generation(&self.objects)
+    fn generation(&self) -> Option<i64> {
+        self.objects.cluster().ok()?.metadata.generation
+    }
+
+    fn classify(error: &KubernetesError) -> ProblemKind {
+        error.problem_kind()
     }
 
     fn is_stale(error: &KubernetesError) -> bool {

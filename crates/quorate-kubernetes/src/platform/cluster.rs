@@ -12,7 +12,8 @@ use quorate_etcd::OperatorCredentials;
 use quorate_member::guard::protocol::ResourceReport;
 use quorate_pki::Password;
 use quorate_plan::{
-    Contents, MemberName, MissingRole, Sides, backlog::Backlog, backups::Backups, status::ClusterStatus,
+    Contents, MemberName, MissingRole, ProblemKind, Sides, backlog::Backlog, backups::Backups,
+    status::ClusterStatus,
 };
 use tokio::sync::{Notify, mpsc};
 
@@ -42,6 +43,15 @@ use crate::{
     resources::update_in_place::InPlaceUpdates,
 };
 
+/// Why the objects of a member could not be created.
+#[derive(Debug, Clone)]
+pub(crate) struct CreationError {
+    /// The generation of the EtcdMember that they were rendered from.
+    pub generation: Option<i64>,
+    pub kind: ProblemKind,
+    pub message: String,
+}
+
 /// The clients, caches and settings that all clusters share.
 pub(crate) struct Shared {
     /// Writes to the API server, and holds the watch caches.
@@ -57,7 +67,7 @@ pub(crate) struct Shared {
     /// Queues members for the member controller.
     pub members_due: mpsc::UnboundedSender<Key>,
     /// The last error that prevented each member's objects from being created.
-    pub setbacks: Mutex<BTreeMap<Key, String>>,
+    pub creation_errors: Mutex<BTreeMap<Key, CreationError>>,
     /// The backup status of each cluster that the backup controller has observed.
     pub backups: Mutex<BTreeMap<Key, Backups>>,
     /// The EtcdUser cache.
@@ -97,7 +107,7 @@ impl Shared {
             image,
             cluster_domain,
             members_due,
-            setbacks: Mutex::default(),
+            creation_errors: Mutex::default(),
             backups: Mutex::default(),
             users: UserStore::new(namespaces),
             exceeded_quotas: Mutex::default(),

@@ -36,17 +36,6 @@ impl ParsedCluster {
         Self::new(objects, EffectiveCluster::from_cache(objects)?)
     }
 
-    /// Returns the generation of the cached EtcdCluster, if its spec in effect is invalid.
-    pub(crate) fn invalid_generation(objects: &ClusterObjects) -> Option<i64> {
-        let effective = EffectiveCluster::from_cache(objects).ok()?;
-        let generation = effective.cluster.metadata.generation;
-
-        match Self::new(objects, effective) {
-            Err(KubernetesError::Refused { .. }) => generation,
-            _ => None,
-        }
-    }
-
     /// Fails if the spec in effect is invalid.
     pub(crate) fn new(
         objects: &ClusterObjects,

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use quorate_api::EtcdCluster;
-use quorate_plan::{Desired, transport::Listen};
+use quorate_plan::{Desired, SpecProblem, transport::Listen};
 
 use super::{
     backup_query::Asker, cluster::KubernetesPlatform, desired::sources, effective::EffectiveCluster,
@@ -24,13 +24,13 @@ const TRANSIENT_RETRIES: u32 = 2;
 impl KubernetesPlatform {
     /// Creates or updates the cluster's objects. Writes nothing if they are up to date.
     ///
-    /// Returns a message for each failure that does not prevent the members from being managed, such as a
+    /// Returns each failure that does not prevent the members from being managed, such as a
     /// rejected client Service or PodDisruptionBudget.
     ///
     /// # Errors
     /// Fails if the API server is unavailable, or if the peer Service, through which members find each other,
     /// cannot be written.
-    pub(crate) async fn ensure_objects(&self) -> Result<Vec<String>, KubernetesError> {
+    pub(crate) async fn ensure_objects(&self) -> Result<Vec<SpecProblem>, KubernetesError> {
         let cluster = self.objects.cluster()?;
         if let Some(annotation) = super::formed::damaged_annotation(&cluster) {
             let why = format!("the annotation {annotation} is damaged; restore it from a copy, or remove it");
@@ -42,7 +42,7 @@ impl KubernetesPlatform {
         if cluster.spec.join().is_some() && is_new && self.objects.members().is_empty() {
             match Box::pin(self.begin_join(&cluster)).await {
                 Err(KubernetesError::Join(reason)) => {
-                    return Ok(vec![format!("spec.bootstrap.join: {reason}")]);
+                    return Ok(vec![SpecProblem::not_applied(format!("spec.bootstrap.join: {reason}"))]);
                 }
                 migration => migration?,
             }
@@ -88,7 +88,8 @@ impl KubernetesPlatform {
         let mut pvcs = self.objects.pvcs();
         pvcs.retain(|pvc| pvc.cluster_uid.as_ref() == Some(&self.objects.uid));
         let members = self.objects.members();
-        problems.extend(self.volumes.ensure(&self.objects.writer, &cluster, &members, &pvcs).await);
+        let failures = self.volumes.ensure(&self.objects.writer, &cluster, &members, &pvcs).await;
+        problems.extend(failures.into_iter().map(SpecProblem::not_applied));
 
         self.ensure_tolerations().await;
         self.requests.ensure(&self.shared.certificates(&cluster)).await;
@@ -116,11 +117,11 @@ impl KubernetesPlatform {
         moves_on_drain || needs_rescue
     }
 
-    /// Returns a message for each object that could not be written, or the first error that has to fail the pass.
+    /// Returns a problem for each object that could not be written, or the first error that has to fail the pass.
     fn tolerate_failures(
         &self,
         results: Vec<(&str, Result<(), KubernetesError>)>,
-    ) -> Result<Vec<String>, KubernetesError> {
+    ) -> Result<Vec<SpecProblem>, KubernetesError> {
         let has_transient_error = results.iter().any(|(_, result)| result.as_ref().is_err_and(is_transient));
         let may_retry = {
             let mut failures = self.transient_failures.lock();
@@ -139,7 +140,10 @@ impl KubernetesPlatform {
                 Ok(()) | Err(KubernetesError::Render(RenderError::Template { .. })) => {}
                 Err(error) if error.is_caused_by_deletion() => return Err(error),
                 Err(error) if may_retry && is_transient(&error) => return Err(error),
-                Err(error) => problems.push(format!("cannot reconcile {description}: {error}")),
+                Err(error) => problems.push(SpecProblem {
+                    kind: error.problem_kind(),
+                    message: format!("cannot reconcile {description}: {error}"),
+                }),
             }
         }
 

@@ -46,8 +46,8 @@ impl KubernetesPlatform {
             .into_iter()
             .partition(|pvc| pvc.cluster_uid.as_ref() == Some(&self.objects.uid));
         let volumes = self.volumes.observe(&self.objects.writer, &cluster, &members, &owned).await;
-        desired
-            .report(ProblemKind::NotApplied, volumes.refused.iter().chain(&volumes.missing_class).cloned());
+        desired.report(ProblemKind::Denied, volumes.refused.iter().cloned());
+        desired.report(ProblemKind::NotApplied, volumes.missing_class.clone());
 
         let certificates = self.shared.certificates(&cluster);
         let tls = self.observe_certificates(&certificates, &desired, &members).await;
@@ -110,6 +110,8 @@ impl KubernetesPlatform {
         }
 
         desired.report(ProblemKind::NotApplied, self.unapplied_drain_policy());
+        let refusal = self.refused_member(&observed_members, &desired);
+        desired.problems.extend(refusal);
 
         let orphaned = if record.cluster_id.is_some() {
             // In a formed cluster, a PVC that has lost its EtcdMember still holds a member's data, so it counts as a

@@ -10,8 +10,8 @@ use quorate_member::guard::protocol::{
 };
 use quorate_plan::{
     Admission, ClusterState, Contents, Data, Desired, Drift, DriftCause, Member, MemberName, MemberTemplate,
-    PeerDomain, Process, Scheme, Snapshot, Transport, configuration, elapsed, hosts::Host, security,
-    transport::Listen,
+    PeerDomain, ProblemKind, Process, Scheme, Snapshot, SpecProblem, Transport, configuration, elapsed,
+    hosts::Host, security, transport::Listen,
 };
 
 use super::{
@@ -164,7 +164,33 @@ fn replacement_reason(
 impl KubernetesPlatform {
     /// Returns the last error that prevented a member's objects from being created.
     pub(crate) fn creation_error(&self, member: &MemberView) -> Option<String> {
-        self.shared.setbacks.lock().get(&member.identity.key()).cloned()
+        let errors = self.shared.creation_errors.lock();
+        errors.get(&member.identity.key()).map(|error| error.message.clone())
+    }
+
+    /// Returns the first refusal to create the objects of a member that follows the spec.
+    pub(super) fn refused_member(&self, members: &[Member], desired: &Desired) -> Option<SpecProblem> {
+        // The successor in a move may be denied only until its predecessor has made room.
+        let has_surplus = members.len() > desired.size.get();
+
+        members.iter().find_map(|member| {
+            let follows_spec = member.pod == desired.pod && member.misplaced.is_none();
+            if !follows_spec || (has_surplus && member.admission.is_none()) {
+                return None;
+            }
+
+            let object = self.objects.member(&member.name)?;
+            let error = self.shared.creation_errors.lock().get(&object.identity.key()).cloned()?;
+            if error.kind == ProblemKind::NotApplied || error.generation != object.object.metadata.generation
+            {
+                return None;
+            }
+
+            Some(SpecProblem {
+                kind: error.kind,
+                message: format!("cannot create member {}: {}", member.name, error.message),
+            })
+        })
     }
 
     /// Observes a member's objects and queries its guard.

@@ -35,7 +35,13 @@ fn merge(object: &mut Value, patch: &Value) {
 impl Api {
     async fn start(request: Option<&str>, pruned: &'static [&str]) -> (Arc<Self>, KubernetesPlatform) {
         let (_server, shared) = operator(BTreeMap::new(), Identity::default()).await;
-        shared.setbacks.lock().insert(key("demo-b"), "no Pod can be rendered".into());
+        let message = "no Pod can be rendered".to_owned();
+        let error = crate::platform::cluster::CreationError {
+            generation: None,
+            kind: quorate_plan::ProblemKind::NotApplied,
+            message,
+        };
+        shared.creation_errors.lock().insert(key("demo-b"), error);
         let stores = Arc::clone(&shared.writer.stores);
         let api = Arc::new(Self { cluster: cluster().into(), writes: Mutex::default(), pruned, stores });
         api.edit(&json!({ "metadata": { "annotations": { labels::FORMED: "c/1a", labels::REPLACE_DATA: request } } }));

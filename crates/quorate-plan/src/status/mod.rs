@@ -33,7 +33,7 @@ pub use self::{
     optional::{OptionalPart, add_failures},
     restore::{RestorePhase, RestoreStatus},
     typed::{ConditionType, Reason, Role, quorum_serves},
-    unobserved::{MAX_AGE, invalid_spec, unobserved, with_age},
+    unobserved::{MAX_AGE, after_failed_pass, unobserved, with_age},
 };
 use super::{
     Decision, Member, MemberName, Membership, Ruling, Side, World, backups::VerifiedBackup,

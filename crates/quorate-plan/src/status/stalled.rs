@@ -14,7 +14,7 @@ use super::{
     fact::Fact,
 };
 use crate::{
-    Blocker, Decision, Member, ProblemKind, WaitingOn, World,
+    Blocker, Decision, Member, ProblemKind, SpecProblem, WaitingOn, World,
     changes::{outgoing, upgrade},
     configuration::{self, Edit, FailureKind},
     elapsed,
@@ -22,6 +22,8 @@ use crate::{
 
 /// The grace period for the PVCs of a previous cluster, which the garbage collector may be about to delete.
 const CLEANUP: Duration = Duration::from_secs(10);
+/// The grace period for a denied request. A policy or a quota may be deployed together with the cluster.
+const DENIAL: Duration = Duration::from_mins(1);
 /// The grace period for an object that is deployed together with the cluster, such as a Secret.
 const LATE_OBJECT: Duration = Duration::from_mins(2);
 /// The grace period for everything else, such as a node or a volume. A Deployment has the same deadline.
@@ -42,9 +44,43 @@ pub(super) fn add(
     previous: Option<&ClusterStatus>,
     now: Timestamp,
 ) {
-    let Some(Obstacle { reason, message, grace_period }) = obstacle(status, world, decision) else {
-        return;
+    if let Some(obstacle) = obstacle(status, world, decision) {
+        report(status, obstacle, previous, now);
+    }
+}
+
+/// Adds `Stalled` to the status of a failed reconcile pass. A failure that may be transient neither ends nor restarts the
+/// grace period of an earlier obstacle.
+pub(super) fn add_for_failure(
+    status: &mut ClusterStatus,
+    failure: &SpecProblem,
+    previous: Option<&ClusterStatus>,
+    now: Timestamp,
+) {
+    let earlier = previous
+        .filter(|previous| previous.observed_generation == status.observed_generation)
+        .and_then(|previous| previous.get(Stalled));
+
+    let (reason, message) = match earlier.and_then(|earlier| Some((earlier.reason()?, &earlier.message))) {
+        _ if failure.kind != ProblemKind::NotApplied => (Reason::NotApplied, &failure.message),
+        None | Some((Reason::NotObserved, _)) => (Reason::NotObserved, &failure.message),
+        Some(earlier) => earlier,
     };
+    let obstacle = Obstacle { reason, message: message.clone(), grace_period: grace_period(failure.kind) };
+    report(status, obstacle, previous, now);
+}
+
+fn grace_period(problem: ProblemKind) -> Duration {
+    match problem {
+        ProblemKind::Invalid | ProblemKind::Rejected | ProblemKind::Unfit => Duration::ZERO,
+        ProblemKind::Denied => DENIAL,
+        // This also covers a volume that is growing, and a failed request.
+        ProblemKind::Warning | ProblemKind::NotApplied => PROGRESS_DEADLINE,
+    }
+}
+
+fn report(status: &mut ClusterStatus, obstacle: Obstacle, previous: Option<&ClusterStatus>, now: Timestamp) {
+    let Obstacle { reason, message, grace_period } = obstacle;
 
     // A new spec or another obstacle gets a grace period of its own.
     let generation = status.observed_generation;
@@ -107,21 +143,18 @@ fn in_spec(status: &ClusterStatus, world: &World) -> Option<Obstacle> {
         Reason::NotApplied | Reason::RolloutStopped if is_edit_at_fault(world) => Duration::ZERO,
         Reason::VolumesLeft => CLEANUP,
         Reason::CertificatesNotReady => LATE_OBJECT,
-        // These also cover a volume that is growing, a slow member and a failed request.
-        Reason::NotApplied | Reason::RolloutStopped => PROGRESS_DEADLINE,
+        Reason::NotApplied | Reason::RolloutStopped => {
+            let grace_periods = world.desired.problems.iter().map(|problem| grace_period(problem.kind));
+            grace_periods.min().unwrap_or(PROGRESS_DEADLINE)
+        }
         _ => return None,
     };
     Some(Obstacle { reason, message: applied.message.clone(), grace_period })
 }
 
-/// Returns whether a part of the spec is known not to work, without having been tried.
+/// Returns whether the planner refuses the spec's version or placement without trying it.
 fn is_spec_refused(world: &World) -> bool {
-    let has_lasting_problem = world.desired.problems.iter().any(|problem| match problem.kind {
-        ProblemKind::Invalid | ProblemKind::Rejected | ProblemKind::Unfit => true,
-        ProblemKind::Warning | ProblemKind::NotApplied => false,
-    });
-
-    has_lasting_problem || upgrade::refusal(world).is_some() || outgoing::refusal(world).is_some()
+    upgrade::refusal(world).is_some() || outgoing::refusal(world).is_some()
 }
 
 /// Returns whether an edit has failed, and no late object or node explains that.

@@ -9,8 +9,9 @@ use super::{
     ConditionType::{Recording, SpecApplied, Stalled},
     DecisionStatus, Reason, conditions,
     fact::Fact,
+    stalled,
 };
-use crate::WaitingOn;
+use crate::{ProblemKind, SpecProblem, WaitingOn};
 
 /// How long a status is shown as current after the reconciler was last known to work. This is twice the time in which another
 /// operator or agent takes over.
@@ -63,20 +64,28 @@ pub fn unobserved(previous: Option<&ClusterStatus>, reason: &str, now: Timestamp
     status
 }
 
-/// Returns the status for a cluster that is not observed, because this `generation` of its spec is invalid.
-pub fn invalid_spec(
+/// Returns the status after a failed reconcile pass. It has the `generation` of the spec, if the platform knows that,
+/// because deployment tools ignore the conditions of an earlier generation.
+pub fn after_failed_pass(
     previous: Option<&ClusterStatus>,
-    reason: &str,
-    generation: i64,
+    failure: &SpecProblem,
+    generation: Option<i64>,
     now: Timestamp,
 ) -> ClusterStatus {
-    let mut status = unobserved(previous, reason, now);
-    status.observed_generation = Some(generation);
+    let SpecProblem { kind, message } = failure;
+    let mut status = unobserved(previous, message, now);
+    let is_new_spec = generation.is_some() && generation != status.observed_generation;
+    status.observed_generation = generation.or(status.observed_generation);
 
-    let mut facts = conditions::unobserved(reason);
-    facts.push(Fact::new(SpecApplied, false, Reason::NotApplied, reason));
-    facts.push(Fact::new(Stalled, true, Reason::NotApplied, reason));
+    let mut facts = conditions::unobserved(message);
+    if *kind != ProblemKind::NotApplied {
+        facts.push(Fact::new(SpecApplied, false, Reason::NotApplied, message));
+    } else if is_new_spec {
+        facts.push(Fact::unknown(SpecApplied, Reason::NotObserved, message));
+    }
     set(&mut status, facts, previous, now);
+
+    stalled::add_for_failure(&mut status, failure, previous, now);
     status
 }
 

@@ -5,12 +5,12 @@ use super::{
     configuration::{EDIT_FAILS, Outcome, PASSES, edited, reviewed, reviewed_after, with_edit},
 };
 use crate::{
-    Blocker, Member, PodSettings, ProblemKind, Process, TrialError, World,
+    Blocker, Member, PodSettings, ProblemKind, Process, SpecProblem, TrialError, World,
     certificates::Source,
     status::{
         ClusterStatus, Condition,
         ConditionType::{Ready, SpecApplied, Stalled},
-        describe, invalid_spec, unobserved,
+        after_failed_pass, describe,
     },
 };
 
@@ -116,6 +116,7 @@ fn an_obstacle_stalls_the_cluster_after_its_grace_period() {
         ("a missing backup", no_backup, 120, "the blocker"),
         ("a crash in a new cluster", forming().exited(1, 5, 1, "a panic"), 120, "a panic"),
         ("diverged data", cluster(3, 3).with(differ), 120, "different data"),
+        ("a denied object", with_problem(ProblemKind::Denied), 60, "the problem"),
         ("a growing volume", with_problem(ProblemKind::NotApplied), 600, "the problem"),
         (
             "no node for a new cluster",
@@ -179,16 +180,42 @@ fn a_revert_or_any_other_edit_clears_the_condition() {
     assert!(status_after(seconds + 601, &slow, 2, Some(&edited)).holds(Stalled));
 }
 
+fn failed_after(seconds: i64, kind: ProblemKind, generation: i64, previous: &ClusterStatus) -> ClusterStatus {
+    let failure = SpecProblem { kind, message: format!("{kind:?} error") };
+    after_failed_pass(Some(previous), &failure, Some(generation), ago(-seconds))
+}
+
 #[test]
-fn a_failed_observation_stalls_the_cluster_only_if_the_spec_is_invalid() {
+fn the_class_of_a_failed_pass_decides_when_the_cluster_stalls() {
     let ready = status_after(0, &cluster(3, 3), 1, None);
 
-    let invalid = invalid_spec(Some(&ready), "a wrong field", 2, ago(0));
-    assert_eq!(invalid.observed_generation, Some(2));
-    assert!(invalid.holds(Stalled));
-    assert!(invalid.get(SpecApplied).is_some_and(Condition::is_false));
-    assert!(invalid.get(Ready).unwrap().message.contains("a wrong field"));
-    assert_eq!(invalid_spec(Some(&invalid), "a wrong field", 2, ago(-9)), invalid);
+    for (kind, expected) in
+        [(ProblemKind::Invalid, 0), (ProblemKind::Denied, 60), (ProblemKind::NotApplied, 600)]
+    {
+        let mut status = ready.clone();
+        for seconds in (0..=expected).step_by(30) {
+            status = failed_after(seconds, kind, 2, &status);
 
-    assert_eq!(unobserved(Some(&invalid), "a timeout", ago(0)).get(Stalled), None);
+            assert_eq!(status.holds(Stalled), seconds == expected, "{kind:?} after {seconds} s");
+            assert_eq!(status.observed_generation, Some(2));
+            assert!(!status.holds(SpecApplied));
+            assert!(status.get(Ready).unwrap().message.contains(&format!("{kind:?} error")));
+        }
+
+        let corrected = failed_after(expected + 1, ProblemKind::NotApplied, 3, &status);
+        assert!(!corrected.holds(Stalled));
+    }
+}
+
+#[test]
+fn a_transient_failure_restarts_no_grace_period() {
+    let denied = with_problem(ProblemKind::Denied);
+    let waiting = status_after(0, &denied, 1, None);
+
+    let interrupted = failed_after(30, ProblemKind::NotApplied, 1, &waiting);
+    assert!(interrupted.get(SpecApplied).is_some_and(Condition::is_false));
+
+    let stalled = status_after(60, &denied, 1, Some(&interrupted));
+    assert!(stalled.holds(Stalled));
+    assert_eq!(failed_after(61, ProblemKind::NotApplied, 1, &stalled).get(Stalled), stalled.get(Stalled));
 }

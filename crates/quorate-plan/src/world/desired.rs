@@ -80,6 +80,13 @@ pub struct SpecProblem {
     pub message: String,
 }
 
+impl SpecProblem {
+    /// Returns a problem whose cause may be transient.
+    pub fn not_applied(message: String) -> Self {
+        Self { kind: ProblemKind::NotApplied, message }
+    }
+}
+
 /// What follows from a [`SpecProblem`]. Every kind except a warning means that the spec is not applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ProblemKind {
@@ -87,6 +94,9 @@ pub enum ProblemKind {
     Warning,
     /// The setting is not applied. The cause may be transient, and all other changes proceed.
     NotApplied,
+    /// The platform denies an object that the setting needs, for example because of a quota or a policy. All other changes
+    /// proceed.
+    Denied,
     /// The setting is ignored until the spec is corrected. All other changes proceed.
     Invalid,
     /// The setting is proven not to take effect, so a command stops waiting for it. All other changes proceed.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_plan::status::ClusterStatus;
-use quorate_test::kubernetes::namespace::TestNamespace;
+use quorate_test::{etcd::EXTREME_OPTIONS, kubernetes::namespace::TestNamespace};
 
 use crate::{
     invalid_specs::{LATE_CORRECTION, assert_reported_and_recovers},
@@ -56,6 +56,61 @@ fn a_pod_that_the_api_server_refuses() {
         "size: 3",
         EARLY_CORRECTION,
     );
+}
+
+/// Waits until the current generation of the cluster is stalled, and `Ready` has the `cause`.
+fn wait_stalled(namespace: &TestNamespace, cause: &str) {
+    let generation = namespace
+        .kubectl
+        .must(&["get", "etcdcluster", "demo", "-o=jsonpath={.metadata.generation}"], "");
+    let elapsed = namespace.wait("demo", cause, |status| {
+        status.is("Stalled")
+            && status.observed_generation == generation.trim().parse().ok()
+            && status.condition("Ready").is_some_and(|ready| ready.message.contains(cause))
+    });
+
+    println!("stalled after {:.0} s: {cause}", elapsed.as_secs_f64());
+    assert!(!namespace.status("demo").is("SpecApplied"));
+}
+
+#[test]
+fn an_object_that_the_api_server_calls_invalid_stalls_the_cluster() {
+    let namespace = TestNamespace::new("quorate-invalid");
+
+    namespace.apply("demo", "size: 3\npodTemplate: {spec: {containers: [{name: ectd}]}}");
+    wait_stalled(&namespace, "image: Required value");
+
+    namespace.apply("demo", "size: 3\nservices: {client: {spec: {type: Loadbalancer}}}");
+    wait_stalled(&namespace, "Unsupported value");
+
+    namespace.apply("demo", "size: 3");
+    namespace.wait_applied();
+    assert!(namespace.status("demo").condition("Stalled").is_none());
+}
+
+#[test]
+fn a_denied_object_stalls_the_cluster() {
+    let namespace = TestNamespace::new("quorate-denied");
+    namespace.kubectl.must(&["create", "quota", "none", "--hard=services=0"], "");
+
+    namespace.apply("demo", "size: 3");
+    wait_stalled(&namespace, "exceeded quota");
+
+    namespace.kubectl.must(&["delete", "quota", "none"], "");
+    namespace.wait_applied();
+}
+
+#[test]
+fn extreme_options_can_be_reverted() {
+    let namespace = TestNamespace::with_cluster("quorate-extreme", 3);
+
+    for options in EXTREME_OPTIONS {
+        namespace.apply("demo", &format!("size: 3\netcd: {{{options}}}"));
+        namespace.wait_applied();
+    }
+
+    namespace.apply("demo", "size: 3");
+    namespace.wait_applied();
 }
 
 /// One more than the number of clusters that the operator reconciles concurrently.

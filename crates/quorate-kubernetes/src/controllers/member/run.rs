@@ -11,7 +11,7 @@ use crate::{
     cache::store::Key,
     controllers::reconcile::{Controller, Requeue, triggers},
     error::KubernetesError,
-    platform::cluster::Shared,
+    platform::cluster::{CreationError, Shared},
 };
 
 /// Runs the member controller. Members are reconciled independently, so a failing member delays no other.
@@ -25,8 +25,12 @@ pub(crate) async fn run(
     let due = triggers(events, pending);
     let reconcile = |key: Key| {
         async move {
+            // Read first, so that the failure of one template is never reported for its correction.
+            let member = controller.shared.writer.stores.members.get(&key.namespace, &key.name);
+            let generation = member.and_then(|member| member.readable()?.object.metadata.generation);
+
             let result = controller.reconcile(&key).await;
-            publish_result(&controller.shared, key, &result);
+            publish_result(&controller.shared, key, generation, &result);
             result
         }
         .boxed()
@@ -40,7 +44,7 @@ pub(crate) async fn run(
 }
 
 /// Tells the cluster controller why a member's objects could not be created.
-fn publish_result(shared: &Shared, key: Key, result: &Requeue) {
+fn publish_result(shared: &Shared, key: Key, generation: Option<i64>, result: &Requeue) {
     let quota = match result {
         Err(KubernetesError::Call(error)) => error.exceeded_quota(),
         _ => None,
@@ -50,8 +54,14 @@ fn publish_result(shared: &Shared, key: Key, result: &Requeue) {
         None => shared.exceeded_quotas.lock().remove(&key),
     };
 
+    let mut errors = shared.creation_errors.lock();
     match result {
-        Ok(_) => shared.setbacks.lock().remove(&key),
-        Err(error) => shared.setbacks.lock().insert(key, error.to_string()),
-    };
+        Ok(_) => _ = errors.remove(&key),
+        // A transient error says nothing about an earlier refusal.
+        Err(KubernetesError::Call(error)) if error.passes() && errors.contains_key(&key) => {}
+        Err(error) => {
+            let message = error.to_string();
+            errors.insert(key, CreationError { generation, kind: error.problem_kind(), message });
+        }
+    }
 }

@@ -25,7 +25,7 @@ struct Fixture {
     guard: Option<GuardReport>,
     old_guard: Option<&'static str>,
     node_failed: bool,
-    setback: Option<&'static str>,
+    creation_error: Option<&'static str>,
     volume_gone: Option<String>,
     pod_wait: Option<PodWait>,
     seen: Option<Timestamp>,
@@ -58,7 +58,7 @@ fn fixture() -> Fixture {
         }),
         old_guard: None,
         node_failed: false,
-        setback: None,
+        creation_error: None,
         volume_gone: None,
         pod_wait: None,
         seen: None,
@@ -85,7 +85,7 @@ fn observed(change: impl FnOnce(&mut Fixture)) -> Member {
         peers_placed: true,
         volume_gone: fixture.volume_gone.as_deref(),
         pod_wait: fixture.pod_wait.clone(),
-        creation_error: fixture.setback,
+        creation_error: fixture.creation_error,
         old_guard: fixture.old_guard,
         node_failed: fixture.node_failed,
         restart_all: None,
@@ -482,7 +482,7 @@ fn a_missing_secret_is_not_blamed_on_the_data_volume() {
     let member = observed(|fixture| {
         let pod = fixture.pod.as_mut().unwrap();
         (pod.container, pod.ready.since) = (ContainerView::default(), Some(at("2026-01-01T00:00:10Z")));
-        (fixture.guard, fixture.setback) = (None, Some("Secret a is missing"));
+        (fixture.guard, fixture.creation_error) = (None, Some("Secret a is missing"));
     });
     assert_eq!(blocked(&member), "its Pod has not started: Secret a is missing");
 }
