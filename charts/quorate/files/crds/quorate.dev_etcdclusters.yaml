@@ -712,7 +712,7 @@ spec:
                     nullable: true
                     type: boolean
                   logLevel:
-                    description: "The etcd log level: debug, info, warn, error, panic or fatal. Defaults to info. Above warn, the log may not show why a member exited."
+                    description: "The etcd log level: debug, info, warn, error, panic or fatal. Defaults to info. The levels above warn act as warn, because Quorate needs etcd's warnings to repair a corrupt member."
                     maxLength: 16
                     nullable: true
                     type: string
