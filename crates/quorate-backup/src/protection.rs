@@ -33,7 +33,10 @@ impl Protection {
     /// would let anybody test guesses of keys and values. Another secret yields digests that match nothing, so
     /// its cluster starts a new timeline.
     pub(crate) fn mask(&self, nonce: &str, is_keyed: bool, digests: Digests) -> Digests {
-        let key = self.key.as_deref().filter(|_| is_keyed).unwrap_or_default();
+        let key = match self.key.as_deref() {
+            Some(key) if is_keyed => key,
+            _ => "",
+        };
         let key = hmac::Key::new(hmac::HMAC_SHA256, [&self.secret, key].concat().as_bytes());
         let mask = |revision: i64| {
             let tag = hmac::sign(&key, &[nonce.as_bytes(), &revision.to_be_bytes()].concat());

@@ -152,7 +152,7 @@ impl Backups {
         };
 
         // Until a later backup is checked, it is not known to have more.
-        let access = check.access.clone().filter(|_| found.is_some());
+        let access = if found.is_some() { check.access.clone() } else { None };
         let newest = newest(known.into_iter().chain(found));
         Self {
             newest: newest.map(|backup| VerifiedBackup { restorable, ..backup }),

@@ -165,9 +165,9 @@ fn reason_to_skip(container: &Container, owner: Owner<'_>, rules: &Rules) -> Opt
         && container.started_before(owner)
     {
         // Each start creates a new network namespace, and the container stays in the old one.
-        let (name, owner) = (&container.name, &owner.name);
         Some(Ignored::warning(format!(
-            "container lost its network when {owner} restarted; restart {name} too"
+            "container lost its network when {} restarted; restart {} too",
+            owner.name, container.name
         )))
     } else {
         None

@@ -77,7 +77,8 @@ impl KubernetesPlatform {
     /// Deletes the Secrets of a former cluster of which no data is left, so that its clients have no access to the new one.
     async fn delete_unused_secrets(&self) -> Result<(), CallError> {
         let objects = &self.objects;
-        let (namespace, cluster) = (&objects.namespace, &objects.name);
+        let namespace = &objects.namespace;
+        let cluster = &objects.name;
 
         // Members with an emptyDir have data without a PVC.
         let pods = objects.writer.stores.pods.of_cluster(namespace, cluster);
