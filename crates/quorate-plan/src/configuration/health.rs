@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
+use super::edit::{has_candidate, needed_by};
 use crate::{
     quorum::quorum,
     world::{Blocker, DriftCause, Member, Process, World, elapsed},
@@ -14,6 +15,9 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a start may take that shows no error. Kubernetes waits six minutes before it detaches a volume by force, and
 /// an autoscaler needs up to five minutes for a node.
 const SLOW_START_TIMEOUT: Duration = Duration::from_secs(600);
+/// How long a Pod of the spec waits for a node when neither configuration has one. Karpenter removes a node that arrives
+/// after its Pod is gone. Cluster Autoscaler keeps one for ten minutes, so a node for the other configuration is not lost.
+const NODE_TIMEOUT: Duration = Duration::from_secs(360);
 /// How long the rest of a Pod may keep clients from a healthy etcd, while no other member serves them.
 const OUTAGE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -65,14 +69,12 @@ pub(crate) fn has_failed(world: &World, member: &Member, now: Timestamp) -> bool
     match member.process {
         Process::NotStarted => false,
         Process::Exited { .. } => is_suspect(member),
-        Process::Blocked { at, .. } => {
-            is_suspect(member) && elapsed(at, now) >= start_timeout(world, member, at)
-        }
+        Process::Blocked { at, .. } => is_suspect(member) && elapsed(at, now) >= start_timeout(world, member),
         Process::Running { since } => never_becomes_ready(world, member, since, now),
     }
 }
 
-fn start_timeout(world: &World, member: &Member, blocked_at: Timestamp) -> Duration {
+fn start_timeout(world: &World, member: &Member) -> Duration {
     if !member.supervised {
         return Duration::ZERO;
     }
@@ -80,19 +82,14 @@ fn start_timeout(world: &World, member: &Member, blocked_at: Timestamp) -> Durat
     match member.blocker {
         Some(Blocker::Infrastructure) => SLOW_START_TIMEOUT,
         Some(Blocker::Unschedulable) if can_wait_for_node(world, member) => SLOW_START_TIMEOUT,
-        Some(Blocker::Unschedulable) => {
-            (outage_before(member, blocked_at) / 2).clamp(START_TIMEOUT, SLOW_START_TIMEOUT)
-        }
+        Some(Blocker::Unschedulable) if has_spec_as_last_resort(world, member) => NODE_TIMEOUT,
         _ => START_TIMEOUT,
     }
 }
 
-/// Returns how long a member had been down when its latest start was blocked. While it tries two configurations in turn,
-/// each turn has to be longer, because an autoscaler removes a node that arrives after its Pod is gone.
-fn outage_before(member: &Member, blocked_at: Timestamp) -> Duration {
-    member
-        .draining_since()
-        .map_or(Duration::ZERO, |drained_at| elapsed(drained_at, blocked_at))
+/// Returns whether a member has the rejected edit because the known-good configuration has failed too.
+fn has_spec_as_last_resort(world: &World, member: &Member) -> bool {
+    has_candidate(world, member) && needed_by(world).next().is_some()
 }
 
 /// An edit may select nodes that an autoscaler has yet to add. The wait lasts only while other members serve the clients,

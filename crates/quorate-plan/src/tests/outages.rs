@@ -105,9 +105,9 @@ fn a_member_gets_both_configurations_in_turn_and_the_backoff_stays() {
 
     let recreated =
         |seconds| reviewed(pending(needed.clone().change(1, with_edit).drained(1), 1, seconds), PASSES);
-    assert_eq!(recreated(59).decision_summary(), "wait");
-    assert_eq!(recreated(61).template().options.snapshot_count, None);
-    assert_eq!(backoff(&recreated(61).configurations), Duration::from_hours(6));
+    assert_eq!(recreated(359).decision_summary(), "wait");
+    assert_eq!(recreated(360).template().options.snapshot_count, None);
+    assert_eq!(backoff(&recreated(360).configurations), Duration::from_hours(6));
 }
 
 #[test]
@@ -163,16 +163,16 @@ fn the_first_member_of_a_recovery_gets_both_configurations_in_turn() {
     let with_founder = |world: World, founder: Option<Member>| {
         reviewed(world.with(|world| world.successor.as_mut().unwrap().member = founder), PASSES)
     };
-    let unschedulable = |world| pending(world, 4, 61).members.pop();
+    let unschedulable = |world, seconds| pending(world, 4, seconds).members.pop();
     let emptied = restoring(rejected()).no_quorum().with(|world| world.members.clear());
 
-    let failed = with_founder(emptied, unschedulable(cluster(4, 3)));
+    let failed = with_founder(emptied, unschedulable(cluster(4, 3), 61));
     assert_eq!(failed.decision_summary(), "Discard 4");
 
     let discarded = with_founder(failed, None);
     assert_eq!(discarded.template().options.snapshot_count, EDITED);
 
-    let mut second = unschedulable(cluster(4, 3).change(4, with_edit));
+    let mut second = unschedulable(cluster(4, 3).change(4, with_edit), 360);
     second.as_mut().unwrap().name = name(5);
     let failed_too = with_founder(discarded, second);
     assert_eq!(failed_too.decision_summary(), "Discard 5");
