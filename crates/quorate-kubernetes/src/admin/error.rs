@@ -136,12 +136,12 @@ mod tests {
             (api(409, "the UID in the precondition"), AdminError::Failed, "check its state and try again"),
             (
                 api(500, "etcdserver: request timed out"),
-                AdminError::Failed,
+                AdminError::Unavailable,
                 "returned status 500: etcdserver",
             ),
             (
                 kube::Error::Service("refused".into()),
-                AdminError::Failed,
+                AdminError::Unavailable,
                 "no response from https://h: ServiceError: refused",
             ),
         ] {

@@ -13,6 +13,7 @@ async fn of_many_due_backups_only_as_many_are_created_as_there_are_slots() {
         let mut due = cluster();
         due["metadata"]["namespace"] = format!("team-{number}").into();
         due["spec"]["backup"] = json!({ "store": { "url": "s3://a" }, "schedule": "H 3 * * *" });
+        due["status"] = json!({ "clusterId": "1a" });
         shared
             .writer
             .stores
