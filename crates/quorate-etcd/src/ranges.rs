@@ -8,6 +8,9 @@ use super::{Call, Change, Failure, MemberClient, client::Result, connection::Con
 /// The maximum size of a response with several keys. A single key is read whatever its size.
 const MAX_PAGE_BYTES: usize = 16 << 20;
 
+/// The end of a range that reaches the end of the key space.
+const NO_END: [u8; 1] = [0];
+
 /// A key with its value, as of one revision.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Entry {
@@ -40,25 +43,15 @@ pub struct Page {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyRange {
     start: Vec<u8>,
-    /// A single zero byte stands for the end of the key space.
     end: Vec<u8>,
 }
 
 impl KeyRange {
     /// Returns the range of the keys that start with `prefix`.
     pub fn of_prefix(prefix: &[u8]) -> Self {
-        let mut end = prefix.to_vec();
-        while end.last() == Some(&u8::MAX) {
-            end.pop();
-        }
-        match end.last_mut() {
-            Some(last) => *last += 1,
-            None => end.push(0),
-        }
-
         // etcd rejects the empty key.
         let start = if prefix.is_empty() { vec![0] } else { prefix.to_vec() };
-        Self { start, end }
+        Self { start, end: end_of_prefix(prefix.to_vec()) }
     }
 
     /// Returns the range that contains only `key`.
@@ -66,10 +59,48 @@ impl KeyRange {
         Self { start: key.to_vec(), end: [key, &[0]].concat() }
     }
 
+    /// Returns whether the range has `key`.
+    pub fn contains(&self, key: &[u8]) -> bool {
+        *self.start <= *key && (self.end == NO_END || *key < *self.end)
+    }
+
     /// Moves the start of the range past `key`.
     pub fn skip_past(&mut self, key: &[u8]) {
         self.start = [key, &[0]].concat();
     }
+
+    /// Returns the keys of the range that have the same first `bits` bits as its start, and the rest if there is any.
+    pub fn split(&self, bits: usize) -> (Self, Option<Self>) {
+        let mut prefix = self.start.clone();
+        prefix.resize(bits.div_ceil(8), 0);
+        if let Some(last) = prefix.last_mut()
+            && !bits.is_multiple_of(8)
+        {
+            *last |= u8::MAX >> (bits % 8);
+        }
+
+        let middle = end_of_prefix(prefix);
+        let covers_all = middle == NO_END || (self.end != NO_END && middle >= self.end);
+        if covers_all {
+            return (self.clone(), None);
+        }
+
+        let head = Self { start: self.start.clone(), end: middle.clone() };
+        (head, Some(Self { start: middle, end: self.end.clone() }))
+    }
+}
+
+/// Returns the first key after those that start with `prefix`.
+fn end_of_prefix(mut prefix: Vec<u8>) -> Vec<u8> {
+    while prefix.last() == Some(&u8::MAX) {
+        prefix.pop();
+    }
+
+    match prefix.last_mut() {
+        Some(last) => *last += 1,
+        None => prefix.extend(NO_END),
+    }
+    prefix
 }
 
 /// A change that applies only if its key has not been written since it was read.

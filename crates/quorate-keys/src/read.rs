@@ -6,15 +6,8 @@ use futures::{Stream, stream};
 use quorate_etcd::{HistoryError, KeyRange, MemberClient, Page, WatchEvent};
 use tokio::time::{Instant, timeout_at};
 
-use crate::{error::KeysError, members::Members, usage::Tally};
+use crate::{error::KeysError, members::Members, scan::Scan, usage::Tally};
 
-/// The target size of a page in bytes.
-const PAGE_BYTES: usize = 2 << 20;
-/// The number of keys in the first page, when nothing is known about their size.
-const FIRST_LIMIT: usize = 8;
-/// The maximum number of keys in a page. etcd counts the rest of the range for each page, which makes small pages
-/// slow, but a large limit costs the member memory if the values suddenly get larger.
-const MAX_LIMIT: usize = 2000;
 /// The interval between progress requests, which keep an idle watch from timing out.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -25,35 +18,21 @@ pub fn pages<'m>(
     prefix: &[u8],
     revision: i64,
 ) -> impl Stream<Item = Result<Page, KeysError>> + use<'m> {
-    stream::try_unfold(Some((KeyRange::of_prefix(prefix), FIRST_LIMIT)), move |next| async move {
-        let Some((mut range, mut limit)) = next else {
-            return Ok(None);
-        };
-
-        let page = loop {
+    stream::try_unfold(Scan::new(KeyRange::of_prefix(prefix)), move |mut scan| async move {
+        while let Some((range, limit)) = scan.request() {
             match members.page(&range, revision, limit as i64).await {
-                Ok((_, page)) => break page,
-                Err(KeysError::Etcd(failure)) if failure.is_too_large() && limit > 1 => limit = 1,
+                Ok((_, response)) => {
+                    if let Some(page) = scan.advance(response) {
+                        return Ok(Some((page, scan)));
+                    }
+                }
+                Err(KeysError::Etcd(failure)) if failure.is_too_large() && limit > 1 => scan.shrink(),
                 Err(error) => return Err(error),
             }
-        };
+        }
 
-        let next = match page.entries.last() {
-            Some(last) if page.remaining > 0 => {
-                range.skip_past(&last.key);
-                Some((range, next_limit(limit, &page)))
-            }
-            _ => None,
-        };
-        Ok(Some((page, next)))
+        Ok(None)
     })
-}
-
-/// Scales the number of keys so that the next page is close to [`PAGE_BYTES`].
-fn next_limit(limit: usize, page: &Page) -> usize {
-    let bytes: usize = page.entries.iter().map(|entry| entry.key.len() + entry.value.len()).sum();
-    let max_limit = (limit * 4).min(MAX_LIMIT);
-    (limit * PAGE_BYTES / bytes.max(1)).clamp(1, max_limit)
 }
 
 /// Watches the cluster for `duration`, and returns a copy of `empty` with the puts and deletes that happened.
