@@ -2,7 +2,7 @@
 //!
 //! No lease can expire in that etcd, so a replay may take any time. The replay runs in rounds, each with a new
 //! etcd on the compacted result of the previous one. The database, the WAL and etcd's memory therefore do not
-//! grow with the length of the log.
+//! grow with the length of the log. The last round keeps a short history, which the restore marks as compacted.
 
 mod leases;
 
@@ -26,7 +26,6 @@ use super::{
     backlog::size,
     log::{Digests, Segment, SegmentName},
     restore::{
-        DATABASE,
         database::{self, SUSPENDED_TTL},
         unpack_copy,
     },
@@ -36,14 +35,8 @@ use super::{
 
 /// The flags of the temporary etcd. A revision can exceed the default request limits, because an expiring
 /// lease deletes all its keys at once. `fsync` is unnecessary, because the replay starts over after a crash.
-/// The short election timeout saves up to a second in each round.
-const FLAGS: [&str; 5] = [
-    "--max-txn-ops=1000000000",
-    "--max-request-bytes=1000000000",
-    "--unsafe-no-fsync",
-    "--heartbeat-interval=20",
-    "--election-timeout=100",
-];
+const FLAGS: [&str; 3] = ["--max-txn-ops=1000000000", "--max-request-bytes=1000000000", "--unsafe-no-fsync"];
+
 /// With one thread, etcd rarely reorders the requests of a [`Pipeline`]. A compaction pauses after each batch, for
 /// clients that do not exist here. etcd 3.5 has another name for that option, and ignores the variable.
 const ENVIRONMENT: [(&str, &str); 2] = [("GOMAXPROCS", "1"), ("ETCD_COMPACTION_BATCH_LIMIT", "10000")];
@@ -137,27 +130,27 @@ async fn replay_in_rounds(
     let mut segments = Segments { store, names: names.iter(), known, ready: VecDeque::new(), batch_size: 1 };
     let mut leases = read_leases(file).await?;
 
-    let (mut etcd, mut budget) = begin_round(binaries, file, work).await?;
-    let begin = etcd.report().await?.revision;
+    let mut round = Round::begin(binaries, file, work).await?;
+    let begin = round.etcd.report().await?.revision;
     let mut reached = Replayed { revision: begin, time: None };
     let total = u64::try_from(until - begin).unwrap_or_default();
 
-    let mut pipeline = Pipeline::connect(etcd.client()).await?;
+    let mut pipeline = Pipeline::connect(round.etcd.client()).await?;
     while let Some(segment) = segments.next().await? {
-        if budget == 0 {
+        if round.written >= budget(round.initial_size) {
             drop(pipeline);
-            finish_round(etcd, reached.revision, file, work).await?;
-            (etcd, budget) = begin_round(binaries, file, work).await?;
-            pipeline = Pipeline::connect(etcd.client()).await?;
+            round.finish(reached.revision, file, work).await?;
+            round = Round::begin(binaries, file, work).await?;
+            pipeline = Pipeline::connect(round.etcd.client()).await?;
         }
 
         on_progress("replaying", u64::try_from(reached.revision - begin).unwrap_or_default(), total);
-        budget = budget.saturating_sub(size(&segment));
-        replay_segment(etcd.client(), &mut pipeline, segment, until, &mut leases, &mut reached).await?;
+        round.written += size(&segment);
+        replay_segment(round.etcd.client(), &mut pipeline, segment, until, &mut leases, &mut reached).await?;
     }
 
     drop(pipeline);
-    finish_round(etcd, reached.revision, file, work).await?;
+    round.finish(reached.revision, file, work).await?;
     database::set_leases(file, leases.all()).await?;
     database::seal(file).await?;
     Ok(reached)
@@ -200,45 +193,51 @@ impl Segments<'_> {
     }
 }
 
-/// Moves the data in `file` into a temporary etcd. Also returns the number of bytes to write in this round.
-async fn begin_round(
-    binaries: &EtcdBinaries,
-    file: &Path,
-    work: &Path,
-) -> Result<(TemporaryEtcd, u64), ReplayError> {
-    let size = fs::metadata(file).map_err(|error| FileError::io("reading", file, error))?.len();
-    let budget = MIN_ROUND.max(size / 4);
-    files::create_empty_dir(work)?;
-    // Twice this amount covers the grown database, the WAL, and the copy that defragmentation makes.
-    check_free_space(work, size + budget * 3 / 2)?;
-
-    let name = unpack_copy(binaries, file, work).await?;
-    let etcd = TemporaryEtcd::start_with(binaries, &name, work, &FLAGS, Some(&ENVIRONMENT)).await?;
-    files::remove(file)?;
-    etcd.disarm().await?;
-    Ok((etcd, budget))
+/// Returns the number of bytes to write in a round that begins with a database of this size.
+fn budget(size: u64) -> u64 {
+    MIN_ROUND.max(size / 4)
 }
 
-/// Drops the history from the database of a temporary etcd, stops it, and moves the database to `file`.
-async fn finish_round(
+struct Round {
     etcd: TemporaryEtcd,
-    revision: i64,
-    file: &Path,
-    work: &Path,
-) -> Result<(), ReplayError> {
-    let actual = etcd.report().await?.revision;
-    if actual != revision {
-        return Err(ReplayError::Shifted(revision, actual));
+    /// The size of the database before the round, in bytes.
+    initial_size: u64,
+    /// The size of the changes in the round, in bytes.
+    written: u64,
+}
+
+impl Round {
+    /// Moves the data in `file` into a temporary etcd.
+    async fn begin(binaries: &EtcdBinaries, file: &Path, work: &Path) -> Result<Self, ReplayError> {
+        let initial_size = fs::metadata(file).map_err(|error| FileError::io("reading", file, error))?.len();
+        files::create_empty_dir(work)?;
+        // Twice this amount covers the grown database, the WAL, and the copy that defragmentation makes.
+        check_free_space(work, initial_size + budget(initial_size) * 3 / 2)?;
+
+        let name = unpack_copy(binaries, file, work).await?;
+        let etcd = TemporaryEtcd::start_with(binaries, &name, work, &FLAGS, Some(&ENVIRONMENT)).await?;
+        files::remove(file)?;
+        etcd.disarm().await?;
+        Ok(Self { etcd, initial_size, written: 0 })
     }
 
-    // Keep the last revision even if it only deletes keys, because `etcdutl` derives the revision from it.
-    etcd.client().drop_history(revision - 1).await?;
-    // Defragmentation also commits all changes to the database, so the WAL is no longer needed.
-    etcd.client().defragment().await?;
-    etcd.stop().await?;
+    /// Stops etcd, and moves its database to `file`. Drops the history first, unless that is a small part of it.
+    async fn finish(self, revision: i64, file: &Path, work: &Path) -> Result<(), ReplayError> {
+        let Self { etcd, initial_size, written } = self;
+        let actual = etcd.report().await?.revision;
+        if actual != revision {
+            return Err(ReplayError::Shifted(revision, actual));
+        }
 
-    files::rename(&work.join(DATABASE), file)?;
-    Ok(files::remove_dir(work)?)
+        if written >= initial_size / 4 {
+            // Keep the last revision even if it only deletes keys, because `etcdutl` derives the revision from it.
+            etcd.client().drop_history(revision - 1).await?;
+            etcd.client().defragment().await?;
+        }
+
+        etcd.into_database(file).await?;
+        Ok(files::remove_dir(work)?)
+    }
 }
 
 /// Replays the revisions of one segment, up to the revision `until`.

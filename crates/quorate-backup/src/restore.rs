@@ -143,13 +143,16 @@ pub async fn restore(
     seen: Option<i64>,
 ) -> Result<Restored, ToolError> {
     check_version(binaries, file).await?;
-    let revision = revision(binaries, file).await?;
+    let revision = database::last_write(file).await?;
     let raft_index = database::raft_index(file).await;
     let clients = clients.with_index(index_at(raft_index, revision, seen));
 
     // Marking all earlier revisions as compacted cancels the watches that resume from them.
     let bump = format!("--bump-revision={}", first_revision(revision, seen) - revision);
-    unpack(binaries, file, seed, &[&bump, "--mark-compacted=true"]).await?;
+    let flags = [&bump, "--mark-compacted=true"];
+    let (checked, unpacked) = tokio::join!(database::check_pages(file), unpack(binaries, file, seed, &flags));
+    checked?;
+    unpacked?;
 
     let database = seed.folder.join(DATABASE);
     let suspended = database::suspend_leases(&database).await?;
@@ -160,9 +163,14 @@ pub async fn restore(
         .await?;
     let Report { cluster_id, id, revision, db_size, db_size_in_use, .. } = etcd.report().await?;
 
-    // Free pages count against the quota, and every member that joins would receive them.
+    // Free pages and the history count against the quota, and every member that joins would receive them.
     let is_fragmented = db_size - db_size_in_use > db_size / 10;
-    if is_fragmented && check_free_space(seed.folder, db_size_in_use.unsigned_abs()).is_ok() {
+    let is_too_large = check_quota(clients.quota, db_size).is_err();
+    if is_too_large {
+        etcd.client().drop_history(revision).await?;
+    }
+    if (is_fragmented || is_too_large) && check_free_space(seed.folder, db_size_in_use.unsigned_abs()).is_ok()
+    {
         etcd.client().defragment().await?;
     }
     check_quota(clients.quota, etcd.report().await?.db_size)?;
@@ -273,18 +281,6 @@ pub(super) async fn unpack_database(
     let seed = Seed { name: &name, peer_url: "http://127.0.0.1:2380", token: "copy", folder: dir };
     unpack(binaries, file, &seed, &["--skip-hash-check"]).await?;
     Ok(name)
-}
-
-/// Returns the revision of a snapshot.
-async fn revision(binaries: &EtcdBinaries, file: &Path) -> Result<i64, ToolError> {
-    let arguments = ["snapshot", "status", &file.display().to_string(), "-w", "json"].map(str::to_owned);
-    let output = binaries.etcdutl(&arguments, None).await?;
-
-    let status: serde_json::Value = serde_json::from_str(&output).unwrap_or_default();
-    let revision = status.get("revision").and_then(serde_json::Value::as_i64);
-    revision.ok_or_else(|| {
-        ToolError::Refused(binaries.etcdutl.clone(), format!("no revision in its output: {output}"))
-    })
 }
 
 /// Runs `etcdutl snapshot restore` for a seed, with additional flags.

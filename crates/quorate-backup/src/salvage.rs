@@ -1,7 +1,7 @@
 //! Creates a snapshot from the data directory of a member whose cluster has lost quorum or no longer exists.
 //!
 //! The whole directory is copied, because the latest writes are only in the WAL. A temporary etcd starts on
-//! the copy with `--force-new-cluster`, and saves a snapshot of everything that it knows to be committed. The
+//! the copy with `--force-new-cluster`, and applies everything that it knows to be committed to the database. The
 //! original directory is only read. If the WAL is missing or etcd rejects it, the database alone is used.
 
 use std::{
@@ -18,7 +18,7 @@ use super::{
     EtcdBinaries, OnProgress, TemporaryEtcd, ToolError,
     restore::{
         check_version,
-        database::{check_pages, database_revision},
+        database::{check_pages, database_revision, seal},
         unpack_database,
     },
     temporary_etcd::failure_log,
@@ -155,8 +155,8 @@ pub async fn salvage(
     let file = work.join("salvaged.db");
     // Do this immediately, because an expiring lease would add a revision that the member did not have.
     let report = etcd.report().await.map_err(ToolError::from)?;
-    etcd.client().save_snapshot(&file).await?;
-    etcd.stop().await?;
+    etcd.into_database(&file).await?;
+    seal(&file).await?;
     files::remove_dir(&copy)?;
 
     let revision = report.revision;

@@ -4,6 +4,7 @@ use std::{
     collections::BTreeSet,
     fs, io,
     net::Ipv4Addr,
+    os::unix::process::ExitStatusExt,
     path::{Path, PathBuf},
     process::Stdio,
     sync::Arc,
@@ -25,7 +26,7 @@ use quorate_util::{
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::{net::TcpSocket, process::Child};
 
-use super::{flush, retry::retry_on_timeout};
+use super::{flush, restore::DATABASE, retry::retry_on_timeout};
 
 /// The user with all permissions when authentication is enabled. etcd uses the common name of a client
 /// certificate as the user name.
@@ -36,8 +37,9 @@ const CERTIFICATES_ISSUED: Timestamp = Timestamp::UNIX_EPOCH;
 const CERTIFICATE_VALIDITY: Duration = Duration::from_secs(250 * 365 * 24 * 3600);
 /// How long etcd may take to become ready. It reads its whole database first.
 const START_TIMEOUT: Duration = Duration::from_secs(600);
-const STOP_TIMEOUT: Duration = Duration::from_secs(20);
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// How long etcd may take to write its database and exit.
+const STOP_TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The subdirectory with the certificates and logs of a temporary etcd.
 const PRIVATE_DIR: &str = "alone";
 
@@ -56,6 +58,9 @@ pub enum ToolError {
     /// etcd exited or timed out before it became ready.
     #[error("cannot start a temporary etcd on the data: {0}")]
     Silent(String),
+    /// etcd crashed or had to be killed, so its database may be incomplete.
+    #[error("the temporary etcd did not shut down cleanly; try again")]
+    NotStopped,
     /// The data is too large for the cluster's quota.
     #[error("the restored data is not used, because {0}")]
     OverQuota(String),
@@ -269,16 +274,36 @@ impl TemporaryEtcd {
     ///
     /// # Errors
     /// Returns an error if the files cannot be deleted.
-    pub async fn stop(mut self) -> Result<(), ToolError> {
+    pub async fn stop(self) -> Result<(), ToolError> {
+        self.shut_down().await.map(drop)
+    }
+
+    /// Stops etcd, and moves its database to `file`. That database has every change, so the WAL is not needed.
+    pub(crate) async fn into_database(self, file: &Path) -> Result<(), ToolError> {
+        let database = self.private_dir.with_file_name(DATABASE);
+        if !self.shut_down().await? {
+            return Err(ToolError::NotStopped);
+        }
+
+        Ok(files::rename(&database, file)?)
+    }
+
+    /// Returns whether etcd has shut down by itself, which commits all changes to its database.
+    async fn shut_down(mut self) -> Result<bool, ToolError> {
         // The child has not been reaped, so its PID cannot have been reused.
         if let Some(pid) = pid(&self.child) {
             let _ = kill_process(pid, Signal::TERM);
         }
-        if tokio::time::timeout(STOP_TIMEOUT, self.child.wait()).await.is_err() {
+        let exit = tokio::time::timeout(STOP_TIMEOUT, self.child.wait()).await;
+        if exit.is_err() {
             let _ = self.child.kill().await;
         }
+        files::remove_dir(&self.private_dir)?;
 
-        Ok(files::remove_dir(&self.private_dir)?)
+        // After its shutdown, etcd raises the signal again.
+        Ok(
+            matches!(exit, Ok(Ok(status)) if status.success() || status.signal() == Some(Signal::TERM.as_raw())),
+        )
     }
 }
 
@@ -319,6 +344,9 @@ fn etcd_flags(name: &MemberName, dir: &Path, endpoint: &Endpoint) -> Vec<String>
         ("peer-key-file", file("server.key")),
         ("peer-trusted-ca-file", file("ca.crt")),
         ("peer-client-cert-auth", "true".to_owned()),
+        // Each start begins with an election.
+        ("heartbeat-interval", "10".to_owned()),
+        ("election-timeout", "50".to_owned()),
         // Disable the quota, so that a database of any size can be opened.
         ("quota-backend-bytes", "-1".to_owned()),
         ("logger", "zap".to_owned()),

@@ -162,6 +162,14 @@ pub(crate) fn last_revision(bolt: &Bolt) -> io::Result<Option<i64>> {
     Ok(written.max(compacted_revision(bolt)?))
 }
 
+/// Returns the revision of the last record of a key, or 0. `etcdutl` takes that for the revision of a snapshot.
+pub(crate) async fn last_write(file: &Path) -> Result<i64, FileError> {
+    with_database(file, Access::Read, |bolt| {
+        Ok(bolt.last_key("key")?.as_deref().and_then(decode_revision).unwrap_or_default())
+    })
+    .await
+}
+
 /// Returns the revision in a stopped etcd's database, or `None` if no key was ever written. It reads only a few pages.
 ///
 /// # Errors
