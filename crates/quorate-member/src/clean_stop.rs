@@ -38,10 +38,15 @@ pub fn record(data: &Path) {
     }
 }
 
-/// Returns whether the member was stopped cleanly a moment ago, and its database is unchanged. A stop counts for only
-/// one start.
+/// Returns [`is_recorded`], and removes the record, because a stop counts for only one start.
 pub fn take(data: &Path) -> bool {
-    let Ok(stop) = read_and_remove(data) else {
+    let was_clean = is_recorded(data);
+    fs::remove_file(path(data)).is_ok() && was_clean
+}
+
+/// Returns whether the member was stopped cleanly a moment ago, and its database is unchanged.
+pub(crate) fn is_recorded(data: &Path) -> bool {
+    let Ok(stop) = read(data) else {
         return false;
     };
 
@@ -56,10 +61,8 @@ fn write(data: &Path, at: SystemTime) -> io::Result<()> {
     fs::write(path(data), serde_json::to_vec(&stop)?)
 }
 
-fn read_and_remove(data: &Path) -> io::Result<CleanStop> {
-    let contents = fs::read(path(data))?;
-    fs::remove_file(path(data))?;
-    Ok(serde_json::from_slice(&contents)?)
+fn read(data: &Path) -> io::Result<CleanStop> {
+    Ok(serde_json::from_slice(&fs::read(path(data))?)?)
 }
 
 fn database_version(data: &Path) -> io::Result<FileVersion> {

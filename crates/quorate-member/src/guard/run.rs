@@ -237,6 +237,13 @@ impl Guard {
                     Ok(ready) => return ready,
                     Err(error) => self.back_off(Phase::Refused, error).await,
                 },
+                // After a clean stop, the check is skipped whatever the peers say. One of their addresses may be that of the
+                // deleted Pod, which never responds.
+                (Verdict::Start { first: false }, None)
+                    if !is_check_required() && clean_stop::is_recorded(&self.state.markers.data()) =>
+                {
+                    report = Some(PeerReport { peers: Peers::NotAsked, has_quorum: false });
+                }
                 // A member with its own data always starts. The peers only determine whether the initial
                 // corruption check can run.
                 (Verdict::Start { .. }, None) => {
@@ -261,7 +268,7 @@ impl Guard {
             is_first: is_first_start,
             has_quorum: report.has_quorum,
             was_stopped_cleanly: clean_stop::take(&self.state.markers.data()),
-            is_required: std::env::var_os(REQUIRE_INITIAL_CHECK).is_some(),
+            is_required: is_check_required(),
             has_trusted_data: matches!(self.state.markers.record_single_dissenter(false), Ok(true)),
         };
         Ok(ApprovedStart { start, force_new_cluster })
@@ -503,6 +510,10 @@ impl Guard {
 
         self.log.finish().await;
     }
+}
+
+fn is_check_required() -> bool {
+    std::env::var_os(REQUIRE_INITIAL_CHECK).is_some()
 }
 
 fn ending(status: ExitStatus) -> Ending {
