@@ -10,7 +10,7 @@
 //! QUORATE_BENCH_REPORT=report.md                         # also append the output to this file
 //! QUORATE_TEST_ETCD=/path/etcd:/other/etcd               # etcd binaries; `make bench` passes one per version
 //! QUORATE_BENCH_PROGRAM=/path/quorate                    # the binary to measure, such as the image's
-//! QUORATE_BENCH_BESIDE=/path/quorate                     # the other build for `beside` and `replay`; see scripts/check/performance
+//! QUORATE_BENCH_BESIDE=/path/quorate                     # the other build for `beside`, `data` and `replay`; see scripts/check/performance
 //! ```
 //!
 //! How to read the results:
@@ -42,6 +42,7 @@
 mod backups;
 mod budget;
 mod compare_builds;
+mod data_commands;
 mod footprint;
 mod history;
 mod join;
@@ -85,7 +86,7 @@ fn main() {
 
 type Section = fn(&mut Report, &[Binary], &mut budget::Budget);
 
-const SECTIONS: [(&str, Section); 15] = [
+const SECTIONS: [(&str, Section); 16] = [
     ("beside", compare_builds::measure),
     ("start", start::measure),
     ("planned", planned::measure),
@@ -95,6 +96,7 @@ const SECTIONS: [(&str, Section); 15] = [
     ("unplanned", unplanned::measure),
     ("footprint", footprint::measure),
     ("backups", backups::measure),
+    ("data", data_commands::measure),
     ("prefix", prefix::measure),
     ("replay", replay::measure),
     ("history", history::measure),

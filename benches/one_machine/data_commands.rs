@@ -1,0 +1,259 @@
+//! Measures every data command at a usual size and at ten times that size, beside etcd's own tool and beside the build in
+//! `QUORATE_BENCH_BESIDE`, if that is set.
+//!
+//! Each build has a cluster of its own, with three members and TLS. After a backup, a tenth of the keys changes twice, which
+//! the change log records. Memory is the peak of the command's largest process, and includes mapped files.
+//! `QUORATE_BENCH_DATA=sequential,random` selects among the shapes of the data.
+
+use std::{
+    env, fs,
+    path::{Path, PathBuf},
+    process::{Command, Stdio},
+    thread::sleep,
+    time::{Duration, Instant},
+};
+
+use etcd_client::{Txn, TxnOp};
+use quorate_test::{
+    MILLIS, SECONDS,
+    bench::report::{
+        Report, busy,
+        process::{try_cpu, try_peak_kib},
+    },
+    contents,
+    etcd::{Binary, wait_until},
+    in_process::runtime,
+    up::{Up, quorate_path},
+};
+
+use crate::budget::Budget;
+
+struct Shape {
+    name: &'static str,
+    /// The usual number of keys.
+    keys: u64,
+    value_bytes: usize,
+    key: fn(u64) -> String,
+    /// Only the scans depend on how the keys are distributed.
+    only_scans: bool,
+}
+
+const SHAPES: [Shape; 4] = [
+    Shape {
+        name: "sequential",
+        keys: 50_000,
+        value_bytes: 100,
+        key: |number| format!("/app/{number:07}"),
+        only_scans: false,
+    },
+    Shape {
+        name: "large",
+        keys: 3_000,
+        value_bytes: 10_000,
+        key: |number| format!("/app/{number:07}"),
+        only_scans: false,
+    },
+    Shape {
+        name: "random",
+        keys: 50_000,
+        value_bytes: 100,
+        key: |number| format!("/app/{:016x}", fastrand::Rng::with_seed(number).u64(..)),
+        only_scans: true,
+    },
+    Shape {
+        name: "prefixed",
+        keys: 50_000,
+        value_bytes: 100,
+        key: |number| format!("/app/{}/{}{number}", number.min(9), "a-long-prefix/".repeat(5)),
+        only_scans: true,
+    },
+];
+
+/// The largest transaction that etcd accepts by default.
+const BATCH: u64 = 128;
+
+/// What one command has cost.
+struct Cost {
+    name: &'static str,
+    time: Duration,
+    members_cpu: f64,
+    peak_kib: u64,
+}
+
+impl Cost {
+    fn cells(&self) -> [String; 3] {
+        [
+            format!("{:.2} s", self.time.as_secs_f64()),
+            format!("{:.1} s", self.members_cpu),
+            format!("{} MiB", self.peak_kib >> 10),
+        ]
+    }
+}
+
+pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
+    let binary = &versions[versions.len() / 2];
+    let other = env::var_os("QUORATE_BENCH_BESIDE").map(PathBuf::from);
+    let selected = env::var("QUORATE_BENCH_DATA").ok();
+    report.paragraph("### Data commands");
+    report.paragraph(&format!("etcd {}. Before: {}.", binary.version, busy::busy()));
+
+    for shape in SHAPES
+        .iter()
+        .filter(|shape| selected.as_ref().is_none_or(|names| names.contains(shape.name)))
+    {
+        for keys in [shape.keys, shape.keys * 10] {
+            let own = run(&quorate_path(), binary, shape, keys);
+            let others = other.as_ref().map(|program| run(program, binary, shape, keys));
+
+            let title = format!("{keys} keys of {} bytes, {}", shape.value_bytes, shape.name);
+            let mut head = vec![&*title, "time", "members' CPU", "memory"];
+            let mut rows =
+                Vec::from_iter(own.iter().map(|cost| [&[cost.name.to_owned()][..], &cost.cells()].concat()));
+            if let Some(others) = others {
+                head.extend(["other build: time", "members' CPU", "memory", "ratio of the times"]);
+                for ((row, own), other) in rows.iter_mut().zip(&own).zip(others) {
+                    row.extend(other.cells());
+                    row.push(format!("{:.2}", own.time.div_duration_f64(other.time)));
+                }
+            }
+            report.table(&head, &rows);
+        }
+    }
+}
+
+fn run(program: &Path, binary: &Binary, shape: &Shape, keys: u64) -> Vec<Cost> {
+    let mut up = Up::prepare(binary, 3);
+    up.quorate = program.to_owned();
+    up.apply("paused: false", "");
+    up.run();
+    up.wait_ready(3);
+    let filled = write(&up, shape, (0..keys).collect(), b'a').to_string();
+
+    let mut costs = Vec::new();
+    if shape.only_scans {
+        costs.extend(scans(&up, &filled));
+        return costs;
+    }
+
+    let scratch = tempfile::tempdir().unwrap();
+    let path = |name: &str| scratch.path().join(name).display().to_string();
+    let [file, plain, recorded] = ["snapshot.db", "plain", "recorded"].map(path);
+    costs.extend([
+        time(&up, "`etcdctl snapshot save`", etcdctl(&up, &["snapshot", "save", &file])),
+        time(
+            &up,
+            "`backup --skip-verification`",
+            quorate(&up, &["backup", "--skip-verification", "--to", &plain]),
+        ),
+        time(&up, "`backup`", quorate(&up, &["backup", "--to", &plain])),
+    ]);
+
+    up.apply(
+        &format!("backup: {{store: {{url: '{recorded}'}}, schedule: 0 0 29 2 *, continuous: true}}"),
+        "",
+    );
+    up.wait("changes are recorded", SECONDS(300), |status| status.is("Recording") && status.is("BackedUp"));
+    let changed = Vec::from_iter((0..keys).step_by(10));
+    write(&up, shape, changed.clone(), b'b');
+    let last = write(&up, shape, changed, b'c').to_string();
+    wait_until("the changes are stored", || {
+        up.command(&["restore", "--at", &last, "--dry-run"]).status.success()
+    });
+    costs.extend(scans(&up, &filled));
+
+    let names = up.names();
+    assert_eq!(up.interrupt(), Some(0));
+    let mut etcdutl = Command::new(binary.path.with_file_name("etcdutl"));
+    etcdutl.args(["snapshot", "restore", &file, "--data-dir", &path("restored")]);
+    costs.push(time(&up, "`etcdutl snapshot restore`, which starts no etcd", etcdutl));
+    costs.push(restore(&up, "`restore`", &["--from", &plain]));
+    costs.push(restore(&up, "`restore --at`", &["--from", &recorded, "--at", &last]));
+
+    names[1..].iter().for_each(|name| up.delete_data(name));
+    costs.push(time(&up, "`recover`", quorate(&up, &["recover", "--yes"])));
+    costs
+}
+
+fn scans(up: &Up, revision: &str) -> [Cost; 3] {
+    [
+        time(up, "`etcdctl get --prefix`", etcdctl(up, &["get", "--prefix", "/app/"])),
+        time(up, "`usage`", quorate(up, &["usage", "--sample", "0"])),
+        time(up, "`diff`", quorate(up, &["diff", "--from", revision])),
+    ]
+}
+
+/// Restores into a new directory.
+fn restore(original: &Up, name: &'static str, flags: &[&str]) -> Cost {
+    let mut up = Up::prepare(&original.binary, 3);
+    up.quorate.clone_from(&original.quorate);
+
+    let mut command = quorate(&up, &["restore", "--drill", "--port", &up.port.to_string()]);
+    command.args(flags);
+    time(&up, name, command)
+}
+
+/// Puts the keys with these numbers, and returns the last revision.
+fn write(up: &Up, shape: &Shape, numbers: Vec<u64>, byte: u8) -> i64 {
+    runtime().block_on(async {
+        let mut client = contents::client(&up.dir()).await;
+        let mut revision = 0;
+        for batch in numbers.chunks(BATCH as usize) {
+            let puts = batch
+                .iter()
+                .map(|number| TxnOp::put((shape.key)(*number), vec![byte; shape.value_bytes], None));
+            let response = client.txn(Txn::new().and_then(Vec::from_iter(puts))).await.unwrap();
+            revision = response.header().unwrap().revision();
+        }
+        revision
+    })
+}
+
+fn quorate(up: &Up, arguments: &[&str]) -> Command {
+    let mut command = Command::new(&up.quorate);
+    command
+        .args(arguments)
+        .env("QUORATE_DIR", up.dir())
+        .env("QUORATE_ETCD", &up.binary.path);
+    command
+}
+
+fn etcdctl(up: &Up, arguments: &[&str]) -> Command {
+    let mut command = Command::new(up.binary.path.with_file_name("etcdctl"));
+    command.current_dir(up.dir().join("tls")).args([
+        "--cacert=ca.crt",
+        "--cert=client.crt",
+        "--key=client.key",
+    ]);
+    command
+        .args(["--command-timeout=5m", "--endpoints", &up.status().members[0].client_url])
+        .args(arguments);
+    command
+}
+
+fn time(up: &Up, name: &'static str, mut command: Command) -> Cost {
+    let members = up.processes();
+    let members_cpu = || members.iter().filter_map(|pid| try_cpu(pid.cast_unsigned())).sum::<f64>();
+    let errors = tempfile::NamedTempFile::new().unwrap();
+
+    let cpu_before = members_cpu();
+    let start = Instant::now();
+    let mut child = command.stdout(Stdio::null()).stderr(errors.reopen().unwrap()).spawn().unwrap();
+    let mut peak_kib = 0;
+    while child.try_wait().unwrap().is_none() {
+        peak_kib = peak_kib.max(largest_peak_kib(child.id()));
+        sleep(MILLIS(10));
+    }
+    let time = start.elapsed();
+
+    assert!(child.wait().unwrap().success(), "{name}: {}", fs::read_to_string(&errors).unwrap());
+    Cost { name, time, members_cpu: (members_cpu() - cpu_before).abs(), peak_kib }
+}
+
+/// Returns the highest peak among a process and its running descendants.
+fn largest_peak_kib(pid: u32) -> u64 {
+    let children = fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap_or_default();
+    let peaks = children
+        .split_whitespace()
+        .map(|child| largest_peak_kib(child.parse().unwrap()));
+    peaks.fold(try_peak_kib(pid).unwrap_or_default(), u64::max)
+}
