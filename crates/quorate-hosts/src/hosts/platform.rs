@@ -329,6 +329,12 @@ impl Platform for &HostsPlatform {
         let mut observed = observe::observed(&replica, &reports, credentials, Timestamp::now())?;
         let mut backups = observed.backups.take().unwrap_or_default();
         backups.recording.clone_from(&self.recording.lock());
+        // Each host has its own credentials for the store.
+        if let Some(Recording::Fails(error)) = &mut backups.recording
+            && let Some(host) = replica.register.host_of(&self.own_id)
+        {
+            *error += &format!(" (the recorder runs on {})", host.spec.name);
+        }
         observed.backups = Some(backups.checked(observed.record.cluster_id, self.check.lock().as_ref()));
         observed.backlog = self.backlog.backlog();
 

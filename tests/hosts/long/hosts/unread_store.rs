@@ -57,3 +57,16 @@ fn the_change_log_is_found_and_restored_although_only_the_hosts_may_read_it() {
     succeeded(restore("store-copy"));
     assert_eq!(new.etcdctl(&["get", "key", "--print-value-only"]), "late\n");
 }
+
+#[test]
+fn an_unchanged_manifest_names_the_host_that_cannot_use_the_store() {
+    let hosts = Hosts::prepare(3);
+    hosts.up(SPEC, 3);
+    let follower = hosts.leading_agent() % 3 + 1;
+
+    hosts.sh(follower, "mount -t tmpfs -o ro none /var/share");
+
+    let output = hosts.try_up(SPEC, 3, 60);
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && errors.contains(&format!("host{follower}")), "{errors}");
+}
