@@ -218,3 +218,13 @@ async fn the_time_without_a_pod_counts_from_the_last_change_of_the_member() {
     let returned = observe(4, "etcd").await;
     assert_ne!(returned.process, edited.process, "the known-good configuration gets its own time");
 }
+
+#[tokio::test]
+async fn a_damaged_record_does_not_count_as_no_record() {
+    let (api, platform) = Api::start(None, &[]).await;
+    api.edit(&json!({ "metadata": { "annotations": { labels::CONFIGURATIONS: "c/{\"knownGood\":" } } }));
+    api.deliver();
+
+    let error = platform.ensure_objects().await.unwrap_err().to_string();
+    assert!(error.contains(labels::CONFIGURATIONS) && error.contains("damaged"), "{error}");
+}

@@ -68,6 +68,8 @@ pub enum Action {
     /// Damages a value on the leader, runs a transaction that depends on it, and replaces that member. The database must
     /// still be small.
     Corrupt,
+    /// Starts a copy with an optional restore from a bucket that fails one kind of request with each class of error.
+    BootstrapFromFailingStore,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -144,6 +146,9 @@ pub fn draw(seed: u64, length: usize) -> Vec<Action> {
         }
     }
     actions.extend([Action::Write(20), Action::Backup]);
+
+    let mishaps = [Action::RefreshStaging, Action::Corrupt, Action::BootstrapFromFailingStore];
+    actions.push(pick(&mut Rng::new(seed.reverse_bits()), &mishaps));
 
     // A generator of their own leaves the other actions of the fixed seeds as they were chosen.
     let bad_days = &mut Rng::new(!seed);

@@ -1,14 +1,21 @@
 //! The actions in which a clock, the store or the etcd version gets in the way of the backups.
 
-use std::{fs, path::Path, process::Command};
+use std::{collections::BTreeMap, fs, path::Path, process::Command};
 
 use quorate_backup::layout::BackupLocation;
-use quorate_test::{HANG_TIMEOUT, history::files_below};
+use quorate_test::{
+    HANG_TIMEOUT,
+    bucket::{Bucket, Rejection},
+    cloud::settings,
+    history::files_below,
+};
+use serde_json::json;
 
 use super::{
     actions::Tls,
     failure::{Checked, Kind},
     play::Administrator,
+    site::Manifest,
 };
 use crate::backup::{continuous::log, manifests, retention::backdated_copy};
 
@@ -94,6 +101,61 @@ impl Administrator {
         }
 
         self.wait_for_repair(&newest)
+    }
+
+    pub fn bootstrap_from_failing_store(&mut self) -> Checked {
+        const ERRORS: [Rejection; 4] = [
+            (400, "ExpiredToken", "The token has expired"),
+            (401, "Unauthorized", "Unauthorized"),
+            (403, "AccessDenied", "Access Denied"),
+            (503, "SlowDown", "Please reduce your request rate"),
+        ];
+
+        let dir = tempfile::tempdir().unwrap();
+        self.production.succeed(&["backup", "--to", dir.path().to_str().unwrap()])?;
+        let mut objects = BTreeMap::new();
+        for file in files_below(dir.path()) {
+            let key = file.strip_prefix(dir.path()).unwrap().display().to_string();
+            if key.contains("/snapshot") {
+                objects.insert("snapshot".to_owned(), fs::read(&file).unwrap());
+            }
+            objects.insert(format!("store/{key}"), fs::read(&file).unwrap());
+        }
+
+        for error in ERRORS {
+            for (url, failing) in
+                [("snapshot", "HEAD"), ("store", "HEAD"), ("store", "GET"), ("store", "LIST")]
+            {
+                // Every request is repeated for a minute.
+                if error.0 == 503 && url == "store" {
+                    continue;
+                }
+
+                let bucket = Bucket::start(move |request, _| {
+                    let kind = if request.has("prefix") { "LIST" } else { &request.method };
+                    (kind == failing).then_some(error)
+                });
+                bucket.state().objects.clone_from(&objects);
+                self.bootstrap_or_fail(&bucket, url)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn bootstrap_or_fail(&self, bucket: &Bucket, prefix: &str) -> Checked {
+        let mut site = self.copy_site(Manifest { store: None, ..self.production.manifest.clone() });
+        let files = self.keys.each_ref().map(|(file, _)| file);
+        let store = json!({"url": format!("s3://backups/{prefix}")});
+        site.manifest.bootstrap =
+            Some(json!({"store": store, "optional": true, "identity": {"files": files}}));
+        site.write_manifest();
+        site.up.environment.extend(settings(&bucket.url));
+
+        let outcome = site.try_start()?;
+        if outcome.code == Some(0) && site.settle()?.1 != self.model.now().data {
+            return Kind::WrongData.fail(outcome);
+        }
+        Ok(())
     }
 
     pub fn fill_store(&mut self) -> Checked {

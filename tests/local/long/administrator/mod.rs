@@ -12,6 +12,7 @@
 //!   last stored state. The status asks for a choice only if the model has an undeclared history.
 //! * While `BackedUp` is True, that restore has the current users if there is a change log, and the current CA if it has any.
 //! * A second cluster of the same name that restores production's data adds nothing to production's store.
+//! * An optional restore from a failing store returns the data or fails, and never starts an empty cluster.
 //! * After a damaged object or a downgrade, Quorate takes a new backup by itself. A full store takes a backup once older ones have
 //!   expired, and a clock jump lets none expire.
 
@@ -110,6 +111,11 @@ fn play_after_backup(edits: &[Edit], actions: &[Action]) {
 #[test]
 fn a_staging_cluster_of_the_same_name() {
     play_after_backup(&[], &[Action::RefreshStaging]);
+}
+
+#[test]
+fn a_store_whose_requests_fail() {
+    play_after_backup(&[], &[Action::BootstrapFromFailingStore]);
 }
 
 #[test]

@@ -206,6 +206,7 @@ impl Administrator {
             Action::Choose => self.choose(),
             Action::RefreshStaging => self.refresh_staging(),
             Action::Corrupt => self.corrupt(),
+            Action::BootstrapFromFailingStore => self.bootstrap_from_failing_store(),
         }
     }
 
