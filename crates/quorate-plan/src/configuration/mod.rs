@@ -12,6 +12,7 @@
 //! TLS settings and `serverOnly` are not part of a configuration, so they never fall back.
 
 mod choice;
+mod deadline;
 mod edit;
 mod health;
 mod rejection;
@@ -22,11 +23,12 @@ pub(crate) use self::{
         Choice, Subject, build, candidate_for, choose, for_restart, goal, is_outdated_founder,
         is_retry_on_new_volume, is_usable_reservation,
     },
+    deadline::has_failed,
     edit::{
         Edit, admitted, best_proven_member, candidate, edit, has_candidate, is_testing_candidate, known_good,
         last_failure, matches_spec, needed_by, recorded_candidate,
     },
-    health::{has_failed, is_open, is_shut_off, is_suspect},
+    health::{is_open, is_shut_off, is_suspect},
     rejection::{rejection, rejection_by_failure},
     versions::{is_cluster_at, is_too_old},
 };
