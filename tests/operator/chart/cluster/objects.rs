@@ -3,9 +3,9 @@
 use kube_cel::{Validator, compile_schema};
 use quorate_api::crds;
 use quorate_test::{
-    pages::Page,
+    pages::{Page, with_sample_values},
     schema,
-    tree::{Objects, only, read},
+    tree::{self, Objects, only, read},
 };
 use quorate_util::yaml;
 use serde_json::{Value, json};
@@ -63,6 +63,25 @@ fn the_values_in_the_manual_are_valid() {
         }
     }
     assert_eq!(count, 3);
+}
+
+#[test]
+fn the_production_values_create_the_objects_of_the_production_example() {
+    let example = |name: &str| with_sample_values(&read(&format!("examples/{name}.yaml")));
+    let expected = tree::objects(&example("kubernetes/production"));
+
+    let values: Value = yaml::from_str(&example("helm/production-values")).unwrap();
+    let mut actual = render(&values).unwrap();
+    assert_eq!(assert_valid(&actual), 2);
+    actual.extend(tree::objects(&example("helm/production-objects")));
+
+    assert_eq!(names(&actual), names(&expected));
+    for kind in ["EtcdCluster", "EtcdUser"] {
+        assert_eq!(only(&actual, kind)["spec"], only(&expected, kind)["spec"], "{kind}");
+    }
+    for kind in ["NetworkPolicy", "PriorityClass"] {
+        assert_eq!(only(&actual, kind), only(&expected, kind));
+    }
 }
 
 #[test]
