@@ -23,8 +23,15 @@ services:
       -ip=${HOST_IP:?} -listen=${LISTEN:-127.0.0.1:8479} -retry-attempts=-1
       ${OPTIONS:-} "${ETCD:-etcd://127.0.0.1:2379/registrator}"
     network_mode: host
-    environment: { DOCKER_HOST: "tcp://127.0.0.1:2375" }
+    volumes: ["${CREDENTIALS:-/dev/null}:/users:ro"]
+    environment:
+      DOCKER_HOST: tcp://127.0.0.1:2375
+      # Without CREDENTIALS, these are empty, which counts as unset.
+      ETCD_CA_CERT_FILE: ${CREDENTIALS:+/users/registrator/ca.crt}
+      ETCD_CERT_FILE: ${CREDENTIALS:+/users/registrator/tls.crt}
+      ETCD_KEY_FILE: ${CREDENTIALS:+/users/registrator/tls.key}
     user: "65532:65532"
+    group_add: ["${CREDENTIALS_GID:-65532}"]
     read_only: true
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
