@@ -123,7 +123,7 @@ fn a_cluster_returns_after_each_kind_of_total_loss() {
     terminal.run(KEY);
     for name in cas {
         terminal.set("demo-client-ca", name);
-        terminal.step("guides/restore-clients#put-saved-credentials-back", "kubectl patch");
+        terminal.step("guides/restore#put-saved-credentials-back", "kubectl patch");
     }
     write_manifest(&site, Some(TOTAL_LOSS));
     assert!(terminal.run(TOTAL_LOSS).contains("Restored"));

@@ -28,8 +28,9 @@ fn a_namespace_administrator_follows_the_guides_for_a_month() {
     install(&reader);
     reader.page("users", users);
     reader.page("backup", backup);
-    reader
-        .page("apisix", |reader| reader.sees("clients/apisix#keep-logins-valid-across-restarts", "created"));
+    reader.page("signed tokens", |reader| {
+        reader.sees("guides/users#keep-logins-valid-across-restarts", "created");
+    });
     reader.page("cilium", cilium);
     reader.page("gitops", |reader| {
         reader
@@ -71,8 +72,7 @@ fn a_namespace_administrator_follows_the_guides_for_a_month() {
             .terminal
             .sh("kubectl delete -n prod secret demo-peer-ca demo-client-ca demo-login --ignore-not-found");
         reader.export_store_settings();
-        reader
-            .sees("guides/encrypt-backups#keep-clients-working-after-a-total-loss", "demo-client-ca created");
+        reader.sees("guides/restore#take-the-credentials-from-the-backup", "demo-client-ca created");
     });
 }
 
@@ -196,7 +196,7 @@ fn restore_a_copy(reader: &Reader) {
 }
 
 fn encrypt(reader: &Reader) {
-    const TURN_ON: &str = "guides/encrypt-backups#turn-on-encryption";
+    const TURN_ON: &str = "guides/backup#encrypt-and-compress-backups";
     const SAMPLE: &str = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p";
     let terminal = &reader.terminal;
     terminal.set("PUBLIC_KEY", terminal.step(TURN_ON, "age-keygen").lines().last().unwrap());
@@ -206,7 +206,7 @@ fn encrypt(reader: &Reader) {
     reader.export_store_settings();
     terminal.step(TURN_ON, "backup verify");
     terminal.sh("find buckets -name snapshot.db.zst.age -exec cp {} . ';' -quit");
-    terminal.run("guides/encrypt-backups#restore-without-quorate");
+    terminal.run("guides/restore#restore-without-quorate");
 
     let add =
         format!(r#"[{{"op": "add", "path": "/spec/backup/encryption/recipients/-", "value": "{SAMPLE}"}}]"#);

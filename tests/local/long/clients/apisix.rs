@@ -7,6 +7,7 @@ use quorate_test::{
     clients::{SERVER_ONLY, start},
     etcd::binary,
     guide::Guide,
+    pages::Page,
     up::Up,
 };
 use quorate_util::yaml;
@@ -20,7 +21,8 @@ fn signed_tokens_survive_a_restart_with_server_only_tls() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
     let key = up.dir().with_file_name("key.pem");
     fs::write(&key, rcgen::KeyPair::generate().unwrap().serialize_pem()).unwrap();
-    let settings: Value = yaml::from_str(&guide.block("auth-token")).unwrap();
+    let signed_tokens = Guide(Page::read("docs/guides/users.md")).block("auth-token");
+    let settings: Value = yaml::from_str(&signed_tokens).unwrap();
     let etcd = settings["spec"]["etcd"]
         .to_string()
         .replace("/token/key.pem", key.to_str().unwrap());
