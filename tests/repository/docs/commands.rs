@@ -67,7 +67,7 @@ fn check(arguments: &str, is_instruction: bool, on_kubernetes: bool) -> Result<(
 #[test]
 fn the_commands_of_the_guides_parse_and_name_their_cluster() {
     // These pages and sections use the reader's cluster directory, or apply to all platforms.
-    const ELSEWHERE: [&str; 4] = ["guides/host", "guides/local#", "#on-hosts", "#in-local-mode"];
+    const ELSEWHERE: [&str; 3] = ["guides/host", "#on-hosts", "#in-local-mode"];
     let mut errors = Vec::new();
     for (name, section) in GUIDES.into_iter().flat_map(pages::all_under).flat_map(|page| sections(&page)) {
         let on_kubernetes = !ELSEWHERE.iter().any(|part| name.contains(part));
