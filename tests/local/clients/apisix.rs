@@ -19,6 +19,11 @@ use serde_json::{Value, json};
 
 use super::gateway::{Gateway, encode};
 
+/// Returns the guide's EtcdUser, as a document to append to a cluster's manifest.
+pub fn user() -> String {
+    format!("---\n{}", Guide::read("other-applications").block("{name: apisix}"))
+}
+
 /// The whole configuration, which APISIX reads at startup.
 pub fn full_config() -> Value {
     json!({ "key": encode("/apisix"), "range_end": encode("/apisiy") })
@@ -69,7 +74,7 @@ pub fn use_and_restart(up: &Up) -> Gateway {
 #[test]
 fn apisix_works_with_a_password_and_needs_a_new_login_after_a_restart() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
-    start(&mut up, AUTHENTICATION, &Guide::read("apisix").users());
+    start(&mut up, AUTHENTICATION, &user());
     let mut gateway = use_and_restart(&up);
     let (status, body) = gateway.send("/v3/kv/range", &full_config());
     assert!(status == 401 && body.contains("invalid auth token"), "{status}: {body}");

@@ -139,7 +139,8 @@ fn backup(reader: &Reader) {
 /// Local mode stands for the hosts, because its cluster directory has the same files for users.
 fn cilium(Reader { home, terminal, .. }: &Reader) {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
-    up.apply("", &Guide::read("cilium").users());
+    let user = Guide::read("other-applications").block("{name: cilium}");
+    up.apply("auth: {mode: Disabled}", &format!("---\n{user}"));
     up.run();
     up.wait_ready(3);
     let files = ["etcd-client-ca.crt", "etcd-client.crt", "etcd-client.key"];
@@ -147,7 +148,7 @@ fn cilium(Reader { home, terminal, .. }: &Reader) {
     until("the user has its files", || files.iter().all(|name| dir.join(name).exists()), |found| *found);
     let code = terminal
         .set("kube-system", home.kubectl.name())
-        .code("clients/cilium#connect-cilium", "kubectl create");
+        .code("clients/other-applications#cilium", "kubectl create");
     terminal.sh(&format!("(cd '{}'\n{code})", up.dir().display()));
     assert_eq!(secret(home, "cilium-etcd-secrets").unwrap().len(), files.len());
 }

@@ -13,11 +13,10 @@ use quorate_test::{
 use quorate_util::yaml;
 use serde_json::Value;
 
-use crate::clients::apisix::{full_config, use_and_restart};
+use crate::clients::apisix::{full_config, use_and_restart, user};
 
 #[test]
 fn signed_tokens_survive_a_restart_with_server_only_tls() {
-    let guide = Guide::read("apisix");
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
     let key = up.dir().with_file_name("key.pem");
     fs::write(&key, rcgen::KeyPair::generate().unwrap().serialize_pem()).unwrap();
@@ -26,6 +25,6 @@ fn signed_tokens_survive_a_restart_with_server_only_tls() {
     let etcd = settings["spec"]["etcd"]
         .to_string()
         .replace("/token/key.pem", key.to_str().unwrap());
-    start(&mut up, &format!("{SERVER_ONLY}, etcd: {etcd}"), &guide.users());
+    start(&mut up, &format!("{SERVER_ONLY}, etcd: {etcd}"), &user());
     assert_eq!(use_and_restart(&up).succeed("/v3/kv/range", &full_config())["count"], "1");
 }
