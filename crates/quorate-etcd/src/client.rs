@@ -10,7 +10,7 @@ use etcd_client::{AlarmAction, AlarmOptions, AlarmType, DowngradeOptions, Member
 use quorate_plan::{ClusterId, Listed, MemberId, Report, version::Minor};
 use tokio::sync::OnceCell;
 
-use super::{Call, Class, Failure, PATIENCE, connection::Connection, http::Http};
+use super::{Call, Class, Failure, PATIENCE, connection::Connection, http::Http, login::LoginError};
 
 /// The URLs of a member.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -367,11 +367,11 @@ impl MemberClient {
                     return Err(failure);
                 }
 
-                let is_logged_in = connection.log_in().await;
-                if !is_logged_in {
-                    return Err(failure);
+                match connection.log_in().await {
+                    Ok(()) => work = same_work,
+                    Err(LoginError::NoValidPassword) => return Err(failure),
+                    Err(LoginError::Undecided(reason)) => return Err(failure.after_failed_login(&reason)),
                 }
-                work = same_work;
             }
         })
         .await

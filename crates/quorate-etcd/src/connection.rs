@@ -24,7 +24,7 @@ use tower::{BoxError, Service, ServiceExt, util::BoxCloneSyncService};
 use super::{
     call::PATIENCE,
     credentials::{Credentials, speaking_h2},
-    login::Login,
+    login::{Login, LoginError},
 };
 
 /// The TCP connect timeout. It outlasts two lost SYN packets, and is shorter than [`crate::PATIENCE`] and the deadline of a
@@ -60,15 +60,14 @@ impl Connection {
     /// Creates a connection and logs in first. This is for streams, which are not retried after a login.
     pub(super) async fn logged_in(client_url: &str, credentials: &Credentials) -> Result<Self, Error> {
         let connection = Self::lazy(client_url, credentials).await?;
-        connection.log_in().await;
+        // Authentication may be disabled. If it is not, etcd denies the stream.
+        let _ = connection.log_in().await;
         Ok(connection)
     }
 
-    /// Logs in and returns whether that succeeded. Returns `false` if there is no password.
-    pub(super) async fn log_in(&self) -> bool {
-        let Some(login) = &self.raw.login else {
-            return false;
-        };
+    /// Logs in with the password of the credentials.
+    pub(super) async fn log_in(&self) -> Result<(), LoginError> {
+        let login = self.raw.login.as_ref().ok_or(LoginError::NoValidPassword)?;
         Box::pin(login.renew(AuthClient::clone(&self.auth))).await
     }
 

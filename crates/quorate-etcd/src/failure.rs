@@ -53,6 +53,13 @@ impl Failure {
         self.is_forbidden() || self.message.starts_with("revision")
     }
 
+    /// Names the login as the cause of a denial, if etcd has not judged the password. The class stays, because callers
+    /// then fall back to the endpoints that need no login.
+    pub(super) fn after_failed_login(self, reason: &str) -> Self {
+        let message = format!("the login failed: {reason}");
+        Self { code: None, message, why: "only a voter that has a quorum can check a password", ..self }
+    }
+
     /// Creates the failure for a call that exceeded its deadline.
     pub(super) fn timed_out(call: Call, member: &str) -> Self {
         Self::timed_out_after(call, member, call.deadline())

@@ -8,14 +8,25 @@ use std::{
     time::{Duration, Instant},
 };
 
-use etcd_client::AuthClient;
+use etcd_client::{AuthClient, Error};
 use hyper::header::HeaderValue;
 use parking_lot::Mutex;
 use quorate_pki::Password;
 use quorate_plan::auth::ADMIN;
 
+use super::{PATIENCE, class::strip_component};
+
 /// The back-off after etcd rejects the password.
 const BACKOFF: Duration = Duration::from_secs(3);
+
+/// Why a login has not returned a token.
+#[derive(Debug)]
+pub(super) enum LoginError {
+    /// There is no password, or etcd has rejected it.
+    NoValidPassword,
+    /// etcd has not judged the password, for this reason.
+    Undecided(String),
+}
 
 /// A user and password. Clones share the token, which is valid on every member that was running when it was
 /// issued.
@@ -84,36 +95,45 @@ impl Login {
         self.0.token.lock().clone()
     }
 
-    /// Requests a new token and returns whether that succeeded. It fails on a learner and without a quorum.
-    pub(super) async fn renew(&self, mut auth: AuthClient) -> bool {
+    /// Requests a new token. That fails on a learner and without a quorum.
+    pub(super) async fn renew(&self, mut auth: AuthClient) -> Result<(), LoginError> {
         if self.0.refused.lock().is_some_and(|at| at.elapsed() < BACKOFF) {
-            return false;
+            return Err(LoginError::NoValidPassword);
         }
 
         for password in std::iter::once(self.password()).chain(&self.0.former) {
             let request = auth.authenticate(self.user().to_owned(), password.reveal().to_owned());
-            match tokio::time::timeout(crate::PATIENCE, request).await {
+            match tokio::time::timeout(PATIENCE, request).await {
                 Ok(Ok(response)) => {
                     let mut token = HeaderValue::from_str(response.token()).ok();
                     if let Some(token) = &mut token {
                         token.set_sensitive(true);
                     }
                     *self.0.token.lock() = token;
-                    return true;
+                    return Ok(());
                 }
                 Ok(Err(error)) if is_wrong_password(&error) => {}
-                Ok(Err(_)) | Err(_) => return false,
+                Ok(Err(Error::GRpcStatus(status))) => {
+                    return Err(LoginError::Undecided(strip_component(status.message()).to_owned()));
+                }
+                Ok(Err(error)) => return Err(LoginError::Undecided(error.to_string())),
+                Err(_) => {
+                    return Err(LoginError::Undecided(format!(
+                        "no response within {} s",
+                        PATIENCE.as_secs()
+                    )));
+                }
             }
         }
 
         // Drop the token, because etcd prefers even an invalid token to the client certificate.
         *self.0.token.lock() = None;
         *self.0.refused.lock() = Some(Instant::now());
-        false
+        Err(LoginError::NoValidPassword)
     }
 }
 
 /// Returns whether a login failed because the user is unknown, has another password or has none.
-pub(super) fn is_wrong_password(error: &etcd_client::Error) -> bool {
+pub(super) fn is_wrong_password(error: &Error) -> bool {
     error.to_string().contains("authentication failed")
 }

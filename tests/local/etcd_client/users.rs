@@ -1,8 +1,9 @@
-//! Alarms, downgrades and users in a single-member cluster.
+//! Alarms, downgrades, users and logins.
 
 use etcd_client::{AlarmAction, AlarmOptions, AlarmType, Client, ConnectOptions, Permission, PermissionType};
 use futures::future::join_all;
-use quorate_etcd::{Call, Class, Endpoint, MemberClient, http::Http};
+use quorate_etcd::{Call, Class, Credentials, Endpoint, Login, MemberClient, http::Http};
+use quorate_pki::Password;
 use quorate_plan::{Report, version::Minor};
 use quorate_test::{
     MILLIS, SECONDS,
@@ -12,6 +13,22 @@ use quorate_test::{
 use tokio::time::sleep;
 
 use super::{client, endpoint, fails_as, raw};
+
+#[tokio::test]
+async fn a_login_that_fails_without_a_quorum_is_not_reported_as_missing_credentials() {
+    let mut cluster = Cluster::start(&binary(Minor::V3_6), 2, &[]);
+    let mut etcd = raw(&cluster.members[0]).await;
+    etcd.user_add("root", "secret", None).await.unwrap();
+    etcd.user_grant_role("root", "root").await.unwrap();
+    etcd.auth_enable().await.unwrap();
+    cluster.members[1].kill();
+
+    let login = Some(Login::new("root", Password::new("secret")));
+    let http = Http::with(Credentials { login, ..Credentials::default() });
+    let member = MemberClient::new(endpoint(&cluster.members[0]), http, None).patient();
+    let failure = member.read_database().await.unwrap_err();
+    assert!(failure.message.starts_with("the login failed: ") && !failure.is_refusal(), "{failure}");
+}
 
 pub async fn alarms_and_users(seen: &mut RowCoverage) {
     let flags = ["--quota-backend-bytes=2097152", "--auth-token-ttl=2"];
