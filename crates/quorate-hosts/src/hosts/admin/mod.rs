@@ -394,6 +394,8 @@ pub(super) fn unmanaged(mut status: ClusterStatus, reason: &str) -> ClusterStatu
         let value = match condition.kind() {
             Some(ConditionType::Ready) if condition.is_true() => "False",
             Some(ConditionType::Degraded) if !condition.is_true() => "True",
+            // Only the leading agent is sure to know every member. This copy of the state may predate one.
+            Some(ConditionType::Degraded) if condition.reason() == Some(Reason::AddedByHand) => "True",
             _ => continue,
         };
 

@@ -43,6 +43,13 @@ fn a_cluster_without_a_leading_agent_is_never_reported_healthy() {
 }
 
 #[test]
+fn only_a_leading_agent_reports_a_member_as_added_manually() {
+    let condition = json!({"type": "Degraded", "status": "True", "reason": "AddedByHand", "message": "", "lastTransitionTime": ""});
+    let status = unmanaged(serde_json::from_value(json!({"conditions": [condition]})).unwrap(), "no leader");
+    assert_eq!(status.conditions[0].reason, "NotObserved");
+}
+
+#[test]
 fn a_change_to_a_host_makes_the_status_outdated() {
     let mut state = stored_state();
     let mut raises = |change: &dyn Fn(&mut StoredState)| {
