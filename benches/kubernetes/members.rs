@@ -26,6 +26,9 @@ use quorate_test::{
 
 /// The number of runs for each median.
 const RUNS: usize = 5;
+/// The pause before each deletion, and once more after the creation. While another voter is younger than this, a new Pod
+/// stays unready until the two have connected.
+const SETTLED: Duration = Duration::from_secs(60);
 
 pub const STATEFUL_SET: &str = r#"
 apiVersion: v1
@@ -179,10 +182,14 @@ pub fn deleted_pods(report: &mut Report) {
     let (managed, plain) = (quiet_namespace(), quiet_namespace());
     create_cluster(&managed, IN_PLAIN_TEXT);
     create_stateful_set(&plain);
+    sleep(SETTLED);
     let mut rows = Vec::new();
     for (role, leader) in [("a follower", false), ("the leader", true)] {
         let runs: Vec<_> = (0..RUNS)
-            .map(|_| [&managed, &plain].map(|namespace| delete_pod(namespace, leader)))
+            .map(|_| {
+                sleep(SETTLED);
+                [&managed, &plain].map(|namespace| delete_pod(namespace, leader))
+            })
             .collect();
         eprintln!("{role}: {runs:.3?}");
 

@@ -3,7 +3,8 @@
 //!
 //! Each build has a cluster of its own, with three members and TLS. After a backup, a tenth of the keys changes twice, which
 //! the change log records. Memory is the peak of the command's largest process, and includes mapped files.
-//! `QUORATE_BENCH_DATA=sequential,random` selects among the shapes of the data.
+//! `QUORATE_BENCH_DATA=sequential,backups` selects among the shapes of the data and the store with many backups. The section
+//! `replay` measures a long change log.
 
 use std::{
     env, fs,
@@ -14,6 +15,7 @@ use std::{
 };
 
 use etcd_client::{Txn, TxnOp};
+use jiff::{SignedDuration, Timestamp};
 use quorate_test::{
     MILLIS, SECONDS,
     bench::report::{
@@ -69,6 +71,9 @@ const SHAPES: [Shape; 4] = [
     },
 ];
 
+/// The usual number of backups in a store.
+const BACKUPS: i64 = 100;
+
 /// The largest transaction that etcd accepts by default.
 const BATCH: u64 = 128;
 
@@ -97,36 +102,77 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
     report.paragraph("### Data commands");
     report.paragraph(&format!("etcd {}. Before: {}.", binary.version, busy::busy()));
 
-    for shape in SHAPES
-        .iter()
-        .filter(|shape| selected.as_ref().is_none_or(|names| names.contains(shape.name)))
-    {
-        for keys in [shape.keys, shape.keys * 10] {
-            let own = run(&quorate_path(), binary, shape, keys);
-            let others = other.as_ref().map(|program| run(program, binary, shape, keys));
+    let is_selected = |name| selected.as_ref().is_none_or(|names| names.contains(name));
+    let mut compare = |title: String, run: &dyn Fn(&Path) -> Vec<Cost>| {
+        let own = run(&quorate_path());
+        table(report, &title, &own, other.as_deref().map(run));
+    };
 
+    for shape in SHAPES.iter().filter(|shape| is_selected(shape.name)) {
+        for keys in [shape.keys, shape.keys * 10] {
             let title = format!("{keys} keys of {} bytes, {}", shape.value_bytes, shape.name);
-            let mut head = vec![&*title, "time", "members' CPU", "memory"];
-            let mut rows =
-                Vec::from_iter(own.iter().map(|cost| [&[cost.name.to_owned()][..], &cost.cells()].concat()));
-            if let Some(others) = others {
-                head.extend(["other build: time", "members' CPU", "memory", "ratio of the times"]);
-                for ((row, own), other) in rows.iter_mut().zip(&own).zip(others) {
-                    row.extend(other.cells());
-                    row.push(format!("{:.2}", own.time.div_duration_f64(other.time)));
-                }
-            }
-            report.table(&head, &rows);
+            compare(title, &|program| run(program, binary, shape, keys));
+        }
+    }
+
+    if is_selected("backups") {
+        for count in [BACKUPS, BACKUPS * 10] {
+            compare(format!("{count} backups"), &|program| many_backups(program, binary, count));
         }
     }
 }
 
-fn run(program: &Path, binary: &Binary, shape: &Shape, keys: u64) -> Vec<Cost> {
+fn table(report: &mut Report, title: &str, own: &[Cost], others: Option<Vec<Cost>>) {
+    let mut head = vec![title, "time", "members' CPU", "memory"];
+    let mut rows =
+        Vec::from_iter(own.iter().map(|cost| [&[cost.name.to_owned()][..], &cost.cells()].concat()));
+
+    if let Some(others) = others {
+        head.extend(["other build: time", "members' CPU", "memory", "ratio of the times"]);
+        for ((row, own), other) in rows.iter_mut().zip(own).zip(others) {
+            row.extend(other.cells());
+            row.push(format!("{:.2}", own.time.div_duration_f64(other.time)));
+        }
+    }
+
+    report.table(&head, &rows);
+}
+
+fn start(program: &Path, binary: &Binary) -> Up {
     let mut up = Up::prepare(binary, 3);
     up.quorate = program.to_owned();
     up.apply("paused: false", "");
     up.run();
     up.wait_ready(3);
+    up
+}
+
+/// Measures the commands that read a store with `count` hourly backups, which are links to one backup.
+fn many_backups(program: &Path, binary: &Binary, count: i64) -> Vec<Cost> {
+    let up = start(program, binary);
+    let scratch = tempfile::tempdir().unwrap();
+    let store = scratch.path().to_str().unwrap();
+    let output = up.succeed(&["backup", "--to", store]);
+    let newest = Path::new(output.split_whitespace().nth(1).unwrap());
+
+    for hours in 1..count {
+        let time = Timestamp::now() - SignedDuration::from_hours(hours);
+        let copy = newest.with_file_name(time.strftime("%FT%H-%M-%S.000Z").to_string());
+        fs::create_dir(&copy).unwrap();
+        for file in ["manifest.json", "snapshot.db"] {
+            fs::hard_link(newest.join(file), copy.join(file)).unwrap();
+        }
+    }
+
+    vec![
+        time(&up, "`backup list`", quorate(&up, &["backup", "list", "--from", store])),
+        time(&up, "`restore --dry-run`", quorate(&up, &["restore", "--dry-run", "--from", store])),
+        time(&up, "`backup`", quorate(&up, &["backup", "--to", store])),
+    ]
+}
+
+fn run(program: &Path, binary: &Binary, shape: &Shape, keys: u64) -> Vec<Cost> {
+    let mut up = start(program, binary);
     let filled = write(&up, shape, (0..keys).collect(), b'a').to_string();
 
     let mut costs = Vec::new();

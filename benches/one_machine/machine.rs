@@ -6,6 +6,7 @@ use jiff::Timestamp;
 use quorate_test::{
     bench::report::{Report, busy::busy, ms, quantile},
     etcd::Binary,
+    up::quorate_path,
 };
 
 /// Writes a table of the machine's properties to the report.
@@ -13,7 +14,7 @@ pub fn describe(report: &mut Report, versions: &[Binary]) {
     let versions: Vec<_> = versions.iter().map(|version| version.version.to_string()).collect();
     let rows = [
         ("measured", Timestamp::now().strftime("%F %R UTC").to_string()),
-        ("Quorate", format!("{}, release profile", env!("CARGO_PKG_VERSION"))),
+        ("Quorate", quorate_path().display().to_string()),
         ("etcd", versions.join(", ")),
         ("CPU", format!("{} × {}", cores(), field("/proc/cpuinfo", "model name"))),
         ("memory", memory()),
