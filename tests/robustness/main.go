@@ -1,5 +1,5 @@
 // Command robustness runs the traffic of etcd's robustness framework while Quorate changes a cluster, and gives the
-// recorded history to etcd's validator. scripts/check/robustness builds and runs it. See docs/development/robustness.md.
+// recorded history to etcd's validator. scripts/check/robustness builds and runs it. See docs/development/test-suites.md.
 //
 // An operation ends when Quorate reports that it has finished and the driver has found this evidence:
 //
@@ -26,6 +26,29 @@
 //     reach the old leader, and while everything is.
 //   - cloud (etcd 3.6, with authentication): With attachable disks in zones and a default-deny policy instead: every node
 //     is drained in turn, and each member keeps its ID. Then as in power-loss.
+//
+// Each scenario starts a new cluster of three members, with TLS for peers and clients. The framework's clients send
+// about 100 requests per second, open watches and compact the history. Five more watches follow all keys until the last
+// revision. Scenarios that stay on etcd 3.7 use the framework's mix of puts, deletes, transactions and leases. The
+// others use its imitation of a Kubernetes API server, because that mix needs an API that older versions lack. A
+// request fails if, for example, its member stops or its revision was compacted. The validator allows a failed write to
+// have taken effect or not.
+//
+// A scenario passes only if all of the following are true:
+//
+//   - During each operation, at least 20 reads, 20 writes and 75% of all requests succeeded, and at least 100 watch
+//     events arrived.
+//   - Every voter answered requests, including those that joined or left.
+//   - Every check of the validator succeeded. A check that was skipped or timed out is a failure.
+//   - The validator rejects a copy of the history without one acknowledged write, and a copy without one watch event.
+//
+// A failed scenario prints the path of its directory, which holds:
+//
+//   - quorate.log or events.log: Quorate's log in local mode, or the Events on Kubernetes.
+//   - cluster/ and wal/: The data and the log of each remaining member, and the raft logs of all members.
+//   - validator.log: The validator's log, which names the client and the guarantee that was violated.
+//   - history/: The requests and watch events of each client, as JSON, if a check of the history failed.
+//   - history.html: A diagram of a history that is not linearizable.
 package main
 
 import (

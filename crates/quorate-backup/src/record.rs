@@ -1,5 +1,7 @@
 //! The change log recorder: watches a member and continuously writes the changes that a second member confirms to
 //! the backup store.
+//!
+//! Each segment holds a few megabytes or ten seconds of changes.
 
 mod session;
 mod witness;

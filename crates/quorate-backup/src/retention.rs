@@ -2,6 +2,9 @@
 //!
 //! Only the directory of one timeline is affected, and within it only the keys that are named like a backup or a
 //! segment. The newest verified backup is never deleted.
+//!
+//! A backup's age is measured at the time of the previous backup, so that one backup with a wrong clock deletes nothing
+//! early.
 
 use std::fmt;
 

@@ -1,4 +1,7 @@
 //! Checks data consistency by comparing the HashKV of every voter at the same revision.
+//!
+//! A hash from disk takes much longer than one from memory, so the member first reads its database into the page cache,
+//! which blocks no client.
 
 use std::time::Duration;
 

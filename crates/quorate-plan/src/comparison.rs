@@ -2,6 +2,10 @@
 //!
 //! A member applies no writes while it hashes, so a comparison and a planned stop exclude each other. This module
 //! starts no comparison during a stop, and `changes::departure` begins no stop during a comparison.
+//!
+//! A rolling update postpones the next comparison until it has finished or has been stuck for five minutes. Repairs do
+//! not wait. The data is also compared after each replacement and at the end of a scale-out, so that a corrupt leader
+//! is found before the next independent copy is deleted.
 
 use std::{collections::BTreeSet, time::Duration};
 

@@ -2,6 +2,10 @@
 //!
 //! etcd's own periodic corruption check blocks all writes when it finds a mismatch, and on 3.5 it cannot
 //! identify the corrupt member. Comparing the hashes externally detects the same problem without an outage.
+//!
+//! A new member is not an independent copy, because it got its data from the leader. If the leader is corrupt, the two
+//! could outvote a member that is right. A new member's hash therefore counts against an older member only after the
+//! running process has once seen all voters agree.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

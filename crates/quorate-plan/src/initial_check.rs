@@ -1,6 +1,10 @@
 //! Decides whether a start of etcd runs its initial corruption check, in which each peer hashes its database.
 //!
 //! `spec.etcd.initialCorruptionCheck: false` is an option of the member, and overrides the result.
+//!
+//! The check needs a quorum of the other members to respond, in a Pod within a second and on hosts within 1.5 seconds.
+//! That may also fail just after a peer has changed its address. If the check fails although all peers but one have
+//! matched, the member starts again unchecked, so that it can help to outvote that peer.
 
 use crate::quorum::quorum;
 

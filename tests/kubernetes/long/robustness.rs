@@ -1,4 +1,4 @@
-//! etcd's own validator during a drain, a move and the failure of a node. See docs/development/robustness.md.
+//! etcd's own validator during a drain, a move and the failure of a node. See docs/development/test-suites.md.
 
 use std::process::Command;
 

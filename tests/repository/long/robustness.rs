@@ -1,4 +1,4 @@
-//! etcd's own validator of linearizability and watches, in local mode. See docs/development/robustness.md.
+//! etcd's own validator of linearizability and watches, in local mode. See docs/development/test-suites.md.
 
 use std::process::Command;
 

@@ -3,6 +3,18 @@
 //! For a watch that starts in the past, etcd loads all later revisions into memory, and applies no writes meanwhile. It
 //! repeats that for each 1,000 revisions that it sends (`syncWatchers` in `mvcc/watchable_store.go`, 3.5 to 3.7). A
 //! snapshot has the same revisions, and etcd streams it from the disk. So a long history is read from a snapshot.
+//!
+//! A backup reads the history to compare it with the end of its timeline, and a recorder to catch up. Neither does so
+//! after etcd has compacted the end of the timeline. Quorate's own memory does not grow with the length of the history.
+//!
+//! The snapshot costs one more transfer of the database for a backup, and up to three for a recorder. It is an unnamed
+//! file on the volume that verifies backups, which needs twice the size of the database free. On Kubernetes, it counts
+//! toward the ephemeral storage that the Pod requests for verification, so a backup that skips verification has no room
+//! for it. While the store refuses writes, the recorder keeps its snapshot and repeats only the write.
+//!
+//! A history also counts as long if the database has grown by 64 MiB since the newest backup, and the store lacks more
+//! than 32 revisions. The estimate misses large values that are only in the older three quarters of the revisions, and
+//! that have filled free space in the database instead of enlarging it.
 
 mod copy;
 

@@ -2,6 +2,9 @@
 //!
 //! Each member evaluates transactions on its own data, so a corrupt member can report changes that the cluster never
 //! had. The second member is watched all the time, because a watch that starts in the past holds up its writes.
+//!
+//! If the two members differ, the recorder continues with two members that agree. While no second member responds, one
+//! is enough.
 
 use std::{convert::Infallible, time::Duration};
 

@@ -10,6 +10,9 @@
 //! only then rejects an unknown token. A restored cluster starts at index 1, so its log is advanced with requests that
 //! change nothing. Signed tokens have no index, but are not turned on for the user: they expire while they are in use,
 //! every change of a user invalidates all of them, and a member without the key would accept guessable tokens.
+//!
+//! The former index comes from the former leader. Without one, it is estimated from the backup store and any surviving
+//! data. A restore of a running cluster waits until the reconciler has updated the managed users.
 
 use std::time::Duration;
 

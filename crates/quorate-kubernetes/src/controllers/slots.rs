@@ -3,6 +3,9 @@
 //! A reconciliation needs a slot to start, and keeps the slot while either of the two is busy. If both have capacity to spare,
 //! an unfinished reconciliation is waiting for something else, such as an unreachable member. It then continues without its
 //! slot, and never has to wait for one again, because that would use up the deadlines of its calls.
+//!
+//! Up to 20 reconciliations for each slot can be in progress. Polls of unreachable members get a third of those, and
+//! are not counted as queued.
 
 use std::{sync::Arc, time::Duration};
 

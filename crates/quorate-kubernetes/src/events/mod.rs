@@ -2,6 +2,9 @@
 //!
 //! [`draft`] decides which Events to record. A background task sends them from a queue, so a reconcile pass
 //! never waits for an Event.
+//!
+//! etcd defers a membership change for a few seconds after a member has started, and the operator defers a step if an
+//! object has changed since the operator read it. A deferred step counts as failed only after 20 seconds.
 
 pub(crate) mod draft;
 mod sender;

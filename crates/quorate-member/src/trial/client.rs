@@ -1,6 +1,9 @@
 //! The requests that etcd must serve in a trial.
 //!
 //! Only a refusal by etcd is a rejection. Any other failure may come from a slow machine, so the request is repeated.
+//!
+//! etcd has to serve a client, also over TLS 1.2 unless the options exclude that version. It must also accept what
+//! Quorate itself needs: a lease, a transaction and a new learner.
 
 use std::{sync::Arc, time::Duration};
 

@@ -10,6 +10,14 @@
 //! not just failed for it, and in doubt the spec's.
 //!
 //! TLS settings and `serverOnly` are not part of a configuration, so they never fall back.
+//!
+//! A new member, and the first member of a restore or a recovery, also get whichever configuration has not just failed
+//! for them. Otherwise, repairs, moves, scale-outs, restores and recoveries begin with the known-good configuration
+//! while the candidate is rejected. A member whose etcd is running and has yet to find a quorum may be reading a large
+//! database, so it is never restarted for a rejected edit.
+//!
+//! Only a trial that has run lifts a rejection by a trial. The backoff after a failed member is longer, because each
+//! attempt restarts one member.
 
 mod choice;
 mod deadline;

@@ -1,5 +1,9 @@
 //! Makes lasting changes to the environment and the spec, at random and in directed runs. Nothing is put back unless a run
 //! says so, and the invariants of all other seeds apply too.
+//!
+//! A node pool disappears, a sidecar keeps Pods unready, or options stop working, also those of the known-good
+//! configuration. In the end, only the spec can run. These seeds use each platform's production timeouts. The directed
+//! runs cover recoveries, adoptions, failed upgrades, skipped trials and nodes that take minutes to arrive.
 
 use quorate_plan::{
     ClusterSize, Decision, EtcdOptions, EtcdVersion, PlatformKind, Policy, Side, Sides, certificates::Source,

@@ -5,6 +5,25 @@
 //!
 //! Two registrators that see the same containers may overlap while one replaces the other. Two registrators
 //! that see different containers share a lease, so the second one must not start.
+//!
+//! A marker holds the host name and address, and lists what is running on the container engine. It counts as coming
+//! from the same engine if something that it lists is still running, or if it has this registrator's host name and
+//! address and its writer no longer uses them. A new registrator treats the markers for its prefix and its Compose
+//! project as follows:
+//!
+//! | Host name in the marker | Same engine | No evidence of the same engine |
+//! | --- | --- | --- |
+//! | The same | Takes over at once. | Waits up to 15 s. Refuses to start if the other is running, or else takes over. |
+//! | Different | Takes over within 20 s if the other has exited. | Leaves the keys to expire with their lease. |
+//!
+//! After a power loss, a registrator that runs as a systemd service or without `--net=host` waits those 15 s if its old
+//! marker still exists, because that marker could also be from another engine or a clone.
+//!
+//! A refused registrator that keeps trying (`-retry-attempts`) gets the name only once the other marker has expired or
+//! is deleted. It does not store the refusal, so after a restart it can take the name from a holder that is down for
+//! 15 s.
+//!
+//! A takeover writes the new keys before it deletes the old ones, so every service stays registered.
 
 use std::time::Duration;
 

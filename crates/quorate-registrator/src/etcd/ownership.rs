@@ -1,4 +1,11 @@
 //! Decides whether a key in etcd belongs to this host. Does no I/O.
+//!
+//! With `-on-conflict=take`, a registrator yields to another that takes the key in turn, until the key is free or the
+//! first one restarts. Without access to `quorate/registrator/`, any writer with a lease counts as a registrator.
+//!
+//! The rules of `-cleanup` also apply where `-ttl 0` leaves no ledger: without access to `quorate/registrator/`, and
+//! once after a predecessor that kept none. They never apply with `-compose-project`, because the keys of other
+//! sidecars have the same form.
 
 // Pure code: see clippy.toml.
 #![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]

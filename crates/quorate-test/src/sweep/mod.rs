@@ -2,7 +2,7 @@
 //!
 //! | Variable | Meaning |
 //! | --- | --- |
-//! | `QUORATE_SWEEP_CELLS` | The cells to run instead of the selection, such as `Move/FullDisk/One,IoError`. |
+//! | `QUORATE_SWEEP_CELLS` | The cells to run instead of the selection, such as `Move/FullDisk/One,IoError`. `One,All` runs every cell. |
 //! | `QUORATE_SWEEP_SEED` | The seed that selects and orders the cells. The default is random. |
 //! | `QUORATE_BENCH_PROGRAM` | Another build of `quorate`. |
 

@@ -1,5 +1,5 @@
 //! Plays an administrator against real etcd in local mode, through the command line, and compares each result with a
-//! model of what the administrator meant. See docs/development/administrator.md.
+//! model of what the administrator meant.
 //!
 //! A model holds every state that the cluster had, and knows which states were backed up or recorded. After each action, the test checks that:
 //!
@@ -15,6 +15,27 @@
 //! * An optional restore from a failing store returns the data or fails, and never starts an empty cluster.
 //! * After a damaged object or a downgrade, Quorate takes a new backup by itself. A full store takes a backup once older ones have
 //!   expired, and a clock jump lets none expire.
+//!
+//! The test needs libfaketime for clock jumps, and permission to mount a tmpfs for the full store.
+//! `QUORATE_TEST_FILTER='test(administrator::)' scripts/test all machine` plays the fixed sequences, three fixed seeds
+//! and a new one. `cargo test --workspace --features long --test local selected_seeds -- --nocapture` takes these
+//! variables:
+//!
+//! | Variable | Meaning | Default |
+//! | --- | --- | --- |
+//! | `QUORATE_ADMIN_SEED` | The first seed | random |
+//! | `QUORATE_ADMIN_SEEDS` | The number of seeds | 1 |
+//! | `QUORATE_ADMIN_MINUTES` | Starts further seeds until this time has passed | 0 |
+//! | `QUORATE_ADMIN_LENGTH` | The number of actions for a seed, not counting the setup and the writes | 12 |
+//! | `QUORATE_ADMIN_ACTIONS` | A sequence in JSON to play instead of a seed | |
+//! | `QUORATE_ADMIN_SHRINK_MINUTES` | How long to look for a shorter sequence after a failure | 8 |
+//! | `QUORATE_ADMIN_PROGRAM` | Another binary, such as one from `scripts/build/earlier-release` | Cargo's build |
+//!
+//! Several runs can share a machine. `TMPDIR=/dev/shm GOMAXPROCS=1 QUORATE_TEST_TIMERS=short` makes them faster.
+//!
+//! After a failure, the test leaves out actions while the same check fails, and prints the shortest sequence. A seed
+//! determines the actions but not the timing, so races need several runs. Keep each fixed case as a test in
+//! `tests/local/backup/`.
 
 mod actions;
 mod bad_days;

@@ -3,6 +3,9 @@
 //! Velero creates the PVCs, Secrets, Pods, Services, EtcdClusters and EtcdMembers in that order, each with a
 //! new UID and without status or owner references. The volumes and Secrets are adopted. The EtcdMembers and
 //! Pods are created again, because they hold instructions for the former UIDs.
+//!
+//! The restored Pods are replaced only after Velero has filled the volumes. Each EtcdUser adopts its Secret, so clients
+//! keep their credentials.
 
 mod adoption;
 pub(crate) mod evidence;
