@@ -24,7 +24,8 @@ data:
     }
     for _, rule in ipairs(rules) do
       for _, condition in ipairs(status.conditions or {}) do
-        if condition.type == rule[1] and condition.status == rule[2] then
+        -- A backup that is due after a change of users or CAs has not failed, and must not block later sync waves.
+        if condition.type == rule[1] and condition.status == rule[2] and condition.reason ~= "Outdated" then
           return {status = rule[3], message = condition.message}
         end
       end

@@ -83,6 +83,8 @@ fn the_health_of_a_cluster() {
         ("Ready=True/AllMembersReady BackedUp=False/BackupFailed", "Degraded: BackupFailed"),
         ("Ready=True/AllMembersReady Recording=False/NotRecorded", "Degraded: NotRecorded"),
         ("Ready=False/Roll Recording=False/NotRecorded", "Progressing: Roll"),
+        // A backup that is due.
+        ("Ready=True/AllMembersReady BackedUp=False/Outdated", "Healthy: AllMembersReady"),
         // A busy node.
         ("Ready=True/AllMembersReady Degraded=True/CPUStarved", "Healthy: AllMembersReady"),
         ("Ready=False/CPUStarved Degraded=True/CPUStarved", "Progressing: CPUStarved"),
