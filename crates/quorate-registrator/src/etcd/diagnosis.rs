@@ -42,7 +42,10 @@ pub(crate) enum Diagnosis {
         "this address is the registrator's own container; use the host's address, or run with --net=host"
     )]
     OwnContainer,
-    #[error("{0}; check the ETCD_*_FILE variables, and in a container, mount the files with -v")]
+    #[error(
+        "{0}; check the ETCD_*_FILE variables, and in a container, mount the files with -v, and give it their group \
+         with --group-add"
+    )]
     File(#[from] FileError),
     #[error(
         "the server expects TLS; use an etcds:// URI, and set ETCD_CA_CERT_FILE, ETCD_CERT_FILE and ETCD_KEY_FILE"
