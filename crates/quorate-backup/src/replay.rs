@@ -2,7 +2,7 @@
 //!
 //! No lease can expire in that etcd, so a replay may take any time. The replay runs in rounds, each with a new
 //! etcd on the compacted result of the previous one. The database, the WAL and etcd's memory therefore do not
-//! grow with the length of the log. The last round keeps a short history, which the restore marks as compacted.
+//! grow with the length of the log. The last round may keep its history, which the restore marks as compacted.
 
 mod leases;
 
@@ -139,6 +139,7 @@ async fn replay_in_rounds(
     while let Some(segment) = segments.next().await? {
         if round.written >= budget(round.initial_size) {
             drop(pipeline);
+            round.drop_history(reached.revision).await?;
             round.finish(reached.revision, file, work).await?;
             round = Round::begin(binaries, file, work).await?;
             pipeline = Pipeline::connect(round.etcd.client()).await?;
@@ -150,6 +151,11 @@ async fn replay_in_rounds(
     }
 
     drop(pipeline);
+    // A compaction reads the whole database, and the restored cluster repeats it while it serves. It pays here only if the
+    // members would otherwise copy mostly history.
+    if round.written > round.initial_size {
+        round.drop_history(reached.revision).await?;
+    }
     round.finish(reached.revision, file, work).await?;
     database::set_leases(file, leases.all()).await?;
     database::seal(file).await?;
@@ -221,21 +227,21 @@ impl Round {
         Ok(Self { etcd, initial_size, written: 0 })
     }
 
-    /// Stops etcd, and moves its database to `file`. Drops the history first, unless that is a small part of it.
+    /// Compacts and defragments the database, whose last revision is `revision`.
+    async fn drop_history(&self, revision: i64) -> Result<(), Failure> {
+        // Keep the last revision even if it only deletes keys, because `etcdutl` derives the revision from it.
+        self.etcd.client().drop_history(revision - 1).await?;
+        self.etcd.client().defragment().await
+    }
+
+    /// Stops etcd, and moves its database to `file`.
     async fn finish(self, revision: i64, file: &Path, work: &Path) -> Result<(), ReplayError> {
-        let Self { etcd, initial_size, written } = self;
-        let actual = etcd.report().await?.revision;
+        let actual = self.etcd.report().await?.revision;
         if actual != revision {
             return Err(ReplayError::Shifted(revision, actual));
         }
 
-        if written >= initial_size / 4 {
-            // Keep the last revision even if it only deletes keys, because `etcdutl` derives the revision from it.
-            etcd.client().drop_history(revision - 1).await?;
-            etcd.client().defragment().await?;
-        }
-
-        etcd.into_database(file).await?;
+        self.etcd.into_database(file).await?;
         Ok(files::remove_dir(work)?)
     }
 }
