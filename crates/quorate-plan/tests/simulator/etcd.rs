@@ -6,8 +6,8 @@
 //!
 //! Raft allows one uncommitted membership change, which commits later or never. etcd rejects changes until
 //! connections are 5 s old (`--strict-reconfig-check`), allows one learner, rejects duplicate peer URLs, and
-//! promotes a learner that has 90% of the log. A removed member exits on its own. A member's client port
-//! stays closed until it has seen a leader.
+//! promotes a learner that has 90% of the log. It validates a change again when it applies it. A removed member
+//! exits on its own. A member's client port stays closed until it has seen a leader.
 
 use quorate_plan::{ClusterId, ClusterState, MemberId, Report, quorum, version::Minor};
 
@@ -190,7 +190,26 @@ impl Etcd {
         member.group == other.group && can_connect(self, member, other)
     }
 
+    /// Returns whether a committed change passes etcd's `ValidateConfigurationChange`. The member list may have changed
+    /// since the request. A change of an unknown member, or the promotion of a voter, has no effect in any case.
+    fn is_valid(&self, change: &Change) -> bool {
+        match change {
+            Change::Add { uid, url } => {
+                self.learners() == 0
+                    && self.entries.iter().all(|entry| entry.uid != *uid && entry.url != *url)
+            }
+            Change::Update { id, url } => {
+                self.entries.iter().all(|entry| entry.id == *id || entry.url != *url)
+            }
+            Change::Promote(_) | Change::Remove(_) => true,
+        }
+    }
+
     fn apply(&mut self, change: Change) {
+        if !self.is_valid(&change) {
+            return;
+        }
+
         match change {
             Change::Add { uid, url } => {
                 self.entries
@@ -499,5 +518,33 @@ impl Model {
                 member.healthy_at = self.now;
             }
         }
+    }
+}
+
+#[test]
+fn a_late_change_is_validated_against_the_current_members() {
+    let admission = quorate_plan::Admission {
+        state: ClusterState::New,
+        initial_cluster: Vec::new(),
+        token: String::new(),
+        id: None,
+    };
+    let mut etcd = Etcd::of(&admission, &[], 0);
+    let add = |uid, url: &str| Change::Add { uid, url: url.into() };
+
+    for (change, urls) in [
+        (add(1, "a"), "a"),
+        // A second learner.
+        (add(2, "b"), "a"),
+        (Change::Promote(id_of(1)), "a"),
+        // A member or a URL that exists.
+        (add(1, "b"), "a"),
+        (add(2, "a"), "a"),
+        (add(2, "b"), "ab"),
+        (Change::Update { id: id_of(2), url: "a".into() }, "ab"),
+        (Change::Update { id: id_of(2), url: "c".into() }, "ac"),
+    ] {
+        etcd.apply(change.clone());
+        assert_eq!(String::from_iter(etcd.entries.iter().map(|entry| &*entry.url)), urls, "{change:?}");
     }
 }
