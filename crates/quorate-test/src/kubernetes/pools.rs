@@ -5,6 +5,9 @@ use kube::api::ListParams;
 
 use super::namespace::TestNamespace;
 
+/// Selects the nodes that have a kubelet. Other tests create and delete fake nodes at any time.
+const REAL_NODES: &str = "--selector=kubernetes.io/arch";
+
 /// A label that only one test uses. It is removed from all nodes on drop.
 pub struct Pool<'a> {
     namespace: &'a TestNamespace,
@@ -19,7 +22,7 @@ impl<'a> Pool<'a> {
 
     pub fn add_nodes(&self) {
         let label = format!("{}=member", self.label);
-        self.namespace.kubectl.must(&["label", "nodes", "--all", &label], "");
+        self.namespace.kubectl.must(&["label", "nodes", REAL_NODES, &label], "");
     }
 
     /// Applies the cluster `demo` with three members that select this pool.
@@ -41,6 +44,6 @@ impl<'a> Pool<'a> {
 impl Drop for Pool<'_> {
     fn drop(&mut self) {
         let removal = format!("{}-", self.label);
-        self.namespace.kubectl.run(&["label", "nodes", "--all", &removal], "");
+        self.namespace.kubectl.run(&["label", "nodes", REAL_NODES, &removal], "");
     }
 }
