@@ -8,7 +8,7 @@ runs:
   using: composite
   steps:
     - uses: actions/setup-go@v6
-      with: { go-version: stable, cache: false }
+      with: { go-version: "1.26.8", cache: false }
     - uses: mamba-org/setup-micromamba@v3
       with: { init-shell: none }
     - run: scripts/ci/run-step rust
