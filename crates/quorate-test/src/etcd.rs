@@ -38,7 +38,7 @@ pub fn binary(minor: Minor) -> Binary {
     })
 }
 
-/// Returns the default etcd of the releases up to 7304d5e. Only long tests use it, so that `make test` need not fetch it.
+/// Returns the etcd that the oldest stored clusters run. Only long tests use it, so that `make test` need not fetch it.
 pub fn former_default() -> Binary {
     let output = tree::output_text(&tree::run(&tree::path("scripts/etcd"), &["3.6.16"])).unwrap();
     let path = PathBuf::from(output.trim());

@@ -104,7 +104,7 @@ fn an_edit_that_dc998d0_rejected_stays_rejected_until_it_is_reverted() {
     scenario.assert_nothing_lost();
 }
 
-/// 08effe3 did not record which source of certificates is in use, so its clusters lack that Secret.
+/// The oldest clusters lack the Secret that records which source of certificates is in use.
 #[test]
 fn a_cluster_with_certificates_in_secrets_keeps_its_pods_without_a_record_of_their_source() {
     let spec = "size: 3\ntls: {peer: {mode: Secret, secretName: leaf}, \

@@ -28,7 +28,7 @@ type Requests = [(&'static str, &'static str); 2];
 /// The set of defaults that a cluster was created with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ResourceDefaults {
-    /// The defaults up to 08effe3.
+    /// The defaults of a cluster whose members lack the annotation [`labels::RESOURCE_DEFAULTS`].
     Legacy,
     Current,
 }

@@ -32,7 +32,7 @@ pub enum Finding {
 /// How much of the cluster's history a member has. The order of the fields is their precedence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Position {
-    /// The revision of the data. An operator before 7304d5e publishes none.
+    /// The revision of the data. A stored status may lack it.
     pub revision: Option<i64>,
     /// The index of the last committed entry. Users, roles and leases change it without changing the revision.
     pub raft_index: Option<u64>,

@@ -27,7 +27,7 @@ fn no_other_release_is_installed_or_started_under_the_name_of_a_version() {
     succeeded(up());
     (1..=3).for_each(|host| _ = assert_version(host));
 
-    // This is what 08effe3 left behind.
+    // An older installation has these files.
     hosts.sh(3, &format!("ln -sf {} {installed}", newer.path.display()));
     ["off", "on"].iter().for_each(|verb| hosts.switch(verb, &[3]));
     hosts.wait_for_message(&format!("is now etcd {}", newer.version));

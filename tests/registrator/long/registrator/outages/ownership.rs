@@ -33,7 +33,7 @@ fn manual_keys_survive_and_the_leftovers_of_earlier_releases_do_not() {
         let [marker, _] = ["", "-ttl=0"].map(run);
         stage.expect(PREFIX, &all);
 
-        // The markers that 38b947e and 08effe3 leave behind with -ttl 0.
+        // The markers of a predecessor with -ttl 0 that kept no ledger.
         for (text, flags) in [("host1 5e1f", ""), ("host1 10.9.17.201 Docker Engine 5e1f", "-ttl=0")] {
             stage.put(&marker, text);
             for name in ["gone", "web"] {
