@@ -100,8 +100,15 @@ pub(super) async fn run(
         .http
         .map(|address| metrics_server::serve(async move || listen(address).await, pages, &failures));
 
+    // `quorate down` may delete the data, and tells its user what is left.
+    let mut advice = "";
+    let stop = async {
+        signals.received().await;
+        advice = "; run `quorate up` to start them again";
+    };
+
     tokio::select! {
-        result = Box::pin(daemon::run(platform, lock, telemetry, signals.received(), &mut show)) => result?,
+        result = Box::pin(daemon::run(platform, lock, telemetry, stop, &mut show)) => result?,
         // Exiting this way deletes the temporary data of a scheduled backup.
         () = abort.received() => {
             let message = "interrupted; the members keep running until you run `quorate down`";
@@ -112,7 +119,7 @@ pub(super) async fn run(
 
     // Clear the live view before the last line.
     drop(show);
-    info!("stopped all members; run `quorate up` to start them again");
+    info!(target: logs::SUMMARY, "stopped all members{advice}");
     Ok(())
 }
 

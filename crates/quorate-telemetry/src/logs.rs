@@ -125,15 +125,20 @@ impl<'w> FormatFields<'w> for EscapedFields {
     }
 }
 
-/// The default log filter.
-const FILTER: &str = "info";
+/// The target of the few informational lines that are also shown above a live view.
+pub const SUMMARY: &str = "summary";
 
-/// Starts logging. `RUST_LOG` selects what is logged; the default is `info`.
+/// Starts logging. `RUST_LOG` selects what is logged. The default is `info`, except above a live view, which shows each step
+/// itself.
 pub fn init(format: LogFormat, writer: LogWriter) {
     let requested = std::env::var(EnvFilter::DEFAULT_ENV)
         .ok()
         .filter(|text| EnvFilter::try_new(text).is_ok());
-    let filter = EnvFilter::new(directives(requested.as_deref().unwrap_or(FILTER)));
+    let default = match writer.0 {
+        Some(_) => format!("warn,{SUMMARY}=info"),
+        None => "info".to_owned(),
+    };
+    let filter = EnvFilter::new(directives(&requested.unwrap_or(default)));
 
     let is_terminal = io::stderr().is_terminal();
     let has_colors = is_terminal && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());

@@ -1,7 +1,11 @@
 //! The live view of `quorate up`, observed through tmux.
 
 use quorate_plan::version::Minor;
-use quorate_test::{etcd::binary, output::assert_contains_all, up::Up};
+use quorate_test::{
+    etcd::{binary, wait_until},
+    output::assert_contains_all,
+    up::Up,
+};
 
 use super::tmux::Terminal;
 
@@ -12,6 +16,17 @@ fn explain_fits_on_a_small_screen(up: &Up) {
 
     let screen = terminal.wait("`explain` to exit", |screen| screen.contains("code "));
     assert_contains_all(&screen, &["cluster demo: ", "`-o json`", "code 0"]);
+}
+
+#[test]
+fn after_a_wipe_up_does_not_offer_to_start_the_members_again() {
+    let mut up = Up::prepare(&binary(Minor::V3_6), 3);
+    up.run();
+    up.wait_ready(3);
+
+    up.succeed(&["down", "--wipe", "--yes"]);
+    wait_until("`up` has logged its last line", || up.log().contains("stopped all members"));
+    assert!(!up.log().contains("start them again"), "{}", up.log());
 }
 
 #[test]
@@ -51,6 +66,7 @@ fn the_live_view_shows_the_members_and_is_cleared_on_exit() {
             .any(|line| line.contains("the cluster is ready")),
         "{screen}"
     );
+    assert_eq!(screen.matches(" INFO ").count(), 1, "the log would scroll that line away: {screen}");
     assert!(terminal.colours().contains("\u{1b}[32m●"));
 
     explain_fits_on_a_small_screen(&up);

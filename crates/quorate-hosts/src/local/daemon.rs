@@ -16,6 +16,7 @@ use quorate_plan::{
 };
 use quorate_telemetry::{
     health::{Health, PassGuard, Stage},
+    logs::SUMMARY,
     metrics::Metrics,
 };
 use quorate_util::{files, subprocess::quoted};
@@ -101,7 +102,7 @@ pub async fn run(
         }
 
         backups.close().await;
-        info!("stopping the members, the leader last; their data is kept");
+        info!(target: SUMMARY, "stopping the members, the leader last; their data is kept");
         Ok(engine.platform().members.stop_all().await?)
     };
     tokio::join!(Box::pin(members), Box::pin(backups.follow(generation))).0?;
@@ -147,7 +148,7 @@ impl LocalDriver<'_> {
         let available =
             status.holds(ConditionType::Available) && status.members.iter().any(|member| member.ready);
         if available && !self.available {
-            info!("the cluster is ready: {}", etcdctl(status, platform.dir()));
+            info!(target: SUMMARY, "the cluster is ready: {}", etcdctl(status, platform.dir()));
         }
         self.available = available;
 
