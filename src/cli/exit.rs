@@ -9,7 +9,8 @@ use quorate_hosts::{hosts::HostsError, restorer::RestorerError, supervisor::clus
 use quorate_join::JoinError;
 use quorate_kubernetes::admin::AdminError;
 use quorate_plan::{TrialError, recovery::ChoiceError, restore::Refusal};
-use quorate_util::text::printable_lines;
+
+use super::layout::Layout;
 
 /// The exit codes, for `--help` and the manual page.
 pub(super) const HELP: &str = "\
@@ -133,7 +134,14 @@ impl CommandError {
 
 /// Prints a message to standard error, with control characters escaped. Write errors, such as a closed pipe, are ignored.
 pub(crate) fn note(text: &str) {
-    let _ = writeln!(io::stderr(), "quorate: {}", printable_lines(text));
+    let _ = io::stderr().write_all(format_note(Layout::for_stderr(), text).as_bytes());
+}
+
+/// Wraps a message between words. A message that has its own layout, such as an indented command, stays as it is.
+fn format_note(layout: Layout, text: &str) -> String {
+    let has_own_layout = text.starts_with(' ') || text.contains('\n');
+    let layout = if has_own_layout { Layout::Full } else { layout };
+    layout.paragraph("quorate: ", text)
 }
 
 /// The start of a note that is a warning.
@@ -151,5 +159,17 @@ pub(super) fn print(text: &str) -> Result<(), CommandError> {
             Err(CommandError::failed(format!("cannot write to standard output: {error}")))
         }
         _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_note_wraps_between_words_but_not_inside_a_command() {
+        let note = |text| format_note(Layout::Fitted(26), text);
+        assert_eq!(note("no cluster in this directory"), "quorate: no cluster in\n         this directory\n");
+        assert_eq!(note("  quorate status --dir ./prod"), "quorate:   quorate status --dir ./prod\n");
     }
 }

@@ -30,6 +30,7 @@ use crate::cli::{
     ClusterArgs,
     client::restorer::{Bootstrap, Restorer},
     exit::{self, CommandError, ExitCode},
+    layout::Layout,
     timeout::{AlwaysWaits, Deadline, duration},
 };
 
@@ -410,7 +411,7 @@ pub(crate) async fn confirm_async(description: String, yes: bool) -> Result<(), 
 
 /// Prints the summary of a restore, one labeled line for each note.
 pub(crate) fn print_notes(notes: &[(String, String)]) -> Result<(), CommandError> {
-    notes
-        .iter()
-        .try_for_each(|(label, text)| exit::print(&format!("{label:<10}{text}\n")))
+    notes.iter().try_for_each(|(label, text)| {
+        exit::print(&Layout::for_stdout().paragraph(&format!("{label:<10}"), text))
+    })
 }
