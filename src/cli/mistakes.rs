@@ -12,8 +12,14 @@ use super::cluster_dir::is_unused;
 /// Returns advice for a command that etcdctl or another tool has, and Quorate does not.
 pub(super) fn unknown_command(words: &[OsString]) -> Option<String> {
     let command = words.get(1)?.to_str()?;
-    let verb = words.get(2)?.to_str()?;
+    if matches!(command, "upgrade" | "downgrade") {
+        return Some(format!("there is no `{command}`: set spec.version in the manifest, and apply it"));
+    }
+    if command == "scale" {
+        return size_as_flag(words);
+    }
 
+    let verb = words.get(2)?.to_str()?;
     let advice = match (command, verb) {
         ("backup", verb) => return backup_verb(verb),
         ("member", "add" | "promote") => {
@@ -33,6 +39,14 @@ pub(super) fn unknown_command(words: &[OsString]) -> Option<String> {
         _ => return None,
     };
     Some(format!("there is no `{command} {verb}`: {advice}"))
+}
+
+/// Returns the command line of `scale` without kubectl's flag for the size.
+fn size_as_flag(words: &[OsString]) -> Option<String> {
+    let mut arguments = words.iter().filter_map(|word| word.to_str());
+    let flag = arguments.find(|word| word.split('=').next() == Some("--replicas"))?;
+    let size = Vec::from_iter(flag.strip_prefix("--replicas="));
+    Some(format!("the size needs no flag\n\n  {}", replace(words, flag, &size)))
 }
 
 /// Returns advice for a word after `backup` that is no subcommand, but looks like one.
@@ -152,6 +166,9 @@ mod tests {
             ("quorate restore s3://me:secret@bucket", "  quorate restore --store s3://...\n"),
             ("quorate member add a --peer-urls=http://a:2380", "quorate scale 5"),
             ("quorate -n a member remove 8e9e05c52164694d", "quorate replace MEMBER"),
+            ("quorate scale --replicas=5", "  quorate scale 5\n"),
+            ("quorate scale prod --replicas 5 -n a", "  quorate scale prod 5 -n a\n"),
+            ("quorate upgrade 3.7", "set spec.version"),
             ("quorate snapshot save a.db", "quorate backup --store DIR"),
         ] {
             let error = parse(line).unwrap_err();

@@ -57,8 +57,16 @@ pub struct Manifest {
 /// kind. Positions are relative to `text`.
 pub fn read(text: &str) -> Result<Manifest, ManifestError> {
     let document = cluster_document(text)?;
-    let (parsed, ignored) = yaml::parse_with_ignored::<Document>(&document)
-        .map_err(|error| error::from_yaml(error, &document))?;
+    let (parsed, ignored) = match yaml::parse_with_ignored::<Document>(&document) {
+        Ok(parsed) => parsed,
+        Err(error) => {
+            // A required field may be missing because it has another name, such as `replicas`.
+            if error.error.missing.is_some() {
+                reject_unknown_fields(&document, &unknown_spec_fields(&document))?;
+            }
+            return Err(error::from_yaml(error, &document));
+        }
+    };
     reject_unknown_fields(&document, &ignored)?;
 
     let metadata = parsed.metadata.unwrap_or_default();
@@ -114,6 +122,19 @@ pub fn warnings(text: &str, manifest: &Manifest) -> Vec<String> {
                 node.key
             )
         })
+        .collect()
+}
+
+/// Returns the paths of the unknown fields directly in `spec`.
+fn unknown_spec_fields(document: &str) -> Vec<String> {
+    let known = crds::fields("spec");
+    let nodes = yaml::outline(document).unwrap_or_default();
+    nodes
+        .iter()
+        .filter(
+            |node| matches!(&node.path[..], [parent, field] if parent == "spec" && !known.contains(field)),
+        )
+        .map(Node::dotted)
         .collect()
 }
 

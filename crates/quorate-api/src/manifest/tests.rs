@@ -80,6 +80,7 @@ fn errors_name_the_field_and_its_position() {
             other("apiVersion: quorate.dev/v1alpha1\nkind: EtcdCluster\nspec: {size: 3}\n"),
             "metadata.name is missing",
         ),
+        (spec("{replicas: 3}"), "spec.replicas is not a field of an EtcdCluster"),
         (spec("{}"), "spec.size: required field is missing; use 3, 5, 7 or 9"),
         (
             spec("{size: three}"),

@@ -369,7 +369,7 @@ pub const RULES: &[Rule] = &[
     Rule {
         name: "wait-for-preparation",
         phase: Phase::Update,
-        why: "a member keeps serving while it could not start again, which delays no other change",
+        why: "a member that might not start again is left running, and other changes do not wait for it",
         decide: WithQuorum(rollout::wait_for_preparation),
     },
     Rule {
