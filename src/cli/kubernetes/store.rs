@@ -1,6 +1,12 @@
 //! `quorate backup list`, `verify`, `keep`, `release` and `choose` on Kubernetes. A short-lived Pod runs the same command, and
 //! this one passes on its progress, its output and its exit code.
 
+use std::{
+    cell::RefCell,
+    collections::BTreeSet,
+    io::{IsTerminal, stderr},
+};
+
 use kube::ResourceExt;
 use quorate_api::{BackupSource, BackupStore};
 use quorate_backup::{pod::VOLUME, timeline::Hold};
@@ -208,9 +214,16 @@ impl PodCommand<'_> {
             writes: matches!(task, StoreTask::Run { verb, .. } if verb != preview::VERB),
         };
 
+        let printed = RefCell::new(BTreeSet::new());
         let result = stoppable_until(deadline, async {
             let progress = Progress::new();
-            let on_progress = |text| progress.set_message(text);
+            let on_progress = |text: String| {
+                // A terminal has a spinner, which leaves nothing behind.
+                if !stderr().is_terminal() {
+                    printed.borrow_mut().insert(text.clone());
+                }
+                progress.set_message(text);
+            };
             let name = pod.start(cluster, task, store, template.as_ref(), &on_progress).await?;
             let finished = pod.wait_for_exit(&on_progress).await?;
             Ok((server.log(&name, labels::BACKUP_CONTAINER).await?, finished))
@@ -219,7 +232,7 @@ impl PodCommand<'_> {
         pod.delete(&exit::warn).await;
 
         let (log, (code, message)) = result?;
-        Ok(FinishedPod { log, code, message })
+        Ok(FinishedPod { log, code, message, printed: printed.into_inner() })
     }
 }
 
@@ -228,18 +241,21 @@ struct FinishedPod {
     log: String,
     code: i32,
     message: String,
+    /// The notes that were printed as progress. The Pod's last one may have been its error.
+    printed: BTreeSet<String>,
 }
 
 impl FinishedPod {
     /// Prints `output` and the Pod's notes, and fails if the Pod has.
     fn report(self, task: StoreTask<'_>, output: &str) -> Result<(), CommandError> {
-        let Self { log, code, message } = self;
+        let Self { log, code, message, printed } = self;
         exit::print(output)?;
 
         let (_, mut notes) = split(&log);
         if matches!(task, StoreTask::Run { .. }) {
             notes
                 .iter()
+                .filter(|note| !printed.contains(**note))
                 .filter_map(|note| note.strip_prefix(exit::WARNING))
                 .for_each(exit::warn);
 
@@ -251,11 +267,13 @@ impl FinishedPod {
             };
         }
 
+        let has_notes = !notes.is_empty();
+        notes.retain(|note| !printed.contains(*note));
         if code == 0 {
             notes.into_iter().for_each(exit::note);
             return Ok(());
         }
-        Err(failure(code, if notes.is_empty() { message } else { notes.join("\n") }))
+        Err(failure(code, if has_notes { notes.join("\n") } else { message }))
     }
 }
 
@@ -278,6 +296,18 @@ fn split(log: &str) -> (String, Vec<&str>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_error_that_was_printed_as_progress_is_not_repeated() {
+        for (printed, expected) in [("fetching", "no key"), ("no key", "")] {
+            let log = "quorate: fetching\nquorate: no key\n".into();
+            let pod =
+                FinishedPod { log, code: 3, message: "no key".into(), printed: [printed.into()].into() };
+            let task = StoreTask::Run { verb: preview::VERB, arguments: &[], identity: None, status: None };
+            let error = pod.report(task, "").unwrap_err();
+            assert_eq!((error.code as u8, error.to_string().as_str()), (3, expected));
+        }
+    }
 
     #[test]
     fn notes_in_a_log_do_not_reach_standard_output() {
