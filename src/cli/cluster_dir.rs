@@ -15,8 +15,8 @@ use quorate_util::files;
 use serde_json::json;
 
 use super::{
-    exit::{self, CommandError, ExitCode},
     manifest,
+    ui::exit::{self, CommandError, ExitCode},
 };
 
 /// Creates and locks the cluster directory, and returns the cluster record with the manifest's spec. `etcd` has the

@@ -20,7 +20,7 @@ use quorate_plan::{advisories, server_only};
 use quorate_util::yaml;
 use serde_json::json;
 
-use super::{
+use super::ui::{
     exit::{self, CommandError, ExitCode},
     output::{TextFormat, print_json},
 };

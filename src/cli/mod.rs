@@ -1,41 +1,14 @@
 //! The `quorate` command line: argument definitions, help texts and the implementation of each command.
 
-mod backup;
+mod args;
 mod client;
 mod cluster_dir;
+mod commands;
 mod dispatch;
-mod down;
-mod dry_run;
-mod etcdctl;
-mod examples;
-mod exit;
-mod explain;
-mod export;
-mod guard;
-mod hosts;
-mod inspect;
-mod join;
-mod keys;
-mod kubernetes;
-mod layout;
-mod linux;
-mod live;
+mod entrypoints;
 mod manifest;
-mod manual;
 mod metrics_server;
-mod mistakes;
-mod operator;
-mod output;
-mod progress;
-mod report;
-mod requests;
-mod scratch;
-mod status;
-mod table;
-mod target;
-mod timeout;
-mod up;
-mod version;
+mod ui;
 
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
@@ -43,20 +16,26 @@ use clap::{Args, CommandFactory, Parser, Subcommand};
 use quorate_telemetry::logs::LogFormat;
 
 use self::{
-    backup::{recover::RecoverArgs, restore::RestoreArgs, take::BackupArgs},
-    etcdctl::become_etcdctl,
-    exit::{CommandError, ExitCode},
-    guard::{InstallArgs, RunArgs},
-    hosts::HostCommand,
-    inspect::InspectArgs,
-    keys::{DiffArgs, UsageArgs, pod::ReadBackupArgs},
-    operator::OperatorArgs,
-    output::{ExplainOutput, ListOutput, Output, TextFormat, VersionOutput},
-    report::ReportArgs,
-    target::Target,
-    timeout::{AlwaysWaits, WaitArgs, duration},
+    args::target::Target,
+    commands::{
+        backup::{recover::RecoverArgs, restore::RestoreArgs, take::BackupArgs},
+        hosts::HostCommand,
+        inspect::InspectArgs,
+        keys::{DiffArgs, UsageArgs, pod::ReadBackupArgs},
+        report::ReportArgs,
+    },
+    entrypoints::{
+        etcdctl::become_etcdctl,
+        guard::{InstallArgs, RunArgs},
+        operator::OperatorArgs,
+    },
+    ui::{
+        exit::{CommandError, ExitCode},
+        output::{ExplainOutput, ListOutput, Output, TextFormat, VersionOutput},
+        timeout::{AlwaysWaits, WaitArgs, duration},
+    },
 };
-pub use self::{dispatch::main, version::Build};
+pub use self::{commands::version::Build, dispatch::main};
 
 const DEFAULT_DIR: &str = "./quorate";
 
@@ -66,7 +45,7 @@ const DEFAULT_DIR: &str = "./quorate";
 /// on Kubernetes if you pass -n, --context or --kubeconfig, or run it as `kubectl quorate`. Otherwise it acts
 /// on the cluster in the cluster directory.
 #[derive(Debug, Parser)]
-#[command(name = "quorate", version, arg_required_else_help = true, after_long_help = exit::HELP)]
+#[command(name = "quorate", version, arg_required_else_help = true, after_long_help = ui::exit::HELP)]
 pub(crate) struct Cli {
     /// The log format.
     #[arg(long, global = true, value_enum, default_value = "text", value_name = "FORMAT")]
@@ -111,35 +90,35 @@ pub(crate) enum Command {
     /// If the manifest contains an EtcdHosts document, the command installs an agent on each host over SSH,
     /// applies the manifest, and returns when the manifest is in effect. It prints what the manifest changes.
     /// On a terminal, it asks before a risky change, such as a smaller size, a downgrade or a deleted user.
-    #[command(after_help = examples::UP)]
+    #[command(after_help = args::examples::UP)]
     Up(UpArgs),
     /// Manage the hosts of a cluster that runs on several hosts.
-    #[command(subcommand, after_help = examples::HOST)]
+    #[command(subcommand, after_help = args::examples::HOST)]
     Host(HostCommand),
     /// Show the status of a cluster.
     ///
     /// Prints the members, certificates, conditions and the operation in progress. A terminal gets the columns that
     /// fit and the conditions that need attention, and -o wide has the rest. The json and yaml formats have the
     /// same fields as the status of the EtcdCluster resource.
-    #[command(after_help = examples::STATUS)]
+    #[command(after_help = args::examples::STATUS)]
     Status {
         /// The cluster to show.
         #[command(flatten)]
         which: ClusterArgs,
         /// List the clusters in all namespaces.
-        #[arg(short = 'A', long, conflicts_with_all = ["namespace", "cluster"], help_heading = target::HEADING)]
+        #[arg(short = 'A', long, conflicts_with_all = ["namespace", "cluster"], help_heading = args::target::HEADING)]
         all_namespaces: bool,
         /// The output format.
         #[arg(short, long, value_enum, default_value = "table")]
         output: Output,
     },
     /// Show the members of a cluster.
-    #[command(subcommand, after_help = examples::MEMBER_LIST)]
+    #[command(subcommand, after_help = args::examples::MEMBER_LIST)]
     Member(MemberCommand),
     /// Change the number of members.
     ///
     /// Members are added or removed one at a time while the cluster stays available.
-    #[command(allow_missing_positional = true, after_help = examples::SCALE)]
+    #[command(allow_missing_positional = true, after_help = args::examples::SCALE)]
     Scale {
         /// The cluster to scale.
         #[command(flatten)]
@@ -155,20 +134,20 @@ pub(crate) enum Command {
     ///
     /// The new member gets a new name and ID, and receives its data from the leader. A healthy member is removed
     /// only after the new member has joined, unless the new member needs its host, node or quota.
-    #[command(after_help = examples::REPLACE)]
+    #[command(after_help = args::examples::REPLACE)]
     Replace(AskArgs),
     /// Restart one member, or all members one at a time.
     ///
     /// Members keep their data. A healthy member is stopped only if the other members form a quorum without
     /// it.
-    #[command(after_help = examples::RESTART)]
+    #[command(after_help = args::examples::RESTART)]
     Restart(RestartArgs),
     /// Replace the CAs and certificates of a cluster without downtime.
     ///
     /// A rolling restart makes the members trust the new CAs. Then all certificates are reissued, and a
     /// second rolling restart removes the old CAs. Without --wait, the command returns immediately: follow the
     /// progress with `quorate status`.
-    #[command(after_help = examples::ROTATE_CERTIFICATES)]
+    #[command(after_help = args::examples::ROTATE_CERTIFICATES)]
     RotateCertificates {
         /// The cluster whose CAs to replace.
         #[command(flatten)]
@@ -182,7 +161,7 @@ pub(crate) enum Command {
     /// Takes a snapshot while the cluster keeps serving and writes it to a backup store. The backup is then
     /// verified with a test restore, which must match the cluster's data. On Kubernetes, the command creates
     /// an EtcdBackup and waits for it.
-    #[command(after_help = examples::BACKUP)]
+    #[command(after_help = args::examples::BACKUP)]
     Backup(BackupArgs),
     /// Restore a cluster from a backup, or restore one prefix.
     ///
@@ -199,20 +178,20 @@ pub(crate) enum Command {
     ///
     /// If a majority of the members is lost but one still has its data, consider `quorate recover`: a
     /// surviving member usually has more recent data than a backup.
-    #[command(after_help = examples::RESTORE)]
+    #[command(after_help = args::examples::RESTORE)]
     Restore(RestoreArgs),
     /// Show the keys, bytes and write rate of each prefix.
     ///
     /// Watches the cluster for a few seconds to measure the write rate, and then reads all keys and values to measure
     /// their size. No values are printed. The cluster is not changed.
-    #[command(after_help = examples::USAGE)]
+    #[command(after_help = args::examples::USAGE)]
     Usage(UsageArgs),
     /// Show which keys were created, changed and deleted.
     ///
     /// Compares the keys at a past revision or time with the current keys, or with another past state. A revision
     /// that is still in etcd's history needs no backup. Older revisions and all times need a backup store, usually
     /// with spec.backup.continuous. Values are printed only with --values. The cluster is not changed.
-    #[command(after_help = examples::DIFF)]
+    #[command(after_help = args::examples::DIFF)]
     Diff(Box<DiffArgs>),
     /// Send the keys in a backup to one client (entry point of a Pod).
     #[command(hide = true)]
@@ -228,26 +207,26 @@ pub(crate) enum Command {
     ///
     /// In local mode, stop the cluster with `quorate down` first and start it with `quorate up` afterwards.
     /// On hosts, make sure that the lost hosts stay powered off.
-    #[command(after_help = examples::RECOVER)]
+    #[command(after_help = args::examples::RECOVER)]
     Recover(RecoverArgs),
     /// Check whether an existing etcd cluster can be migrated.
     ///
     /// Describes an etcd cluster that Quorate does not manage: its members, client traffic, TLS,
     /// authentication and key prefixes. Exits with code 3 if anything blocks a migration. The cluster is not
     /// changed.
-    #[command(after_help = examples::INSPECT)]
+    #[command(after_help = args::examples::INSPECT)]
     Inspect(Box<InspectArgs>),
     /// Finish or abandon the migration of an existing etcd cluster.
     ///
     /// A migration starts when you create a cluster with spec.bootstrap.join. New members then join the
     /// source cluster and serve alongside its members until you finish or abandon the migration.
-    #[command(subcommand, after_help = examples::JOIN)]
+    #[command(subcommand, after_help = args::examples::JOIN)]
     Join(JoinCommand),
     /// Export the files needed to run a cluster without Quorate.
     ///
     /// Writes each member's etcd flags, the CAs with their private keys, and a script, steps.sh, that
     /// detaches the cluster from Quorate. The cluster is not changed until you run those steps.
-    #[command(after_help = examples::EXPORT)]
+    #[command(after_help = args::examples::EXPORT)]
     Export {
         /// The cluster to export.
         #[command(flatten)]
@@ -260,7 +239,7 @@ pub(crate) enum Command {
     ///
     /// Prints the reconciler's current decision with its reason, rule and steps. In a pipe, a file or JSON, the output
     /// also has the exact etcd flags of each member. The cluster is not changed.
-    #[command(after_help = examples::EXPLAIN)]
+    #[command(after_help = args::examples::EXPLAIN)]
     Explain {
         /// The cluster to explain.
         #[command(flatten)]
@@ -273,13 +252,13 @@ pub(crate) enum Command {
     ///
     /// The archive contains the spec, the status, the output of `quorate explain`, events, and the logs and metrics
     /// of the members. It contains no private keys, passwords or etcd values. The cluster is not changed.
-    #[command(after_help = report::EXAMPLES)]
+    #[command(after_help = commands::report::EXAMPLES)]
     Report(ReportArgs),
     /// Validate a manifest offline.
     ///
     /// Applies the validation rules of the CRD, and warns about settings that would not be applied. No
     /// cluster is needed.
-    #[command(after_help = examples::VALIDATE)]
+    #[command(after_help = args::examples::VALIDATE)]
     Validate {
         /// The manifest to validate, or `-` for standard input.
         #[arg(short = 'f', long = "filename", value_name = "FILE")]
@@ -289,7 +268,7 @@ pub(crate) enum Command {
         output: TextFormat,
     },
     /// Print the CustomResourceDefinitions (CRDs).
-    #[command(after_help = examples::CRDS)]
+    #[command(after_help = args::examples::CRDS)]
     Crds {
         /// Print only the CRD of this resource.
         #[arg(value_name = "PLURAL", value_parser = quorate_api::crds::PLURALS)]
@@ -299,14 +278,14 @@ pub(crate) enum Command {
     ///
     /// The operator reconciles EtcdClusters and their related resources. It normally runs in a Pod that the
     /// Helm chart or deploy/quorate.yaml creates.
-    #[command(after_help = examples::OPERATOR)]
+    #[command(after_help = args::examples::OPERATOR)]
     Operator(OperatorArgs),
     /// Stop a cluster in local mode or on hosts.
     ///
     /// Stops all members and keeps their data, so that `quorate up` can start them again. On hosts, the
     /// command stops the members on ALL hosts and asks for confirmation. In local mode, it asks only before
     /// --wipe.
-    #[command(after_help = examples::DOWN)]
+    #[command(after_help = args::examples::DOWN)]
     Down {
         /// The cluster to stop.
         #[command(flatten)]
@@ -319,20 +298,20 @@ pub(crate) enum Command {
         yes: bool,
     },
     /// Print a shell completion script.
-    #[command(after_help = examples::COMPLETIONS)]
+    #[command(after_help = args::examples::COMPLETIONS)]
     Completions {
         /// The shell to generate the script for.
         shell: clap_complete::Shell,
     },
     /// Print a man page.
-    #[command(after_help = examples::MAN)]
+    #[command(after_help = args::examples::MAN)]
     Man {
         /// The command to document, such as `up` or `member-list`. Defaults to the main page.
-        #[arg(value_name = "COMMAND", value_parser = manual::page)]
+        #[arg(value_name = "COMMAND", value_parser = commands::manual::page)]
         page: Option<String>,
     },
     /// Print the version, the commit and the supported etcd versions.
-    #[command(after_help = examples::VERSION)]
+    #[command(after_help = args::examples::VERSION)]
     Version {
         /// The output format.
         #[arg(short, long, value_enum, default_value = "text")]
@@ -405,13 +384,13 @@ pub(crate) enum JoinCommand {
     ///
     /// Run this command after all clients use the new members. The source members are removed permanently,
     /// and a client that only knows their addresses loses its connection to the cluster.
-    #[command(after_help = examples::JOIN_FINISH)]
+    #[command(after_help = args::examples::JOIN_FINISH)]
     Finish(JoinArgs),
     /// Abandon a migration and remove the new members.
     ///
     /// The source members continue on their own. This is possible until the removal of the first source
     /// member begins.
-    #[command(after_help = examples::JOIN_ABANDON)]
+    #[command(after_help = args::examples::JOIN_ABANDON)]
     Abandon(JoinArgs),
 }
 
@@ -432,7 +411,7 @@ fn parse_size(text: &str) -> Result<i64, &'static str> {
 #[derive(Debug, Subcommand)]
 pub(crate) enum MemberCommand {
     /// List the members in the format of `etcdctl member list`.
-    #[command(after_help = examples::MEMBER_LIST)]
+    #[command(after_help = args::examples::MEMBER_LIST)]
     List {
         /// The cluster whose members to list.
         #[command(flatten)]

@@ -93,7 +93,7 @@ fn clippy_rejects_hidden_errors_where_members_are_observed() {
         "crates/quorate-hosts/src/restorer/local.rs",
         "crates/quorate-member/src/data.rs",
         "src/cli/cluster_dir.rs",
-        "src/cli/down.rs",
+        "src/cli/commands/down.rs",
     ] {
         assert!(tree::read(module).contains(CAREFUL), "{module}");
     }

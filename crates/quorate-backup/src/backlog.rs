@@ -7,7 +7,7 @@ use quorate_etcd::Change;
 use quorate_plan::backlog::{Backlog, Base};
 
 use crate::{
-    layout::Manifest,
+    format::layout::Manifest,
     log::Segment,
     timeline::{Timeline, TimelineId},
 };

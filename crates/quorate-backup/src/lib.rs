@@ -12,76 +12,58 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
-mod announce;
-pub mod audit;
 pub mod backlog;
 pub mod bolt;
-mod check;
-mod choice;
-mod cloud;
-mod confirm;
-mod continuity;
-pub mod credentials_pod;
-mod dry_run;
-pub mod due;
-mod encoding;
-mod extra;
-mod find;
-mod flush;
-mod flusher;
+mod etcd;
+pub mod format;
 mod history;
-pub mod in_pod;
-mod job;
-mod keys;
-pub mod layout;
+mod inventory;
+mod large_files;
 pub mod log;
-mod origin;
-mod past_state;
 pub mod pod;
-mod protection;
-pub mod record;
-pub mod recorder_state;
-mod replay;
-mod restore;
+pub mod recorder;
+pub mod restore;
 mod retention;
-mod retry;
-mod salvage;
 pub mod schedule;
 pub mod store;
-mod supervise;
 mod take;
-pub mod target;
-mod temporary_etcd;
 pub mod timeline;
-mod timeline_id;
-mod verify;
+pub mod verify;
 
 pub use self::{
-    announce::{announce, unannounced},
-    check::{CheckPace, CheckRequest, Checked, announce_and_check, catalog, check_store},
-    choice::{ChooseError, choose_timeline, newest_timeline},
-    confirm::sources,
-    dry_run::dry_run,
-    encoding::Encoding,
-    find::{Source, meant_timeline},
-    flusher::Flusher,
-    job::{Job, Outcome, Periods},
-    keys::{Identities, KeyError},
-    origin::{Fetched, Origin, RestoreError, SelectError},
-    past_state::PastState,
-    protection::{ClusterCredentials, Protection},
-    restore::{
-        ClientAccess, Restored, Seed, SourceError, check,
+    etcd::{
         database::{
             cluster_version, database_revision, database_size, is_truncated, raft_index, stored_members,
         },
+        temporary::{EtcdBinaries, TemporaryEtcd, ToolError, reserve_port},
+    },
+    format::{
+        encoding::Encoding,
+        keys::{Identities, KeyError},
+    },
+    inventory::{
+        announce::{announce, unannounced},
+        check::{CheckPace, CheckRequest, Checked, announce_and_check, catalog, check_store},
+        choice::{ChooseError, choose_timeline, newest_timeline},
+    },
+    recorder::{flush_request::Flusher, supervise::supervise},
+    restore::{
+        ClientAccess, Restored, Seed, SourceError, check,
+        dry_run::dry_run,
+        find::{Source, meant_timeline},
+        origin::{Fetched, Origin, RestoreError, SelectError},
+        past_state::PastState,
         restore,
+        salvage::{SalvageError, Salvaged, salvage},
     },
     retention::retained,
-    salvage::{SalvageError, Salvaged, salvage},
-    supervise::supervise,
-    take::{BackupError, LiveCluster, source},
-    temporary_etcd::{EtcdBinaries, TemporaryEtcd, ToolError, reserve_port},
+    store::protection::{ClusterCredentials, Protection},
+    take::{
+        BackupError, LiveCluster,
+        confirm::sources,
+        job::{Job, Outcome, Periods},
+        source,
+    },
 };
 
 /// A progress callback. It receives the current activity, the amount done and the total. Both amounts are 0

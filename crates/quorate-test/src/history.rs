@@ -10,7 +10,7 @@ use etcd_client::{Client, GetOptions};
 use jiff::Timestamp;
 use quorate_backup::{
     EtcdBinaries, OnProgress, Origin, RestoreError, Restored, Seed, Source,
-    layout::{BackupLocation, Owner, RecoveryTarget},
+    format::layout::{BackupLocation, Owner, RecoveryTarget},
     log::{Lease, Revision, Segment, SegmentName},
 };
 use quorate_etcd::{Change, Endpoint, MemberClient, http::Http, snapshot::Checksum};

@@ -10,10 +10,10 @@ use quorate_plan::{Member, status::ClusterStatus};
 use quorate_util::files;
 
 use super::local::check_running;
-use crate::cli::exit::CommandError;
+use crate::cli::ui::exit::CommandError;
 
 /// A cluster that a command can observe without its reconciler.
-pub(in crate::cli) trait Direct: ClusterAccess {
+pub(crate) trait Direct: ClusterAccess {
     /// Observes the cluster without changing it, and also returns the last published status.
     async fn observed_and_shown(&self) -> Result<(Observed, Option<ClusterStatus>), CommandError>;
 

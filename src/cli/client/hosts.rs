@@ -19,8 +19,10 @@ use super::{
 };
 use crate::cli::{
     WaitArgs,
-    exit::{self, CommandError},
-    timeout::Deadline,
+    ui::{
+        exit::{self, CommandError},
+        timeout::Deadline,
+    },
 };
 
 /// How long a waiting command keeps quiet about the lack of a leading agent, which is normal during an election.
@@ -146,7 +148,7 @@ impl Client for Admin {
 
 /// Fails if no agent responds or the leading agent is too old, and warns if none leads. A request then waits for an
 /// election before it fails.
-pub(in crate::cli) async fn check_leader(admin: &Admin) -> Result<(), CommandError> {
+pub(crate) async fn check_leader(admin: &Admin) -> Result<(), CommandError> {
     let survey = admin.survey().await?;
     if let Err(error) = &survey.engine {
         exit::warn(&format!("{error}, so nothing changes the cluster until one is elected"));
@@ -192,7 +194,7 @@ fn describe_rotation(admin: &Admin, state: &StoredState) -> Option<String> {
 }
 
 /// Waits for the outcome of a change that only exists on hosts. `pending` tells whether the cluster state has work left.
-pub(in crate::cli) async fn until_reached(
+pub(crate) async fn until_reached(
     admin: &Admin,
     deadline: Deadline,
     goal: Goal<'_>,
@@ -208,7 +210,7 @@ pub(in crate::cli) async fn until_reached(
 }
 
 /// Polls until the status reflects the latest spec and `done` returns true.
-pub(in crate::cli) async fn until(
+pub(crate) async fn until(
     admin: &Admin,
     deadline: Deadline,
     done: impl Fn(&StoredState, &ClusterStatus) -> bool,
@@ -223,7 +225,7 @@ pub(in crate::cli) async fn until(
 }
 
 /// Like [`until`], for a result that the status does not show. Prints nothing at the end.
-pub(in crate::cli) async fn until_observed(
+pub(crate) async fn until_observed(
     admin: &Admin,
     timeout: Duration,
     done: impl AsyncFn(&Survey) -> bool,

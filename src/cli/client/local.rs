@@ -16,11 +16,10 @@ use quorate_plan::{
 };
 use quorate_util::files;
 
-use super::{Actor, Client, Poll, Receipt, Request, Situation, rotation_note, spec_size};
+use super::{Actor, Client, Poll, Receipt, Request, Situation, rotation_note, spec_size, status_file};
 use crate::cli::{
-    WaitArgs,
-    exit::{self, CommandError, ExitCode},
-    manifest as manifest_file, status,
+    WaitArgs, manifest as manifest_file,
+    ui::exit::{self, CommandError, ExitCode},
 };
 
 #[async_trait(?Send)]
@@ -39,7 +38,7 @@ impl Client for ClusterDir {
     }
 
     async fn status(&mut self) -> Result<ClusterStatus, CommandError> {
-        let status = status::current(self)?;
+        let status = status_file::current(self)?;
         if Lock::is_held(self) {
             return Ok(status);
         }
@@ -57,7 +56,7 @@ impl Client for ClusterDir {
     }
 
     async fn situation(&mut self, _: &Request) -> Result<Situation, CommandError> {
-        let status = status::current(self)?;
+        let status = status_file::current(self)?;
         let record = files::read_yaml::<RecordFile>(&self.record())?;
         let record = record.ok_or_else(|| CommandError::no_cluster(self))?;
         Ok(Situation::new(record.spec, status))
@@ -106,7 +105,7 @@ impl Client for ClusterDir {
             !is_removed && !requests::restarted_since(self, name, receipt.requested_at)
         });
 
-        let status = status::current(self)?;
+        let status = status_file::current(self)?;
         // The status reports an unreadable cluster record.
         let record = files::read_yaml::<RecordFile>(&self.record()).ok().flatten();
         let current = record.is_some_and(|record| status.observed_generation >= Some(record.generation));
@@ -123,7 +122,7 @@ impl Client for ClusterDir {
 }
 
 /// Fails unless `quorate up` is running.
-pub(in crate::cli) fn check_running(dir: &ClusterDir) -> Result<(), CommandError> {
+pub(crate) fn check_running(dir: &ClusterDir) -> Result<(), CommandError> {
     if Lock::is_held(dir) {
         return Ok(());
     }
@@ -163,7 +162,7 @@ fn resize(dir: &ClusterDir, size: i64) -> Result<(String, i64), CommandError> {
 
 /// Returns the member called `named`, which must exist, or else all members.
 fn members(dir: &ClusterDir, named: Option<&MemberName>) -> Result<Vec<MemberName>, CommandError> {
-    let all: Vec<_> = status::read(dir)?.members.into_iter().map(|member| member.name).collect();
+    let all: Vec<_> = status_file::read(dir)?.members.into_iter().map(|member| member.name).collect();
     match named {
         None => Ok(all.into_iter().map(MemberName).collect()),
         // Check the directory, because a member whose state file is lost can still be replaced.

@@ -9,6 +9,7 @@ pub(super) mod local;
 pub(super) mod outcome;
 pub(super) mod restorer;
 pub(super) mod situation;
+pub(crate) mod status_file;
 pub(super) mod wait;
 
 use std::time::Duration;
@@ -24,11 +25,11 @@ use quorate_plan::{
 };
 
 use self::{outcome::Baseline, situation::Situation};
-use super::{WaitArgs, exit::CommandError};
+use super::{WaitArgs, ui::exit::CommandError};
 
 /// A client for one cluster.
 #[async_trait(?Send)]
-pub(super) trait Client {
+pub(crate) trait Client {
     /// Returns the component that carries out requests.
     fn actor(&self) -> Actor;
 

@@ -11,19 +11,19 @@ use quorate_plan::{
     status::{ClusterStatus, ConditionType, Reason},
 };
 
-use crate::cli::{exit::CommandError, timeout::Deadline};
+use crate::cli::ui::{exit::CommandError, timeout::Deadline};
 
 /// How long a command without `--timeout` waits for a restored cluster in local mode or on hosts to become available.
-pub(in crate::cli) const AVAILABLE_TIMEOUT: Duration = Duration::from_secs(600);
+pub(crate) const AVAILABLE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Returns whether a restored cluster is available, and the reconciler has updated its users and its listener.
-pub(in crate::cli) fn serves_clients(status: &ClusterStatus) -> bool {
+pub(crate) fn serves_clients(status: &ClusterStatus) -> bool {
     status.holds(ConditionType::Available)
         && !matches!(status.reason(ConditionType::AuthReady), Some(Reason::Changing | Reason::NotRead))
 }
 
 /// Fails if the cluster is paused, because the planner then creates no member for the new data.
-pub(in crate::cli) fn check_not_paused(is_paused: bool) -> Result<(), CommandError> {
+pub(crate) fn check_not_paused(is_paused: bool) -> Result<(), CommandError> {
     if is_paused {
         return Err(CommandError::failed(
             "cannot replace the data: the cluster is paused; remove spec.paused first",
@@ -33,7 +33,7 @@ pub(in crate::cli) fn check_not_paused(is_paused: bool) -> Result<(), CommandErr
 }
 
 /// Replaces the data of one cluster.
-pub(in crate::cli) trait Restorer {
+pub(crate) trait Restorer {
     /// Data that can replace the cluster's data.
     type Data;
 
@@ -67,7 +67,7 @@ pub(in crate::cli) trait Restorer {
 }
 
 /// The cluster whose data is to be replaced.
-pub(in crate::cli) struct Subject {
+pub(crate) struct Subject {
     /// The cluster's name in a backup store.
     pub owner: String,
     /// The cluster's name and location, for messages.
@@ -82,7 +82,7 @@ pub(in crate::cli) struct Subject {
 
 /// The `spec.bootstrap.from` of a manifest.
 #[derive(Clone)]
-pub(in crate::cli) struct Bootstrap {
+pub(crate) struct Bootstrap {
     pub from: BackupSource,
     /// Whether the cluster does not exist yet.
     pub is_new: bool,

@@ -10,7 +10,7 @@ use quorate_plan::{
 use super::{Request, certificates};
 
 /// The state of a cluster before a request is submitted.
-pub(in crate::cli) struct Situation {
+pub(crate) struct Situation {
     pub spec: EtcdClusterSpec,
     pub status: ClusterStatus,
     /// Whether the TLS modes `Secret` and `CertManager` take effect, which they do only on Kubernetes.

@@ -12,7 +12,7 @@ use super::{
     Actor, Client, Receipt, Request,
     outcome::{Goal, Outcome, is_idle},
 };
-use crate::cli::{
+use crate::cli::ui::{
     exit::{self, CommandError},
     live::LiveView,
     timeout::{Deadline, poll_until},
@@ -23,7 +23,7 @@ use crate::cli::{
 const CONFIRMATION: Duration = Duration::from_secs(15);
 
 /// Waits until a submitted request is complete.
-pub(in crate::cli) async fn until_done(
+pub(crate) async fn until_done(
     client: &mut dyn Client,
     request: &Request,
     receipt: &Receipt,
@@ -41,7 +41,7 @@ pub(in crate::cli) async fn until_done(
 }
 
 /// Polls until `poll` reports completion, and prints the result.
-pub(in crate::cli) async fn follow<O: Into<Outcome>>(
+pub(crate) async fn follow<O: Into<Outcome>>(
     actor: &Actor,
     deadline: Deadline,
     poll: impl AsyncFnMut() -> Result<(ClusterStatus, O), CommandError>,
@@ -108,7 +108,7 @@ pub(super) async fn show_progress<O: Into<Outcome>>(
 }
 
 /// Returns the error for a change that is stored but cannot proceed.
-pub(in crate::cli) fn not_in_effect(cause: &str) -> CommandError {
+pub(crate) fn not_in_effect(cause: &str) -> CommandError {
     CommandError::failed(format!(
         "the change is not in effect: {cause}\nit stays requested, and proceeds once the cause is removed"
     ))
@@ -141,7 +141,7 @@ fn reason(status: &ClusterStatus, actor: &Actor) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::exit::ExitCode;
+    use crate::cli::ui::exit::ExitCode;
 
     #[tokio::test(start_paused = true)]
     async fn only_a_rejection_that_lasts_ends_a_wait() {

@@ -6,17 +6,22 @@ use quorate_telemetry::logs::LogFormat;
 
 use crate::cli::{
     CommandError, ExitCode,
-    backup::{
-        choose, credentials,
-        keep::{self, KeepArgs, OneBackupArgs},
-        list::{self, ListArgs},
-        pod, preview,
-        take::{self, BackupArgs, BackupCommand},
-        verify,
+    args::{
+        mistakes,
+        target::Location::{Hosts, Kubernetes, Local},
     },
     cluster_dir::existing,
-    kubernetes, mistakes,
-    target::Location::{Hosts, Kubernetes, Local},
+    commands::{
+        backup::{
+            choose, credentials,
+            keep::{self, KeepArgs, OneBackupArgs},
+            list::{self, ListArgs},
+            pod, preview,
+            take::{self, BackupArgs, BackupCommand},
+            verify,
+        },
+        kubernetes,
+    },
 };
 
 pub(super) async fn run(args: &BackupArgs, format: LogFormat) -> Result<(), CommandError> {

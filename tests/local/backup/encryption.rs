@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use quorate_backup::{EtcdBinaries, Identities, Origin, PastState, Source, layout::RecoveryTarget};
+use quorate_backup::{EtcdBinaries, Identities, Origin, PastState, Source, format::layout::RecoveryTarget};
 use quorate_hosts::supervisor::{cluster_dir::ClusterDir, tls::ensure_password};
 use quorate_plan::version::Minor;
 use quorate_test::{

@@ -22,7 +22,7 @@ use std::{fs, path::Path};
 use etcd_client::{
     AlarmAction, AlarmType, Client, CompactionOptions, DeleteOptions, LeaseGrantOptions, PutOptions,
 };
-use quorate_backup::layout::{BackupLocation, Manifest};
+use quorate_backup::format::layout::{BackupLocation, Manifest};
 use quorate_plan::version::Minor;
 use quorate_test::{
     SECONDS, contents,

@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use quorate_backup::{layout::BackupLocation, log::SegmentName};
+use quorate_backup::{format::layout::BackupLocation, log::SegmentName};
 use quorate_plan::version::Minor;
 use quorate_test::{
     etcd::binary,

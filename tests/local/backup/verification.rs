@@ -2,7 +2,7 @@
 
 use std::{fs, os::unix::fs::PermissionsExt};
 
-use quorate_backup::{EtcdBinaries, Job, layout::Owner, store::Store};
+use quorate_backup::{EtcdBinaries, Job, format::layout::Owner, store::Store};
 use quorate_etcd::{Endpoint, MemberClient, http::Http};
 use quorate_plan::version::Minor;
 use quorate_test::{

@@ -13,9 +13,9 @@ use tokio::{
 
 use crate::{
     bolt::{Bolt, Flow},
-    encoding::worker,
-    flush,
-    restore::database::{compacted_revision, decode_change, decode_revision, last_revision},
+    etcd::database::{compacted_revision, decode_change, decode_revision, last_revision},
+    format::encoding::worker,
+    large_files,
 };
 
 /// The approximate number of bytes that are read or written at once.
@@ -45,7 +45,7 @@ impl DatabaseCopy {
         while let Some(part) = snapshot.part().await? {
             output.write_all(part.blob()).await.map_err(failed)?;
             unflushed += part.blob().len() as u64;
-            if unflushed >= flush::STEP {
+            if unflushed >= large_files::STEP {
                 output.get_ref().sync_data().await.map_err(failed)?;
                 unflushed = 0;
             }
@@ -78,7 +78,7 @@ impl DatabaseCopy {
 
     pub(super) async fn shrink(self) {
         // Closing the file frees whatever remains.
-        let _ = flush::shrink_open(self.file).await;
+        let _ = large_files::shrink_open(self.file).await;
     }
 }
 

@@ -29,8 +29,8 @@ use tracing::{info, warn};
 pub(crate) use self::copy::DatabaseCopy;
 use crate::{
     backlog::change_size,
+    etcd::retry::retry_on_timeout,
     log::{Digests, digests},
-    retry::retry_on_timeout,
 };
 
 /// The interval between watch progress requests.

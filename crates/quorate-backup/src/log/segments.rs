@@ -9,7 +9,7 @@
 
 use jiff::Timestamp;
 
-use crate::layout::{RecoveryTarget, format_time, parse_time};
+use crate::format::layout::{RecoveryTarget, format_time, parse_time};
 
 const LOG_DIR: &str = "/log/";
 

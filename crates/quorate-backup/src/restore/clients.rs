@@ -25,7 +25,7 @@ use quorate_plan::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{EtcdBinaries, TemporaryEtcd, ToolError, retry::retry_on_timeout};
+use crate::{EtcdBinaries, TemporaryEtcd, ToolError, etcd::retry::retry_on_timeout};
 
 /// The highest raft index that a restore tries to pass.
 const MAX_INDEX: u64 = 1_000_000;

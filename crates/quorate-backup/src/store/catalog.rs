@@ -10,7 +10,7 @@ use quorate_plan::ClusterId;
 
 use super::{DISK, MAX_METADATA, READS, Store, StoreError, path};
 use crate::{
-    layout::{BackupLocation, Owner, drill_key, header_key, owner_directory},
+    format::layout::{BackupLocation, Owner, drill_key, header_key, owner_directory},
     schedule::is_future,
     timeline::{Header, Refusal, Timeline, TimelineId},
 };

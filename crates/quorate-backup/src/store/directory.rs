@@ -15,8 +15,10 @@ use object_store::ObjectStoreExt;
 use quorate_util::files::{self, FileError};
 use tokio::{task::spawn_blocking, time::timeout};
 
-use super::{DISK, LISTING, REQUEST_TIMEOUT, Store, StoreError, mounts, open::detached, owner, path};
-use crate::{cloud::is_full, layout::BackupLocation};
+use super::{
+    DISK, LISTING, REQUEST_TIMEOUT, Store, StoreError, cloud::is_full, mounts, open::detached, owner, path,
+};
+use crate::format::layout::BackupLocation;
 
 /// The file with the ID of a directory.
 const ID_FILE: &str = ".quorate-store";

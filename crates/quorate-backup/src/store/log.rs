@@ -6,7 +6,7 @@ use quorate_etcd::snapshot::HASH;
 
 use super::{DISK, LISTING, Store, StoreError, path};
 use crate::{
-    layout::{DAMAGED, RecoveryTarget},
+    format::layout::{DAMAGED, RecoveryTarget},
     log::{Mark, SegmentName, chain},
     timeline::{Point, Timeline},
 };

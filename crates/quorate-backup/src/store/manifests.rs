@@ -3,12 +3,13 @@
 use futures::StreamExt;
 use serde::{Deserialize, Serialize};
 
-use super::{MAX_METADATA, READS, Store, StoreError};
+use super::{MAX_METADATA, READS, Store, StoreError, protection::ClusterCredentials};
 use crate::{
-    encoding::worker::sha256,
-    layout::{BackupLocation, FORMAT, HashKv, Manifest},
+    format::{
+        encoding::worker::sha256,
+        layout::{BackupLocation, FORMAT, HashKv, Manifest},
+    },
     log::Digests,
-    protection::ClusterCredentials,
     timeline::{Backup, Header},
 };
 

@@ -8,7 +8,7 @@ use object_store::ObjectStoreExt;
 
 use super::{DISK, READS, Store, StoreError, path};
 use crate::{
-    layout::{BackupLocation, DAMAGED, drill_key},
+    format::layout::{BackupLocation, DAMAGED, drill_key},
     timeline::{Backup, Hold, Timeline},
 };
 

@@ -1,6 +1,7 @@
 //! The backup store: an object store or a local directory, identified by a URL.
 
 mod catalog;
+pub(crate) mod cloud;
 mod directory;
 mod log;
 mod loose;
@@ -9,6 +10,7 @@ mod markers;
 mod mounts;
 mod open;
 mod owner;
+pub(crate) mod protection;
 mod segments;
 mod snapshots;
 mod trial;
@@ -21,13 +23,15 @@ use quorate_plan::{Sides, backups::IncludedCas};
 use quorate_util::files::FileError;
 use serde::Serialize;
 
-pub use self::{directory::directory_id, open::environment};
-use super::{
+use self::{
     cloud::{Bucket, Connector, is_archived, is_full, reason},
+    protection::{ClusterCredentials, Protection},
+};
+pub use self::{directory::directory_id, open::environment};
+use crate::format::{
     encoding::{AGE, DecodeError, ZSTD, decode, worker},
     keys::Identities,
     layout::BackupLocation,
-    protection::{ClusterCredentials, Protection},
 };
 
 /// The maximum number of concurrent manifest reads.

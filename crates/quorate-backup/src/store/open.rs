@@ -8,11 +8,11 @@ use tokio::{
     time::timeout,
 };
 
-use super::{DISK, Store, StoreError};
-use crate::{
+use super::{
+    DISK, Store, StoreError,
     cloud::{Cloud, Connector},
-    keys::Identities,
 };
+use crate::format::keys::Identities;
 
 /// How long [`Store::open_async`] waits for a file system.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);

@@ -4,7 +4,7 @@ use std::{io, sync::Arc};
 
 use super::{MAX_SEGMENT, Store, StoreError};
 use crate::{
-    encoding::worker,
+    format::encoding::worker,
     log::{Digests, Mark, Payload, Segment, SegmentName, Stored, digests::first_difference},
     timeline::{Range, Timeline},
 };

@@ -14,13 +14,15 @@ use quorate_util::files::FileError;
 use super::{DISK, Store, StoreError, path};
 use crate::{
     OnProgress,
-    encoding::{
-        DecodeError, decode, foreign_form, is_encoded,
-        worker::{self, CHUNK_SIZE, Hashed},
+    format::{
+        encoding::{
+            DecodeError, decode, foreign_form, is_encoded,
+            worker::{self, CHUNK_SIZE, Hashed},
+        },
+        keys::Identities,
+        layout::{BackupLocation, Manifest},
     },
-    flush::{STEP, flush},
-    keys::Identities,
-    layout::{BackupLocation, Manifest},
+    large_files::{STEP, flush},
 };
 
 /// S3's minimum part size, and its maximum number of parts in an object.
@@ -191,7 +193,7 @@ impl Store {
     }
 }
 
-/// The local copy of a snapshot. It is flushed in steps, as [`crate::flush`] explains.
+/// The local copy of a snapshot. It is flushed in steps, as [`crate::large_files`] explains.
 struct LocalCopy {
     file: Option<fs::File>,
     sum: Checksum,

@@ -7,7 +7,7 @@ use quorate_util::files::{self, FileError};
 use tokio::time::timeout;
 
 use super::{DISK, Store, StoreError, mounts, open::detached};
-use crate::layout::{Owner, owner_directory};
+use crate::format::layout::{Owner, owner_directory};
 
 /// Ends the retries of a request, which would take minutes.
 const TRIAL_TIMEOUT: Duration = Duration::from_secs(30);

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Header;
 use crate::{
-    layout::{BackupLocation, Manifest},
+    format::layout::{BackupLocation, Manifest},
     log::Digests,
 };
 
@@ -84,7 +84,7 @@ impl Backup {
 
     /// Returns whether the backup is encrypted.
     pub fn is_encrypted(&self) -> bool {
-        self.encoding.iter().any(|name| name == crate::encoding::AGE)
+        self.encoding.iter().any(|name| name == crate::format::encoding::AGE)
     }
 }
 

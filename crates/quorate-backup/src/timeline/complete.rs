@@ -7,7 +7,7 @@ use jiff::Timestamp;
 
 use super::{Point, Range, Timeline};
 use crate::{
-    layout::RecoveryTarget,
+    format::layout::RecoveryTarget,
     log::{LATE, SegmentName, chain},
 };
 

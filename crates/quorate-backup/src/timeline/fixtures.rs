@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use quorate_plan::ClusterId;
 
 use super::{Backup, Header, Lineage, Timeline};
-use crate::layout::{BackupLocation, Owner};
+use crate::format::layout::{BackupLocation, Owner};
 
 pub(crate) fn at(second: i64) -> Timestamp {
     Timestamp::from_second(1_800_000_000 + second).unwrap()

@@ -41,7 +41,7 @@ pub(crate) use self::{
     select::{head, select},
     succession::{new_header, rivals, unrelated},
 };
-pub use crate::timeline_id::TimelineId;
+pub use crate::format::timeline_id::TimelineId;
 
 /// The part of a restore request that chooses among timelines, and permits a substitute.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]

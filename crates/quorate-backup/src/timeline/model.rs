@@ -13,7 +13,7 @@ use super::{
     rivals, route, select,
 };
 use crate::{
-    layout::{BackupLocation, Manifest, Owner, RecoveryTarget},
+    format::layout::{BackupLocation, Manifest, Owner, RecoveryTarget},
     log::{Mark, Revision, SegmentName},
 };
 

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 
 use super::{Backup, Refusal, Timeline, moment::Moment};
 use crate::{
-    layout::{ChoiceError, Manifest, RecoveryTarget},
+    format::layout::{ChoiceError, Manifest, RecoveryTarget},
     log::{Chain, Gap, SegmentName, chain},
 };
 

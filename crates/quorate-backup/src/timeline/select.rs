@@ -8,7 +8,7 @@ use super::{
     succession::{ancestry, descends_from, get, has_rival, is_current, is_superseded, unrelated},
     undeclared,
 };
-use crate::layout::{ChoiceError, RecoveryTarget};
+use crate::format::layout::{ChoiceError, RecoveryTarget};
 
 /// The reason why nothing is restored. The messages follow the URL of the backup store.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 
 use super::{Backup, Branch, Declaration, Header, Intent, Lineage, TimelineId};
 use crate::{
-    layout::{BackupLocation, Manifest},
+    format::layout::{BackupLocation, Manifest},
     log::{Log, Mark, Revision},
     schedule::is_future,
 };

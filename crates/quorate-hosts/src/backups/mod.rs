@@ -10,8 +10,8 @@ use std::{sync::Arc, time::Duration};
 use quorate_api::{BackupStore, EtcdBackupSpec, validate};
 use quorate_backup::{
     CheckRequest, Checked, EtcdBinaries, Job, LiveCluster, OnProgress, Outcome, Periods, announce_and_check,
-    due::is_downgrading,
-    layout::Owner,
+    format::layout::Owner,
+    schedule::due::is_downgrading,
     store::{Store, environment},
 };
 use quorate_engine::{Clients, observe_world};

@@ -11,10 +11,13 @@ use quorate_api::{BackupPolicy, EtcdBackupSpec, EtcdClusterSpec};
 use quorate_backup::{
     CheckPace, Flusher, Outcome,
     backlog::BacklogMeter,
-    due::{BackupFacts, DueBackup, FailedBackup},
-    layout::Owner,
-    record::Recorder,
-    schedule, supervise,
+    format::layout::Owner,
+    recorder::Recorder,
+    schedule::{
+        self,
+        due::{BackupFacts, DueBackup, FailedBackup},
+    },
+    supervise,
 };
 use quorate_plan::{
     backlog::{Attempts, Backlog, ExtraBackups},

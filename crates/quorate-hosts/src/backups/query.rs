@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_api::BackupStore;
-use quorate_backup::{CheckRequest, announce_and_check, layout::Owner};
+use quorate_backup::{CheckRequest, announce_and_check, format::layout::Owner};
 use quorate_plan::{World, backups::StoreCheck};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;

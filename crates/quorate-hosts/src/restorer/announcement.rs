@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_backup::{Origin, announce, layout::Owner, store::Store};
+use quorate_backup::{Origin, announce, format::layout::Owner, store::Store};
 use quorate_plan::ClusterId;
 use tokio::time::timeout;
 

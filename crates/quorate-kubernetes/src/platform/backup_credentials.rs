@@ -3,7 +3,7 @@
 
 use kube::ResourceExt;
 use quorate_api::{BackupPolicy, EtcdCluster};
-use quorate_backup::credentials_pod::{Question, Receiver};
+use quorate_backup::pod::credentials::{Question, Receiver};
 use serde_json::json;
 use tracing::info;
 

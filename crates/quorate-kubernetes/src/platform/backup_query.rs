@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 use quorate_api::EtcdCluster;
-use quorate_backup::credentials_pod::{Question, Receiver};
+use quorate_backup::pod::credentials::{Question, Receiver};
 use quorate_plan::{Desired, MemberName, Transport, configuration};
 use tracing::warn;
 

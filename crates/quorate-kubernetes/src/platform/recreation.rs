@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use kube::ResourceExt;
 use quorate_api::{EtcdCluster, EtcdMember};
-use quorate_backup::credentials_pod::Question;
+use quorate_backup::pod::credentials::Question;
 use quorate_plan::{Admission, BackupReach, Desired, FormerCluster, MemberName, World, outdated_revision};
 use serde_json::json;
 use tracing::warn;

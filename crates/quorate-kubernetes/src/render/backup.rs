@@ -6,7 +6,7 @@ use kube::ResourceExt;
 use quorate_api::{
     BackupIdentity, BackupPolicy, BackupSource, BackupStore, EtcdBackup, EtcdCluster, EtcdMember,
 };
-use quorate_backup::{pod, recorder_state, timeline::Provenance};
+use quorate_backup::{pod, recorder::state, timeline::Provenance};
 use quorate_member::guard::protocol::{CLIENT_PORT, POD_DIR};
 use quorate_plan::{ClusterId, Scheme, Side, status::ClusterStatus, transport::Listen};
 use serde_json::{Map, Value, json};
@@ -146,9 +146,9 @@ pub fn recorder(
 
     let mut pod =
         writing_pod(arguments, &policy.store, status, lineage(cluster), Some(policy), members, context)?;
-    let path = recorder_state::path(&format!("{}/{name}", context.namespace));
+    let path = state::path(&format!("{}/{name}", context.namespace));
     let probe = json!({
-        "httpGet": {"path": path, "port": recorder_state::PORT},
+        "httpGet": {"path": path, "port": state::PORT},
         "periodSeconds": 5,
         "timeoutSeconds": 3,
     });

@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::core::v1::Pod;
 use quorate_api::EtcdMember;
-use quorate_backup::credentials_pod::{Question, Request};
+use quorate_backup::pod::credentials::{Question, Request};
 use serde_json::{Map, Value, json};
 
 use super::{RenderContext, StoreTask, literal, merge, reserved, restore, store_pod, template};

@@ -7,7 +7,7 @@ use kube::ResourceExt;
 use quorate_api::{BackupSource, BackupStore, EtcdCluster, EtcdMember};
 use quorate_backup::{
     self as backup,
-    layout::RecoveryTarget,
+    format::layout::RecoveryTarget,
     pod,
     timeline::{Intent, Provenance, Selection, TimelineId},
 };
@@ -187,7 +187,10 @@ pub(super) fn source(member: &EtcdMember) -> Option<backup::Source> {
 /// Parses `at`. A relative time counts from the member's creation, so that every Pod restores the same point.
 fn target(member: &EtcdMember, source: &BackupSource) -> Result<Option<RecoveryTarget>, String> {
     let created = member.creation_timestamp().map_or(Timestamp::UNIX_EPOCH, |time| time.0);
-    source.at.as_deref().map_or(Ok(None), |at| backup::target::parse(at, created))
+    source
+        .at
+        .as_deref()
+        .map_or(Ok(None), |at| backup::restore::target::parse(at, created))
 }
 
 /// Returns the choice among timelines for the guard of a member that starts from a backup.

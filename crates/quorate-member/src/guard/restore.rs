@@ -9,8 +9,8 @@ use futures::future::join_all;
 use quorate_backup::{
     ClientAccess, EtcdBinaries, KeyError, RestoreError, Restored, SalvageError, Seed, SelectError, Source,
     SourceError, ToolError,
-    credentials_pod::select_in_pod,
-    in_pod, pod, progress_text,
+    pod::{self, credentials::select_in_pod, work},
+    progress_text,
     store::StoreError,
     timeline::{Lineage, Selection},
 };
@@ -126,7 +126,7 @@ fn describe_failure(error: &(dyn Error + 'static)) -> (ReasonCode, String, Durat
 
 /// Describes how clients log in. Only a cluster that has used passwords has an admin password.
 fn client_access(assignment: &Assignment) -> Result<ClientAccess, Box<dyn Error>> {
-    let admin = in_pod::password()?;
+    let admin = work::password()?;
     let administrators = match files::read(&Path::new(CERTIFICATES).join(ADMINISTRATORS))? {
         Some(text) => serde_json::from_str(&text)?,
         None => Vec::new(),

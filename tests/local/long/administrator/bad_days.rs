@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fs, path::Path, process::Command};
 
-use quorate_backup::layout::BackupLocation;
+use quorate_backup::format::layout::BackupLocation;
 use quorate_test::{
     HANG_TIMEOUT,
     bucket::{Bucket, Rejection},

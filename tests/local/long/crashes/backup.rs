@@ -6,7 +6,7 @@
 
 use std::{fs, os::unix::process::ExitStatusExt, path::Path, process::Command};
 
-use quorate_backup::layout::BackupLocation;
+use quorate_backup::format::layout::BackupLocation;
 use quorate_plan::version::Minor;
 use quorate_test::{SECONDS, contents, etcd::binary, up::Up};
 use quorate_util::files;

@@ -1,6 +1,8 @@
 //! A second member confirms each backup, so that a corrupt member's data does not outlive its repair.
 
-use quorate_backup::{EtcdBinaries, Job, LiveCluster, layout::Owner, store::Store, timeline::Provenance};
+use quorate_backup::{
+    EtcdBinaries, Job, LiveCluster, format::layout::Owner, store::Store, timeline::Provenance,
+};
 use quorate_etcd::{MemberClient, http::Http};
 use quorate_hosts::{access::ClusterAccess, supervisor::cluster_dir::ClusterDir};
 use quorate_plan::version::Minor;

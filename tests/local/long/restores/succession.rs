@@ -3,7 +3,7 @@
 use std::{fs, path::Path};
 
 use jiff::{SignedDuration, Timestamp};
-use quorate_backup::layout::BackupLocation;
+use quorate_backup::format::layout::BackupLocation;
 use quorate_plan::version::Minor;
 use quorate_test::{
     contents,

@@ -5,9 +5,9 @@ use std::{fs, path::Path, sync::Mutex, thread};
 use etcd_client::Client;
 use quorate_backup::{
     EtcdBinaries, Job,
-    layout::Owner,
+    format::layout::Owner,
     log::Segment,
-    record::{Recorder, Supervisor},
+    recorder::{Recorder, Supervisor},
     store::{Store, StoreError},
 };
 use quorate_etcd::{Call, Change, Endpoint, MemberClient, http::Http};

@@ -8,7 +8,7 @@ use std::sync::{
 use jiff::{SignedDuration, Timestamp};
 use quorate_backup::{
     check_store,
-    layout::{BackupLocation, Owner},
+    format::layout::{BackupLocation, Owner},
     log::{Mark, SegmentName},
     store::Store,
 };

@@ -10,7 +10,7 @@ use std::{
 };
 
 use jiff::Timestamp;
-use quorate_backup::{layout::Owner, store::Store};
+use quorate_backup::{format::layout::Owner, store::Store};
 use quorate_plan::version::Minor;
 use quorate_test::{
     cloud::{Cloud, LOOPBACK},

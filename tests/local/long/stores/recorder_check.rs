@@ -2,7 +2,7 @@
 
 use quorate_backup::{
     CheckRequest, Checked,
-    recorder_state::{PORT, RecorderCheck, check_path},
+    recorder::state::{PORT, RecorderCheck, check_path},
     timeline::Provenance,
 };
 use quorate_etcd::http::Http;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use kube::ResourceExt;
-use quorate_backup::{pod::RECORDER_TIMEOUT, recorder_state::RecorderReport};
+use quorate_backup::{pod::RECORDER_TIMEOUT, recorder::state::RecorderReport};
 use quorate_plan::{backlog::Backlog, backups::Recording, elapsed};
 
 use super::progress::{PodProgress, container, exit_message, is_marked_unready, progress};

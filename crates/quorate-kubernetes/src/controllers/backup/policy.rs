@@ -9,10 +9,12 @@ use parking_lot::Mutex;
 use quorate_api::{BackupPolicy, EtcdBackup, EtcdCluster};
 use quorate_backup::{
     CheckRequest,
-    due::{BackupFacts, is_downgrading},
     pod::{TASK, TASK_DEADLINE, VOLUME},
-    recorder_state::RecorderCheck,
-    schedule,
+    recorder::state::RecorderCheck,
+    schedule::{
+        self,
+        due::{BackupFacts, is_downgrading},
+    },
 };
 use quorate_plan::{
     EtcdVersion,

@@ -10,7 +10,7 @@ use quorate_api::{BackupPolicy, EtcdCluster};
 use quorate_backup::{
     Checked,
     pod::RECIPIENTS,
-    recorder_state::{self, RecorderCheck},
+    recorder::state::{self, RecorderCheck},
 };
 use quorate_etcd::http::Http;
 use quorate_plan::{
@@ -80,7 +80,7 @@ impl Recorders {
     /// release.
     pub(crate) async fn check(&self, key: &Key, check: &RecorderCheck) -> Option<Checked> {
         let url = self.states.lock().get(key)?.url.clone()?;
-        let url = url + &recorder_state::check_path(&format!("{}/{}", key.namespace, key.name));
+        let url = url + &state::check_path(&format!("{}/{}", key.namespace, key.name));
         let body = serde_json::to_vec(check).ok()?;
 
         let reply = self.http.post(&url, "", body, CHECK_DEADLINE).await.ok()?;
@@ -97,10 +97,10 @@ impl Recorders {
         let pod = &view.pod;
         let now = Timestamp::now();
         let mut liveness = liveness.for_pod(pod);
-        let url = url(Scheme::Http, &pod.status.pod_ip, recorder_state::PORT);
+        let url = url(Scheme::Http, &pod.status.pod_ip, state::PORT);
 
         if liveness.is_due(now) && !pod.status.pod_ip.is_empty() {
-            let path = recorder_state::path(&format!("{}/{}", key.namespace, key.name));
+            let path = state::path(&format!("{}/{}", key.namespace, key.name));
             let reply = self.http.get(&format!("{url}{path}"), DEADLINE).await.ok();
             liveness.record_response(reply.and_then(|reply| serde_json::from_slice(&reply.body).ok()), now);
         }

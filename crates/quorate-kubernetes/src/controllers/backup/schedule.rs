@@ -5,9 +5,10 @@ use std::{cmp::Reverse, sync::Arc};
 use jiff::Timestamp;
 use kube::ResourceExt;
 use quorate_api::{BackupPolicy, EtcdBackup, EtcdCluster};
-use quorate_backup::{
+use quorate_backup::schedule::{
+    self, Due,
     due::{BackupFacts, DueBackup, FailedBackup},
-    schedule::{self, Due, is_future},
+    is_future,
 };
 use quorate_plan::backlog::Attempts;
 

@@ -9,7 +9,7 @@ use std::{
 };
 
 use jiff::Timestamp;
-use quorate_backup::{layout::BackupLocation, log::SegmentName};
+use quorate_backup::{format::layout::BackupLocation, log::SegmentName};
 use quorate_plan::status::ClusterStatus;
 use serde_json::Value;
 

@@ -1,0 +1,136 @@
+//! Applies a manifest to an existing cluster on hosts.
+
+use std::{
+    io::{IsTerminal, stdin},
+    path::Path,
+    time::Duration,
+};
+
+use quorate_api::manifest::Manifest;
+use quorate_hosts::{
+    hosts::admin::{
+        Admin, Survey,
+        setup::Inspected,
+        update::{Documents, Update, UpdateError},
+    },
+    restorer::on_hosts::binaries,
+    supervisor::logins::Logins,
+};
+
+use super::refused;
+use crate::cli::{
+    UpArgs,
+    client::{hosts::until_observed, wait::not_in_effect},
+    commands::{backup::restore::confirm, dry_run},
+    manifest,
+    ui::{
+        exit::{self, CommandError},
+        timeout::Deadline,
+    },
+};
+
+/// Parses the rest of a manifest.
+fn documents((text, manifest): &(String, Manifest)) -> Result<Documents<'_>, CommandError> {
+    let logins = Logins::of_manifest(text, &manifest.name).map_err(refused)?;
+    Ok(Documents { manifest, logins })
+}
+
+/// Checks a manifest against the cluster.
+pub(super) async fn plan<'a>(
+    inspected: &'a Inspected,
+    desired: Option<&(String, Manifest)>,
+    file: &Path,
+) -> Result<Update<'a>, CommandError> {
+    let documents = desired.map(documents).transpose()?;
+    Update::plan(inspected, documents, file, &exit::note)
+        .await
+        .map_err(|error| match error {
+            UpdateError::Spec(problems) => {
+                manifest::refused(desired.map_or("", |(text, _)| text), file, &problems)
+            }
+            UpdateError::Hosts(error) => error.into(),
+        })
+}
+
+/// Shows what the manifest changes and, unless this is a dry run, installs the agents and applies it. Returns the
+/// deadline of the command's waits.
+pub(super) async fn update(
+    inspected: &Inspected,
+    desired: Option<&(String, Manifest)>,
+    file: &Path,
+    args: &UpArgs,
+) -> Result<Deadline, CommandError> {
+    let mut update = plan(inspected, desired, file).await?;
+    if let Some((_, Manifest { name, .. })) = desired {
+        let changes = update.changes();
+        manifest::show_changes(name, &changes)?;
+
+        let risks = distinct(changes.iter().filter_map(|change| change.risk));
+        // Scripts keep working without --yes.
+        let skip_prompt = risks.is_empty() || args.yes || args.dry_run || !stdin().is_terminal();
+        confirm(&format!("{} {}", file.display(), risks.join(" and ")), skip_prompt)?;
+    }
+
+    let admin = &inspected.installation.admin;
+    let binaries = binaries(admin, &args.etcd).await?;
+    if args.dry_run {
+        update.preview(&binaries).await?;
+
+        let observed = async { admin.observe(&admin.survey().await?.replica).await };
+        dry_run::check_edit(update.cluster(), Box::pin(observed).await)?;
+        return Ok(Deadline::after(args.timeout));
+    }
+
+    let awaits_election = update.begin(&binaries).await?;
+    let deadline = Deadline::after(args.timeout);
+    if awaits_election {
+        until_or_rejected(admin, args.timeout, |survey| survey.engine.is_ok()).await?;
+    }
+
+    update.finish().await?;
+
+    let state = admin.survey_with_retries().await?.replica.register;
+    if state.cluster.record.cluster_id.is_none() && !state.cluster.spec.paused {
+        until_or_rejected(admin, args.timeout, |survey| {
+            survey.replica.register.cluster.record.cluster_id.is_some()
+        })
+        .await?;
+    }
+
+    Ok(deadline)
+}
+
+/// Waits for a result that needs a quorum, unless a trial shows that none can run with the stored spec.
+async fn until_or_rejected(
+    admin: &Admin,
+    timeout: Duration,
+    done: fn(&Survey) -> bool,
+) -> Result<(), CommandError> {
+    let state = admin.survey_with_retries().await?.replica.register;
+    let wait = until_observed(admin, timeout, async |survey| done(survey));
+
+    tokio::select! {
+        result = Box::pin(wait) => result,
+        Some(cause) = Box::pin(admin.rejection(&state)) => Err(not_in_effect(&cause)),
+    }
+}
+
+/// Returns each risk once, in the order of its first occurrence.
+fn distinct<'a>(risks: impl IntoIterator<Item = &'a str>) -> Vec<&'a str> {
+    let mut distinct = Vec::new();
+    for risk in risks {
+        if !distinct.contains(&risk) {
+            distinct.push(risk);
+        }
+    }
+
+    distinct
+}
+
+#[cfg(test)]
+#[test]
+fn a_risk_of_several_hosts_is_named_once() {
+    let returns = "brings back a removed host";
+    let listens = "listens on all addresses";
+    assert_eq!(distinct([returns, listens, returns]), [returns, listens]);
+}
