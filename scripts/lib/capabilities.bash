@@ -16,9 +16,9 @@ install_tools() { # NAME...
 # Root with the privilege to create namespaces and mounts, which a container usually lacks.
 needs[root]='binary(hosts) | test(/marked_peers_as_inactive$/)
   | binary(formats) & test(/^long::(hosts|mixed_versions)::/)
-  | binary(kubernetes) & test(/^long::e2e_sweep::|::storage::a_full_volume_is_reported/)
+  | binary(kubernetes) & test(/^long::sweep::|::storage::a_full_volume_is_reported/)
   | binary(local) & test(/^long::(administrator::|sweep::|slow::a_frozen|stores::damage::(a_full_store|a_small_scratch))/)
-  | binary(local) & test(/^long::failures::configurations::a_trial_that_is_skipped/)
+  | binary(local) & test(/^long::updates::configurations::a_trial_that_is_skipped/)
   | binary(local) & test(/^backup::(replay::a_replay_that_would_fill_the_disk|stores::a_directory_that_is_full)/)
   | binary(local) & test(/^bad_input::(disk::|cluster_dir::a_read_only_directory)/)
   | binary(registrator) & test(/^long::registrator::outages::|^scenarios::in_a_namespace/)
@@ -32,7 +32,7 @@ needs[ordinary_user]='binary(repository) & test(/^workstation::/)
   | binary(local) & test(/^(long::scenarios::)?scenario::|^long::isolation::a_read_only_store_is_reported/)'
 has_ordinary_user() { [ "$(id -u)" != 0 ] || unshare --mount unshare --user --map-user=65534 true; }
 
-needs[docker]='binary(registrator) & test(/^(long::clients::)?real::/) | binary(kubernetes) & test(/^long::e2e_first_hour::/)'
+needs[docker]='binary(registrator) & test(/^(long::clients::)?real::/) | binary(kubernetes) & test(/^long::first_hour::/)'
 has_docker() { docker --host unix:///var/run/docker.sock version; }
 
 needs[default_route]='binary(registrator) & test(/^hosts::the_address_of_a_container_is_not_mistaken/)'
@@ -54,10 +54,10 @@ needs[kubernetes]='binary(kubernetes)'
 has_kubernetes() { [ -n "${KUBECONFIG:-}" ]; }
 
 # The cluster of tests/cluster, whose nodes the tests may add and turn off.
-needs[test_cluster]='binary(kubernetes) & test(/^long::(e2e_cloud|e2e_drains|e2e_first_hour|e2e_nodes|e2e_oldest|e2e_vm|robustness)::/)'
+needs[test_cluster]='binary(kubernetes) & test(/^long::(cloud|drains|first_hour|nodes|oldest|vm|robustness)::/)'
 has_test_cluster() { tests/cluster/cluster active && [ -n "${QUORATE_LOAD_IMAGE:-}" ]; }
 
-needs[audit_log]='binary(kubernetes) & test(/^(long::e2e_permissions|permissions)::/)'
+needs[audit_log]='binary(kubernetes) & test(/^(long::permissions|permissions)::/)'
 has_audit_log() { [ -f "${QUORATE_AUDIT_LOG:-}" ]; }
 
 # Only long tests need the rest. A test installs any other tool itself, if that takes only seconds.
@@ -69,7 +69,7 @@ has_debian_packages() {
 }
 
 # These tests start engines of their own.
-needs[container_engine]='test(/^long::(arm64|registrator|hosts::from_v2)::/)'
+needs[container_engine]='test(/^long::(arm64|registrator|migration::from_v2)::/)'
 has_container_engine() {
   are_installed dockerd:docker.io ip:iproute2 iptables && are_installed docker:docker-cli && install_tools docker-26 || return
   if [ "${QUORATE_TEST_ENGINE:-}" = podman ]; then are_installed podman; fi
@@ -79,22 +79,22 @@ has_container_engine() {
 needs[clients]='test(/^long::(clients|registrator::outages::shipped)::/)'
 has_clients() { install_tools docker-compose traefik && tests/cluster/cluster build; }
 
-needs[former_default_etcd]='test(/^long::(hosts|versions)::/)'
+needs[former_default_etcd]='test(/^long::(hosts|versions)::/) | binary(hosts) & test(/^long::/)'
 has_former_default_etcd() { scripts/etcd 3.6.16; }
 
-needs[object_store]='test(/^long::(stores|e2e_changes|e2e_cloud|e2e_procedures|e2e_recovery)::/)'
+needs[object_store]='test(/^long::stores::/) | binary(kubernetes) & test(/^long::(backups|cloud|passwords|procedures|restores)::/)'
 has_object_store() { install_tools versitygw; }
 
-needs[cert_manager]='test(/^long::e2e_cert_manager::/)'
+needs[cert_manager]='test(/^long::cert_manager::/)'
 has_cert_manager() { install_tools cert-manager; }
 
-needs[flux]='test(/^long::e2e_charts::gitops::/)'
+needs[flux]='test(/^long::charts::gitops::/)'
 has_flux() { install_tools flux; }
 
 needs[systemd_hosts]='test(/^long::systemd::/)'
 has_systemd_hosts() { scripts/testbed/manage-systemd-hosts install; }
 
-needs[emulated_node]='test(/^long::e2e_vm::/)'
+needs[emulated_node]='test(/^long::vm::/)'
 has_emulated_node() { tests/cluster/vm build; }
 
 needs[arm64_build]='test(/^long::arm64::/)'

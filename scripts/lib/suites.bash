@@ -5,20 +5,20 @@
 tests_of[machine]='not binary(kubernetes)'
 
 # Kubernetes with the operator scaled to zero, because each test starts operators of its own.
-tests_of[no-operator]='binary(kubernetes) & test(/^long::(e2e_faults|mixed_versions)::/)'
+tests_of[no-operator]='binary(kubernetes) & test(/^long::(operator_faults|mixed_versions)::/)'
 
 # The test cluster with six more nodes in three zones, attachable disks and enforced NetworkPolicies.
-tests_of[nodes]='binary(kubernetes) & test(/^long::(e2e_cloud|e2e_drains|e2e_nodes|robustness)::/)'
+tests_of[nodes]='binary(kubernetes) & test(/^long::(cloud|drains|nodes|robustness)::/)'
 
 # The test cluster with an emulated node, which has cgroup v2 and systemd.
-tests_of[vm]='binary(kubernetes) & test(/^long::e2e_vm::/)'
+tests_of[vm]='binary(kubernetes) & test(/^long::vm::/)'
 
 # The oldest supported Kubernetes, which repeats the main path.
-tests_of[oldest]='binary(kubernetes) & test(/^(long::e2e_oldest|lifecycle|rules|scenario|timelines|update_in_place|users)::/)'
+tests_of[oldest]='binary(kubernetes) & test(/^(long::oldest|lifecycle|rules|scenario|timelines|update_in_place|users)::/)'
 
 # Any Kubernetes with the operator installed.
 tests_of[kubernetes]="binary(kubernetes) - (${tests_of[no-operator]}) - (${tests_of[nodes]}) - (${tests_of[vm]})
-  - test(/^long::e2e_oldest::/)"
+  - test(/^long::oldest::/)"
 
 kubectl() { "$(type -P kubectl || echo "$cache/bin/kubectl")" --namespace quorate-system "$@"; }
 

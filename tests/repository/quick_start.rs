@@ -1,5 +1,5 @@
 //! The README's quick start is safe to paste. Docker, kind, Helm and kubectl are stubs that log their calls. The
-//! module `e2e_first_hour` runs the same block on a real Kubernetes.
+//! module `first_hour` runs the same block on a real Kubernetes.
 
 use quorate_test::tree;
 

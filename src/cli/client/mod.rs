@@ -3,14 +3,14 @@
 //! A client only stores a request and reports on it. The reconciler carries the request out, and
 //! [`outcome::Goal::outcome`] defines when a wait for it ends.
 
-pub(super) mod direct;
-pub(super) mod hosts;
-pub(super) mod local;
-pub(super) mod outcome;
-pub(super) mod restorer;
-pub(super) mod situation;
+pub(crate) mod direct;
+pub(crate) mod hosts;
+pub(crate) mod local;
+pub(crate) mod outcome;
+pub(crate) mod restorer;
+pub(crate) mod situation;
 pub(crate) mod status_file;
-pub(super) mod wait;
+pub(crate) mod wait;
 
 use std::time::Duration;
 
@@ -61,7 +61,7 @@ pub(crate) trait Client {
 
 /// A request to change a cluster.
 #[derive(Debug, Clone)]
-pub(super) enum Request {
+pub(crate) enum Request {
     Scale(ClusterSize),
     Replace(MemberName),
     /// Restarts one member, or else all members.
@@ -82,7 +82,7 @@ impl Request {
 
 /// How someone else, such as a GitOps tool, has taken a request back.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Reversal {
+pub(crate) enum Reversal {
     /// `spec.size` has this other value.
     Size(i64),
     /// The annotation with this key, which held the request, is gone.
@@ -91,7 +91,7 @@ pub(super) enum Reversal {
 
 /// What a client found when it submitted a request.
 #[derive(Debug, Default)]
-pub(super) struct Receipt {
+pub(crate) struct Receipt {
     /// The name of the cluster and its previous size, for a change of size.
     pub resized: (String, i64),
     /// The generation of the spec before the request, if the platform reads copies that may be older.
@@ -109,7 +109,7 @@ pub(super) struct Receipt {
 
 /// The progress of a request.
 #[derive(Debug)]
-pub(super) struct Poll {
+pub(crate) struct Poll {
     pub status: ClusterStatus,
     /// Whether the status reflects the latest spec.
     pub current: bool,
@@ -120,7 +120,7 @@ pub(super) struct Poll {
 }
 
 /// The component that carries out a request, and how often to poll it.
-pub(super) struct Actor {
+pub(crate) struct Actor {
     /// The name to use in messages.
     pub name: &'static str,
     pub poll_interval: Duration,
@@ -149,6 +149,6 @@ fn rotation_note(spec: &EtcdClusterSpec, policy: Policy, files: &str) -> Option<
 }
 
 /// Returns the value of `spec.size` for a size.
-pub(super) fn spec_size(size: ClusterSize) -> i64 {
+pub(crate) fn spec_size(size: ClusterSize) -> i64 {
     i64::try_from(size.get()).unwrap_or_default()
 }

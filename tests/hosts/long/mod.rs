@@ -1,10 +1,18 @@
-//! The long tests, by topic. `.config/nextest.toml` selects those of the gate.
+//! The long tests, by feature. `.config/nextest.toml` selects those of the gate.
 
-mod hosts;
-mod hosts_safety;
+mod backups;
+mod certificates;
+mod exit_codes;
+mod helpers;
+mod installation;
 mod isolation;
+mod migration;
 mod monitoring;
+mod outages;
+mod passwords;
+mod report;
 mod scenarios;
 mod slow;
-mod sweep_hosts;
+mod sweep;
 mod systemd;
+mod updates;

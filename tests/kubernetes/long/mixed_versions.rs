@@ -18,13 +18,11 @@ use quorate_test::{
 };
 use serde_json::json;
 
-use crate::{
-    adoption::{etcdctl, until},
-    long::{
-        e2e_failures::node_pools::{is_rejected, postpone_retry},
-        e2e_faults::{operator::Operator, scenario::Scenario, script::Script},
-    },
+use super::{
+    operator_faults::{operator::Operator, scenario::Scenario, script::Script},
+    updates::node_pools::{is_rejected, postpone_retry},
 };
+use crate::adoption::{etcdctl, until};
 
 const FINGERPRINT: &str = "quorate.dev/fingerprint";
 /// The number of revisions at which an extra backup is due.

@@ -1,10 +1,12 @@
-//! The long tests, by topic. `.config/nextest.toml` selects those of the gate.
+//! The long tests, by feature. `.config/nextest.toml` selects those of the gate.
 
 mod administrator;
 mod clients;
 mod crashes;
-mod failures;
 mod isolation;
+mod maintenance;
+mod members;
+mod migration;
 mod monitoring;
 mod restored_clients;
 mod restores;
@@ -12,4 +14,6 @@ mod scenarios;
 mod slow;
 mod stores;
 mod sweep;
+mod tls_clock;
+mod updates;
 mod versions;

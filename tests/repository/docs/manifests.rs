@@ -96,7 +96,7 @@ fn every_example_is_valid() {
     assert!(count >= 5, "only {count} clusters were found in the examples");
 }
 
-/// The items of the checklist that a manifest decides. A test in `e2e_cloud` runs the example.
+/// The items of the checklist that a manifest decides. A test in `cloud` runs the example.
 #[test]
 fn the_production_example_follows_the_checklist() {
     let all = tree::objects(&tree::read("examples/kubernetes/production.yaml"));

@@ -1,7 +1,7 @@
 //! Kills a backup or restore at each point where it leaves partial state. strace injects SIGKILL at the
 //! exact system call.
 //!
-//! `crate::backup` tests kills while an etcd binary is running, and `tests/kubernetes/long/e2e_faults`
+//! `crate::backup` tests kills while an etcd binary is running, and `tests/kubernetes/long/operator_faults`
 //! tests kills of the operator.
 
 use std::{fs, os::unix::process::ExitStatusExt, path::Path, process::Command};

@@ -1,0 +1,8 @@
+//! Backups, restores and recoveries.
+
+mod keys;
+mod procedures;
+mod recorder;
+mod restores;
+mod unread_store;
+mod workstation;

@@ -1,0 +1,4 @@
+//! Password logins, and the rotation of the admin password.
+
+mod logins;
+mod rotation;

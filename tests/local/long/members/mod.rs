@@ -1,0 +1,8 @@
+//! Members that fail, diverge or cannot be reached.
+
+mod divergence;
+mod explain;
+mod faults;
+mod guard;
+mod inactive_peers;
+mod repair;

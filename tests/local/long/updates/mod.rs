@@ -1,0 +1,6 @@
+//! Edits of the spec, also those that cannot work.
+
+mod configurations;
+mod options;
+mod resize;
+mod rolling;
