@@ -5,7 +5,7 @@
 use std::path::{Path, PathBuf};
 
 use quorate_api::{API_VERSION, KIND, defaults_among, manifest::Manifest};
-use quorate_hosts::{
+use quorate_standalone::{
     local::{manifest::follow_in, owner, setup},
     supervisor::{
         ProcessError, binaries::Binaries, cluster_dir::ClusterDir, lock::Lock, own_files, state::RecordFile,

@@ -13,10 +13,10 @@ use quorate_api::{
     },
     validate,
 };
-use quorate_hosts::hosts::changes::{self, Change};
 use quorate_kubernetes::render;
 use quorate_member as member;
 use quorate_plan::{advisories, server_only};
+use quorate_standalone::hosts::changes::{self, Change};
 use quorate_util::yaml;
 use serde_json::json;
 

@@ -2,8 +2,8 @@
 
 use std::{convert::Infallible, time::Duration};
 
-use quorate_hosts::supervisor::Failures;
 use quorate_plan::status::OptionalPart;
+use quorate_standalone::supervisor::Failures;
 use quorate_telemetry::http::{self, Monitored};
 use tokio::{net::TcpListener, time::sleep};
 use tracing::warn;

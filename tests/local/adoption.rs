@@ -2,8 +2,8 @@
 
 use std::{fs, process::Command, time::Duration};
 
-use quorate_hosts::supervisor::{cluster_dir::ClusterDir, lock::Lock};
 use quorate_plan::version::Minor;
+use quorate_standalone::supervisor::{cluster_dir::ClusterDir, lock::Lock};
 use quorate_test::{
     etcd::binary,
     load::{Load, RATE},

@@ -20,7 +20,7 @@ const KUBERNETES: &[&[&str]] = &[
     &["error", "labels"],
 ];
 
-/// The layers of `quorate-hosts`. Local mode and the hosts share a layer, so neither may use the other.
+/// The layers of `quorate-standalone`. Local mode and the hosts share a layer, so neither may use the other.
 const HOSTS: &[&[&str]] = &[
     &["restorer"],
     &["hosts", "local"],
@@ -91,7 +91,7 @@ fn the_modules_of_kubernetes_use_only_those_below_them() {
 
 #[test]
 fn local_mode_and_the_hosts_use_only_what_they_share() {
-    assert_layered("crates/quorate-hosts/src", HOSTS);
+    assert_layered("crates/quorate-standalone/src", HOSTS);
 }
 
 #[test]

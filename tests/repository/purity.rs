@@ -88,16 +88,16 @@ fn clippy_rejects_hidden_errors_where_members_are_observed() {
         ("Result::unwrap_or_default", "_ = std::fs::read(\"a\").unwrap_or_default();"),
     ];
     for module in [
-        "crates/quorate-hosts/src/local/mod.rs",
-        "crates/quorate-hosts/src/supervisor/mod.rs",
-        "crates/quorate-hosts/src/restorer/local.rs",
+        "crates/quorate-standalone/src/local/mod.rs",
+        "crates/quorate-standalone/src/supervisor/mod.rs",
+        "crates/quorate-standalone/src/restorer/local.rs",
         "crates/quorate-member/src/data.rs",
         "src/cli/cluster_dir.rs",
         "src/cli/commands/down.rs",
     ] {
         assert!(tree::read(module).contains(CAREFUL), "{module}");
     }
-    for package in ["", "crates/quorate-hosts", "crates/quorate-kubernetes", "crates/quorate-member"] {
+    for package in ["", "crates/quorate-standalone", "crates/quorate-kubernetes", "crates/quorate-member"] {
         assert_rejected(package, CAREFUL, &calls);
     }
 }

@@ -14,11 +14,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use quorate_hosts::hosts::{admin::Admin, host_dir::HostDir};
 use quorate_plan::{
     status::{ClusterStatus, MemberStatus},
     version::Minor,
 };
+use quorate_standalone::hosts::{admin::Admin, host_dir::HostDir};
 use tempfile::TempDir;
 
 use crate::{

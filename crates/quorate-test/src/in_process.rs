@@ -11,12 +11,12 @@ use std::{
 use jiff::Timestamp;
 use quorate_api::manifest;
 use quorate_engine::{Engine, StepError};
-use quorate_hosts::{
+use quorate_plan as plan;
+use quorate_plan::{Decision, Policy, Step, World};
+use quorate_standalone::{
     local::{ProcessPlatform, setup},
     supervisor::{binaries::Binaries, cluster_dir::ClusterDir},
 };
-use quorate_plan as plan;
-use quorate_plan::{Decision, Policy, Step, World};
 use quorate_telemetry::metrics::Metrics;
 use tokio::time::Instant;
 

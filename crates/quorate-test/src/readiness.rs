@@ -13,7 +13,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use quorate_hosts::supervisor::state::MemberFile;
+use quorate_standalone::supervisor::state::MemberFile;
 use quorate_util::yaml;
 
 use crate::{

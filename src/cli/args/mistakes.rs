@@ -4,7 +4,7 @@
 
 use std::{ffi::OsString, path::Path};
 
-use quorate_hosts::{hosts::host_dir::HostDir, supervisor::cluster_dir::ClusterDir};
+use quorate_standalone::{hosts::host_dir::HostDir, supervisor::cluster_dir::ClusterDir};
 use quorate_util::subprocess::quoted;
 
 use crate::cli::cluster_dir::is_unused;

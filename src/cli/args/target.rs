@@ -9,11 +9,11 @@ use clap::{
     ArgMatches, Args, CommandFactory, FromArgMatches, builder::NonEmptyStringValueParser, error::ErrorKind,
     parser::ValueSource,
 };
-use quorate_hosts::{
+use quorate_kubernetes::admin::{Connection, Server};
+use quorate_standalone::{
     hosts::host_dir::{AGENT, HostDir},
     supervisor::cluster_dir::ClusterDir,
 };
-use quorate_kubernetes::admin::{Connection, Server};
 
 use super::{examples, mistakes};
 use crate::cli::{Cli, Command, CommandError, DEFAULT_DIR, Dir, JoinArgs, JoinCommand, MemberCommand};

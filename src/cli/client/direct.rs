@@ -1,12 +1,12 @@
 //! What `explain` and `export` read from a cluster in local mode or on hosts, which they observe themselves.
 
 use quorate_engine::Observed;
-use quorate_hosts::{
+use quorate_plan::{Member, status::ClusterStatus};
+use quorate_standalone::{
     access::ClusterAccess,
     hosts::admin::Admin,
     supervisor::{Members, binaries::Binaries, cluster_dir::ClusterDir},
 };
-use quorate_plan::{Member, status::ClusterStatus};
 use quorate_util::files;
 
 use super::local::check_running;

@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_hosts::hosts::{
+use quorate_plan::{
+    MemberName, Policy, Side,
+    status::{ClusterStatus, ConditionType},
+};
+use quorate_standalone::hosts::{
     ChangeRequest,
     admin::{Admin, Survey},
     host_dir::AGENT,
     stored_state::StoredState,
-};
-use quorate_plan::{
-    MemberName, Policy, Side,
-    status::{ClusterStatus, ConditionType},
 };
 
 use super::{

@@ -6,13 +6,13 @@ use std::time::Duration;
 use async_trait::async_trait;
 use jiff::Timestamp;
 use quorate_api::manifest;
-use quorate_hosts::{
-    local::{heartbeat, manifest::follow_in},
-    supervisor::{cluster_dir::ClusterDir, lock::Lock, requests, state::RecordFile},
-};
 use quorate_plan::{
     MemberName, Policy,
     status::{ClusterStatus, ConditionType, unobserved, with_age},
+};
+use quorate_standalone::{
+    local::{heartbeat, manifest::follow_in},
+    supervisor::{cluster_dir::ClusterDir, lock::Lock, requests, state::RecordFile},
 };
 use quorate_util::files;
 

@@ -5,11 +5,11 @@
 use std::time::Duration;
 
 use quorate_api::{BackupPolicy, BackupSource, manifest::Manifest};
-use quorate_hosts::restorer::Purpose;
 use quorate_plan::{
     recovery::Remains,
     status::{ClusterStatus, ConditionType, Reason},
 };
+use quorate_standalone::restorer::Purpose;
 
 use crate::cli::ui::{exit::CommandError, timeout::Deadline};
 

@@ -1,11 +1,11 @@
 //! Reads the status that `quorate up` writes in local mode.
 
 use jiff::Timestamp;
-use quorate_hosts::{
+use quorate_plan::status::{ClusterStatus, MAX_AGE, unobserved, with_age};
+use quorate_standalone::{
     local::heartbeat,
     supervisor::{cluster_dir::ClusterDir, lock::Lock},
 };
-use quorate_plan::status::{ClusterStatus, MAX_AGE, unobserved, with_age};
 use quorate_util::files;
 
 use crate::cli::{

@@ -5,7 +5,7 @@
 use std::{ops::ControlFlow, time::Duration};
 
 use jiff::Timestamp;
-use quorate_hosts::{
+use quorate_standalone::{
     local::{restore, setup},
     supervisor::{
         Members,

@@ -1,9 +1,9 @@
 //! The checks of `quorate up --dry-run` that stand in for the reconciler.
 
 use quorate_api::validate;
-use quorate_hosts::supervisor::state::RecordFile;
 use quorate_member as member;
 use quorate_plan::{Desired, ProblemKind, World, quota};
+use quorate_standalone::supervisor::state::RecordFile;
 
 use crate::cli::ui::exit::{self, CommandError};
 

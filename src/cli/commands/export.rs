@@ -5,19 +5,19 @@
 use std::{collections::BTreeMap, fs, os::unix::fs::DirBuilderExt, path::Path};
 
 use jiff::Timestamp;
-use quorate_hosts::{
-    hosts::{
-        admin::Admin,
-        host_dir::{AGENT, ETCD_BINARY_DIR},
-    },
-    supervisor::{cluster_dir::ClusterDir, tls::read_authorities},
-};
 use quorate_join::authority_files;
 use quorate_pki::{Authorities, Password, UserCredentials};
 use quorate_plan::{
     Member, Policy, Side, Sides,
     auth::{ADMIN, CLIENT},
     status::{ClusterStatus, ConditionType},
+};
+use quorate_standalone::{
+    hosts::{
+        admin::Admin,
+        host_dir::{AGENT, ETCD_BINARY_DIR},
+    },
+    supervisor::{cluster_dir::ClusterDir, tls::read_authorities},
 };
 use quorate_util::{
     files::{self, FileError},

@@ -1,8 +1,8 @@
 //! The inspection with which `quorate up` starts a migration.
 
 use quorate_api::manifest::Manifest;
-use quorate_hosts::supervisor::{cluster_dir::ClusterDir, tls::ensure_password};
 use quorate_join::{Access, Inspection, Joiner};
+use quorate_standalone::supervisor::{cluster_dir::ClusterDir, tls::ensure_password};
 
 use crate::cli::ui::exit::CommandError;
 

@@ -1,7 +1,7 @@
 //! The commands that request a change: `scale`, `replace`, `restart`, `rotate-certificates` and `join`.
 
-use quorate_hosts::hosts::admin::Admin;
 use quorate_plan::{Side, join::JoinRequest};
+use quorate_standalone::hosts::admin::Admin;
 
 use super::kubernetes::KubernetesClient;
 use crate::cli::{

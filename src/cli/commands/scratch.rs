@@ -6,7 +6,7 @@ use std::{
     path::Path,
 };
 
-use quorate_hosts::{
+use quorate_standalone::{
     local::restore::clear_abandoned,
     supervisor::work_dir::{WorkDir, clear_scratch},
 };

@@ -4,7 +4,9 @@ use std::{io::IsTerminal, net::SocketAddr, sync::Arc};
 
 use futures::future::OptionFuture;
 use quorate_api::{defaults_among, manifest::Manifest, validate};
-use quorate_hosts::{
+use quorate_pki::Password;
+use quorate_plan::Record;
+use quorate_standalone::{
     hosts::changes,
     local::{
         ProcessPlatform,
@@ -19,8 +21,6 @@ use quorate_hosts::{
         state::RecordFile,
     },
 };
-use quorate_pki::Password;
-use quorate_plan::Record;
 use quorate_telemetry::{
     health::Health,
     logs::{self, LogFormat, LogWriter},

@@ -1,7 +1,7 @@
 //! Dispatches `quorate backup` and its subcommands.
 
 use quorate_backup::timeline::Hold;
-use quorate_hosts::hosts::admin::Admin;
+use quorate_standalone::hosts::admin::Admin;
 use quorate_telemetry::logs::LogFormat;
 
 use crate::cli::{

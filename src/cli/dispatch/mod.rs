@@ -6,8 +6,8 @@ pub(crate) mod linux;
 use std::{env::args_os, path::Path, process};
 
 use clap::CommandFactory;
-use quorate_hosts::{hosts::admin::Admin, supervisor::cluster_dir::ClusterDir};
 use quorate_plan::{ClusterSize, MemberName, join::JoinRequest, status::ClusterStatus};
+use quorate_standalone::{hosts::admin::Admin, supervisor::cluster_dir::ClusterDir};
 use quorate_telemetry::logs::LogFormat;
 
 use super::{

@@ -5,10 +5,10 @@ use std::{
     io::{self, Write},
 };
 
-use quorate_hosts::{hosts::HostsError, restorer::RestorerError, supervisor::cluster_dir::ClusterDir};
 use quorate_join::JoinError;
 use quorate_kubernetes::admin::AdminError;
 use quorate_plan::{TrialError, recovery::ChoiceError, restore::Refusal};
+use quorate_standalone::{hosts::HostsError, restorer::RestorerError, supervisor::cluster_dir::ClusterDir};
 
 use super::layout::Layout;
 

@@ -6,8 +6,8 @@ use std::{
 };
 
 use quorate_backup::{EtcdBinaries, Identities, Origin, PastState, Source, format::layout::RecoveryTarget};
-use quorate_hosts::supervisor::{cluster_dir::ClusterDir, tls::ensure_password};
 use quorate_plan::version::Minor;
+use quorate_standalone::supervisor::{cluster_dir::ClusterDir, tls::ensure_password};
 use quorate_test::{
     age::{Key, SECRET},
     etcd::binary,

@@ -55,7 +55,7 @@ impl Fixture {
 
     /// Returns the scratch directories that exist.
     fn scratch(&self) -> Vec<PathBuf> {
-        let own = quorate_hosts::supervisor::cluster_dir::ClusterDir::new(self.up.dir());
+        let own = quorate_standalone::supervisor::cluster_dir::ClusterDir::new(self.up.dir());
         let temporary = files::names(&self.tmp()).unwrap().into_iter().map(|name| self.tmp().join(name));
         temporary
             .chain([own.verifying(), own.restoring()])

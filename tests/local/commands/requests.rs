@@ -1,7 +1,7 @@
 //! Requests that the reconciler would not act on.
 
-use quorate_hosts::supervisor::cluster_dir::ClusterDir;
 use quorate_plan::version::Minor;
+use quorate_standalone::supervisor::cluster_dir::ClusterDir;
 use quorate_test::{
     HANG_TIMEOUT,
     etcd::binary,

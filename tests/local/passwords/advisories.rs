@@ -1,8 +1,8 @@
 //! etcd's advisories, with a release that has all of them.
 
 use etcd_client::{Client, ConnectOptions, Permission, PutOptions, Txn, TxnOp, TxnOpResponse, WatchOptions};
-use quorate_hosts::supervisor::state::MemberFile;
 use quorate_plan::{advisories::ADVISORIES, status::ClusterStatus, version::Minor};
+use quorate_standalone::supervisor::state::MemberFile;
 use quorate_test::{
     clients::SERVER_ONLY,
     etcd::{Binary, Cluster, binary},

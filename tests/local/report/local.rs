@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use quorate_hosts::supervisor::state::MemberFile;
 use quorate_plan::version::Minor;
+use quorate_standalone::supervisor::state::MemberFile;
 use quorate_test::{
     HANG_TIMEOUT,
     etcd::{binary, wait_until},

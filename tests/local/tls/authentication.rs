@@ -16,13 +16,13 @@ use quorate_etcd::{
     http::{Http, HttpError},
     tls_config,
 };
-use quorate_hosts::{
-    local::ProcessPlatform,
-    supervisor::{binaries::Binaries, cluster_dir::ClusterDir},
-};
 use quorate_pki::{Authority, Issued, Request, SecretKey};
 use quorate_plan as plan;
 use quorate_plan::{Membership, Policy, version::Minor};
+use quorate_standalone::{
+    local::ProcessPlatform,
+    supervisor::{binaries::Binaries, cluster_dir::ClusterDir},
+};
 use quorate_telemetry::metrics::Metrics;
 use quorate_test::{
     SECONDS,

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use jiff::Timestamp;
-use quorate_hosts::supervisor::{cluster_dir::ClusterDir, requests};
 use quorate_pki::Certificate;
 use quorate_plan::{Decision, MemberName, Policy, World, version::Minor};
+use quorate_standalone::supervisor::{cluster_dir::ClusterDir, requests};
 use quorate_test::{
     SECONDS,
     in_process::{AfterStep, drive, fast_policy, runtime},

@@ -8,8 +8,8 @@ use std::{
 };
 
 use quorate_api::manifest::hosts::DEFAULT_PORT;
-use quorate_hosts::hosts::{admin::Admin, host_dir::HostDir};
 use quorate_plan::status::{ClusterStatus, MemberStatus};
+use quorate_standalone::hosts::{admin::Admin, host_dir::HostDir};
 
 use super::{
     Platform, USER,

@@ -6,8 +6,8 @@ use quorate_backup::{
     ChooseError, choose_timeline, format::layout::Owner, newest_timeline, pod, store::Store,
     timeline::TimelineId,
 };
-use quorate_hosts::{access::ClusterAccess, backups::reachable_url};
 use quorate_plan::ClusterId;
+use quorate_standalone::{access::ClusterAccess, backups::reachable_url};
 
 use super::store::StoreArgs;
 use crate::cli::{

@@ -9,8 +9,8 @@ use quorate_backup::{
     store::Store,
     timeline::{Hold, Selection},
 };
-use quorate_hosts::{access::ClusterAccess, backups::reachable_url};
 use quorate_plan::ClusterId;
+use quorate_standalone::{access::ClusterAccess, backups::reachable_url};
 
 use super::{
     list::{clusters_in, latest},

@@ -11,8 +11,8 @@ use quorate_backup::{
     store::Store,
     timeline::{Backup, Point, Refusal, Selection, Timeline, route},
 };
-use quorate_hosts::{access::ClusterAccess, backups::reachable_url};
 use quorate_plan::status::amount;
+use quorate_standalone::{access::ClusterAccess, backups::reachable_url};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 

@@ -4,7 +4,8 @@ use std::{ops::ControlFlow, path::Path, time::Duration};
 
 use quorate_api::{BackupSource, manifest::Manifest};
 use quorate_backup::{Origin, Restored};
-use quorate_hosts::{
+use quorate_plan::{recovery::Remains, status::ConditionType};
+use quorate_standalone::{
     access::ClusterAccess,
     local::{handover::Answer, manifest::follow_in},
     restorer::{
@@ -13,7 +14,6 @@ use quorate_hosts::{
     },
     supervisor::{ProcessError, cluster_dir::ClusterDir, lock::Lock, state::RecordFile, work_dir::WorkDir},
 };
-use quorate_plan::{recovery::Remains, status::ConditionType};
 use quorate_util::{files, subprocess::quoted};
 
 use super::{

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use clap::Args;
-use quorate_hosts::restorer::Purpose;
 use quorate_plan::{
     reading::Reading,
     recovery::{Choice, Finding, Remains, StoreEnd, StoreReading, choose},
 };
+use quorate_standalone::restorer::Purpose;
 
 use super::restore::{PlaceArgs, confirm, confirm_async};
 use crate::cli::{

@@ -18,8 +18,8 @@ use quorate_backup::{
     restore::target,
     timeline::{Intent, Refusal, Selection, TimelineId},
 };
-use quorate_hosts::restorer::Purpose;
 use quorate_plan::{ClusterId, EtcdVersion};
+use quorate_standalone::restorer::Purpose;
 use quorate_util::subprocess::quoted;
 
 use super::{
@@ -331,7 +331,7 @@ pub(crate) fn request(
     let at = from.at.as_deref().map(|at| target::parse(at, Timestamp::now())).transpose();
     let source = Source {
         own: name.to_owned(),
-        url: quorate_hosts::backups::store_url(&from.store)?,
+        url: quorate_standalone::backups::store_url(&from.store)?,
         cluster: from.cluster.clone(),
         at: at.map_err(CommandError::failed)?.flatten(),
         seen,

@@ -6,8 +6,8 @@ use clap::{Args, Subcommand};
 use jiff::Timestamp;
 use quorate_api::{BackupPolicy, EtcdBackupSpec};
 use quorate_backup::{Outcome, schedule};
-use quorate_hosts::backups::{BackupAccess, back_up};
 use quorate_plan::status::amount;
+use quorate_standalone::backups::{BackupAccess, back_up};
 use serde::Serialize;
 
 use super::{

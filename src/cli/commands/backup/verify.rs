@@ -13,10 +13,10 @@ use quorate_backup::{
     timeline::{Backup, Selection, Timeline, TimelineId, check_version},
     verify::audit::{Audit, Finding, LatestData, Verdict},
 };
-use quorate_hosts::{
+use quorate_plan::ClusterId;
+use quorate_standalone::{
     access::ClusterAccess, backups::reachable_url, restorer::desired_version, supervisor::binaries::Binaries,
 };
-use quorate_plan::ClusterId;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 

@@ -4,7 +4,8 @@ use std::{net::IpAddr, path::PathBuf};
 
 use clap::Args;
 use quorate_api::manifest::hosts::{self, HostSpec};
-use quorate_hosts::hosts::{
+use quorate_plan::Side;
+use quorate_standalone::hosts::{
     ChangeRequest, HostsError,
     admin::{
         Admin, Installation,
@@ -14,8 +15,7 @@ use quorate_hosts::hosts::{
     own_ca::{NewCas, check_issuers},
     stored_state::{HostEntry, StoredState},
 };
-use quorate_hosts::restorer::on_hosts::binaries;
-use quorate_plan::Side;
+use quorate_standalone::restorer::on_hosts::binaries;
 
 use super::refused;
 use crate::cli::{

@@ -13,7 +13,7 @@ use std::{
 
 use clap::Args;
 use parking_lot::Mutex;
-use quorate_hosts::{
+use quorate_standalone::{
     hosts::{
         ChangeRequest, HostsError,
         admin::Admin,

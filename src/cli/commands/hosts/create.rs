@@ -10,7 +10,10 @@ use quorate_api::{
         hosts::{self, HostSettings, HostSpec},
     },
 };
-use quorate_hosts::{
+use quorate_join::Access;
+use quorate_pki::Password;
+use quorate_plan::Side;
+use quorate_standalone::{
     hosts::{
         admin::{
             Admin, adopt, check_successors, default_version,
@@ -30,9 +33,6 @@ use quorate_hosts::{
         tls::{ensure_password, foreign_client_files},
     },
 };
-use quorate_join::Access;
-use quorate_pki::Password;
-use quorate_plan::Side;
 
 use super::{data::HostsRestorer, refused};
 use crate::cli::{

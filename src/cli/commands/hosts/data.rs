@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 
 use quorate_api::BackupSource;
-use quorate_hosts::{
+use quorate_plan::recovery::Remains;
+use quorate_standalone::{
     hosts::admin::Admin,
     restorer::{
         Purpose,
@@ -11,7 +12,6 @@ use quorate_hosts::{
     },
     supervisor::state::RecordFile,
 };
-use quorate_plan::recovery::Remains;
 
 use crate::cli::{
     client::{

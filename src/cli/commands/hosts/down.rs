@@ -1,7 +1,7 @@
 //! `quorate down` on hosts.
 
 use futures::future::join_all;
-use quorate_hosts::hosts::{admin::Admin, host_dir::AGENT, stored_state::StoredState};
+use quorate_standalone::hosts::{admin::Admin, host_dir::AGENT, stored_state::StoredState};
 
 use crate::cli::{
     commands::{backup::restore::confirm, down::DURING_MIGRATION},

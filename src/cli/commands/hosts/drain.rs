@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use quorate_hosts::hosts::admin::Admin;
+use quorate_standalone::hosts::admin::Admin;
 
 use super::HostArgs;
 use crate::cli::{

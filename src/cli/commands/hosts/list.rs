@@ -1,8 +1,8 @@
 //! `quorate host list`.
 
 use clap::Args;
-use quorate_hosts::hosts::admin::Admin;
 use quorate_plan::{hosts::Host, status::MemberStatus};
+use quorate_standalone::hosts::admin::Admin;
 use serde::Serialize;
 use serde_json::json;
 

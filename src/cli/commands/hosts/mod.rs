@@ -19,8 +19,8 @@ pub(crate) use self::{
     down::down,
     up::{restore_with_manifest, up},
 };
-use quorate_hosts::hosts::{ChangeRequest, admin::Admin};
 use quorate_plan::hosts::choose;
+use quorate_standalone::hosts::{ChangeRequest, admin::Admin};
 use quorate_telemetry::logs::LogFormat;
 
 use crate::cli::{

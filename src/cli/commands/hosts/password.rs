@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use clap::Args;
-use quorate_hosts::hosts::admin::{Admin, Survey};
 use quorate_plan::{
     auth::ADMIN,
     status::{ConditionType, Reason},
 };
+use quorate_standalone::hosts::admin::{Admin, Survey};
 
 use crate::cli::{
     Dir,

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use quorate_hosts::{
+use quorate_standalone::{
     hosts::{
         admin::{Admin, Installation, setup::Inspected},
         host_dir::HostDir,

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use quorate_api::manifest::hosts::{self, HostSpec};
-use quorate_hosts::hosts::{
+use quorate_standalone::hosts::{
     admin::{Installation, uninstall::Uninstall},
     host_dir::AGENT,
 };

@@ -10,7 +10,11 @@ use quorate_api::{
     manifest::{Manifest, hosts::HostSpec},
 };
 use quorate_backup::schedule;
-use quorate_hosts::{
+use quorate_plan::{
+    Desired, ProblemKind, TrialError,
+    status::{ClusterStatus, ConditionType, Reason},
+};
+use quorate_standalone::{
     hosts::{
         admin::{Admin, Survey, setup::Inspected},
         stored_state::StoredState,
@@ -18,10 +22,6 @@ use quorate_hosts::{
     local::daemon::EtcdctlAccess,
     restorer::{Purpose, on_hosts::Cluster},
     supervisor::logins::Logins,
-};
-use quorate_plan::{
-    Desired, ProblemKind, TrialError,
-    status::{ClusterStatus, ConditionType, Reason},
 };
 
 use super::{

@@ -7,7 +7,7 @@ use std::{
 };
 
 use quorate_api::manifest::Manifest;
-use quorate_hosts::{
+use quorate_standalone::{
     hosts::admin::{
         Admin, Survey,
         setup::Inspected,

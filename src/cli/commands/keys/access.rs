@@ -12,12 +12,12 @@ use quorate_api::BackupPolicy;
 use quorate_backup::EtcdBinaries;
 use quorate_engine::{Clients, observe_world};
 use quorate_etcd::{MemberClient, http::Http};
-use quorate_hosts::{
+use quorate_plan::{Policy, configuration::options_in_effect, maintenance::quota};
+use quorate_standalone::{
     access::{ClusterAccess, check_clock},
     restorer,
     supervisor::{binaries::Binaries, work_dir::WorkDir},
 };
-use quorate_plan::{Policy, configuration::options_in_effect, maintenance::quota};
 
 use super::stored::{Messages, Query, ScratchEtcd, messages};
 use crate::cli::ui::exit::CommandError;

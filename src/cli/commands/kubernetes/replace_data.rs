@@ -5,7 +5,6 @@ use std::{ops::ControlFlow, time::Duration};
 use jiff::Timestamp;
 use kube::ResourceExt;
 use quorate_api::{BackupSource, validate};
-use quorate_hosts::restorer::Purpose;
 use quorate_kubernetes::{
     admin::{
         Cluster, Server, announce_restore, backup_policy, has_empty_dirs, read_store_end,
@@ -19,6 +18,7 @@ use quorate_plan::{
     recovery::{Remains, choose},
     status::{ClusterStatus, ConditionType},
 };
+use quorate_standalone::restorer::Purpose;
 use serde_json::Value;
 use tokio::time::Instant;
 

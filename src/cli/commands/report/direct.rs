@@ -4,7 +4,8 @@ use std::path::Path;
 
 use futures::future::join_all;
 use quorate_etcd::http::Http;
-use quorate_hosts::{
+use quorate_plan::MemberName;
+use quorate_standalone::{
     access::ClusterAccess,
     hosts::{
         admin::Admin,
@@ -14,7 +15,6 @@ use quorate_hosts::{
     },
     supervisor::{cluster_dir::ClusterDir, lock::Lock, state::MemberFile},
 };
-use quorate_plan::MemberName;
 use quorate_util::files;
 
 use super::part::{Content, DEADLINE, Part, with_deadline};

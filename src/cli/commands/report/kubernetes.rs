@@ -4,13 +4,13 @@ use futures::future::join_all;
 use k8s_openapi::api::core::v1::{Event, PersistentVolumeClaim, Pod};
 use kube::ResourceExt;
 use quorate_api::{EtcdBackup, EtcdMember, EtcdUser};
-use quorate_hosts::hosts::logs::LIMIT;
 use quorate_kubernetes::{
     admin::{Server, is_name},
     labels,
 };
 use quorate_member::guard::protocol::METRICS_PORT;
 use quorate_plan::MemberName;
+use quorate_standalone::hosts::logs::LIMIT;
 use serde_json::{Value, json};
 
 use super::part::{Content, Part, with_deadline};

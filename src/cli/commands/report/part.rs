@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_hosts::hosts::logs::LIMIT;
+use quorate_standalone::hosts::logs::LIMIT;
 use quorate_telemetry::redact;
 use quorate_util::yaml;
 use serde::Serialize;

@@ -2,7 +2,7 @@
 
 use std::{cell::RefCell, fs};
 
-use quorate_hosts::hosts::{
+use quorate_standalone::hosts::{
     admin::{Admin, Installation},
     host_dir::HostDir,
 };

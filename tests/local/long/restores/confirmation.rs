@@ -4,8 +4,8 @@ use quorate_backup::{
     EtcdBinaries, Job, LiveCluster, format::layout::Owner, store::Store, timeline::Provenance,
 };
 use quorate_etcd::{MemberClient, http::Http};
-use quorate_hosts::{access::ClusterAccess, supervisor::cluster_dir::ClusterDir};
 use quorate_plan::version::Minor;
+use quorate_standalone::{access::ClusterAccess, supervisor::cluster_dir::ClusterDir};
 use quorate_test::{HANG_TIMEOUT, contents, in_process::runtime, output::assert_contains_all};
 
 use crate::{

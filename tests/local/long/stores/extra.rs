@@ -2,8 +2,8 @@
 
 use std::{fs, path::Path};
 
-use quorate_hosts::supervisor::{backups::BackupsFile, cluster_dir::ClusterDir};
 use quorate_plan::{status::ClusterStatus, version::Minor};
+use quorate_standalone::supervisor::{backups::BackupsFile, cluster_dir::ClusterDir};
 use quorate_test::{
     etcd::{binary, wait_until},
     output::succeeds,

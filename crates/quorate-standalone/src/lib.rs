@@ -7,7 +7,7 @@
 //! ```
 //! use std::path::Path;
 //!
-//! use quorate_hosts::supervisor::cluster_dir::ClusterDir;
+//! use quorate_standalone::supervisor::cluster_dir::ClusterDir;
 //!
 //! // All state of a local cluster is in one directory.
 //! let cluster = ClusterDir::new("/srv/demo");
